@@ -577,3 +577,8 @@ class JobSpec:
     state: dict[str, Any] | UnsetType = UNSET  # the keys that last between runs, with their first values as in JSON
     partitions: str | tuple[str, ...] | UnsetType = UNSET  # the name of a set, or a fixed list of keys
     partition: str | UnsetType = UNSET  # a member's key, which comes from `partitions.member_spec` and never a file
+
+    def retry_of(self, spec: TaskSpec | HookSpec) -> RetrySpec:
+        """Return the retries of the task, a step or a hook."""
+        own = spec.retry if isinstance(spec, HookSpec | StepSpec) else None
+        return own.over(self.behavior.retry) if isinstance(own, HookRetrySpec) else self.behavior.retry

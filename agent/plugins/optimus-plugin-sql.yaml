@@ -14,6 +14,7 @@ programs:
   - programs/reporting.py
   - programs/sql/__init__.py
   - programs/sql/alchemy.py
+  - programs/sql/bigquery.py
   - programs/sql/compared_rows.py
   - programs/sql/databases.py
   - programs/sql/dialects.py

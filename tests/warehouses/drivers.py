@@ -1,6 +1,7 @@
 """The tests. The name of this file keeps them out of the checks, because they install about a gigabyte."""
 
 import json
+import signal
 import ssl
 import subprocess
 import sys
@@ -11,25 +12,34 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.template import render
+from prime._contract import RUNS_ONCE
+from tests.plugins.attempts import finish
 from tests.plugins.real_packages import online, online_host, outputs_of
 from tests.plugins.sql_texts import HARD_TEXTS
-from tests.warehouses.servers import ClickHouse, Snowflake, new_key, serving
+from tests.warehouses.servers import BigQuery, ClickHouse, Snowflake, new_key, serving
 
 NO_CLOUD = dict.fromkeys(("SNOWFLAKE_DISABLE_PLATFORM_DETECTION", "AWS_EC2_METADATA_DISABLED", "NO_GCE_CHECK"), "true")
 
 
 @pytest.fixture
 def sql(tmp_path):
-    """Return a function that runs a query, and returns its output `rows`, or its log if it has failed."""
+    """Return a function that runs a query, and returns its output `rows`, or its log if it has failed.
+
+    Its attributes `host`, `attempt` and `log` describe the newest attempt.
+    """
     host = online_host(tmp_path)
 
     def run(query, port, files=None, **config):
         files, config = {"query.sql": query, **(files or {})}, online() | NO_CLOUD | config
         host.run("sql", files, **config | {"URL": "none://"})  # installs the driver, which then reaches only the mock
         proxies = dict.fromkeys(("http_proxy", "https_proxy"), f"http://127.0.0.1:{port}") | {"no_proxy": "127.0.0.1"}
-        code, log = host.run("sql", files, **config | proxies | {name.upper(): one for name, one in proxies.items()})
+        proxies |= {name.upper(): one for name, one in proxies.items()}
+        run.attempt = host.start("sql", files, **config | proxies)
+        code, log = finish(run.attempt)
+        run.log = log
         return log if code else outputs_of(host)["rows"]
 
+    run.host = host
     return run
 
 
@@ -69,27 +79,62 @@ def test_a_failure_on_snowflake_leaves_only_what_a_procedure_has_committed_once(
     assert (place in log.splitlines()[-1].partition(":")[0], committed) == (True, stays), log
 
 
-@pytest.mark.parametrize(
-    ("keeps", "more"), [("true", {}), ("", {"schema": {"fields": [{"name": "a", "type": "STRING"}]}})]
-)
-def test_bigquery_gets_a_doubled_percent_once_unless_the_job_keeps_it(sql, keeps, more):
-    query, received = "INSERT INTO d.t SELECT '%', '%%name%%', '%%%', '%s %(a)s'", []
-
-    def respond(request, body):
-        if request.path == "/token":
-            return 200, {"access_token": "t", "expires_in": 3600}, {}
-        received.append(json.loads(body)["query"])
-        job = {"projectId": "shop", "jobId": "1", "location": "US"}
-        return 200, {"jobComplete": True, "jobReference": job, "numDmlAffectedRows": "500", **more}, {}
-
-    with serving(respond) as port:
+def on_bigquery(sql, server, query, **config):
+    """The key is made up, and its token comes from the mock."""
+    with serving(server) as port:
         url = f"http://127.0.0.1:{port}"
         key = {"type": "service_account", "project_id": "shop", "client_email": "etl@example.com"}
         files = {"key.json": json.dumps(key | {"private_key": new_key(), "token_uri": f"{url}/token"})}
-        config = {"URL": "bigquery://shop?credentials_path=key.json", "PACKAGES": "sqlalchemy-bigquery"}
+        config |= {"URL": "bigquery://shop?credentials_path=key.json", "PACKAGES": "sqlalchemy-bigquery"}
         config |= dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), f"127.0.0.1:{port}")
-        assert sql(query, port, files, BIGQUERY_EMULATOR_HOST=url, KEEP_PERCENT=keeps, **config) == 500
-    assert received == [query if keeps else query.replace("%%", "%")]
+        return sql(query, port, files, BIGQUERY_EMULATOR_HOST=url, **config)
+
+
+ONE_COLUMN = {"schema": {"fields": [{"name": "a", "type": "STRING"}]}, "totalRows": "0"}
+
+
+@pytest.mark.parametrize(("keeps", "more"), [("true", {}), ("", ONE_COLUMN)])
+def test_bigquery_gets_a_doubled_percent_once_unless_the_job_keeps_it(sql, keeps, more):
+    query, server = "INSERT INTO d.t SELECT '%', '%%name%%', '%%%', '%s %(a)s'", BigQuery(result=more)
+    assert on_bigquery(sql, server, query, KEEP_PERCENT=keeps) == 500
+    assert server.applied == [query if keeps else query.replace("%%", "%")]
+
+
+LIMIT = "rateLimitExceeded"
+
+
+@pytest.mark.parametrize(
+    ("query", "faults", "once", "applied", "succeeds", "said"),
+    [
+        ("INSERT", [("INSERT", LIMIT)], True, "INSERT", True, "resubmitting"),
+        ("INSERT; CREATE", [("CREATE", LIMIT)], True, "INSERT", False, "may have taken effect"),
+        ("INSERT; CREATE", [("CREATE", LIMIT)], False, "INSERT INSERT CREATE", True, "warning: "),
+        ("DELETE; INSERT", [("INSERT", "backendError")], True, "DELETE DELETE INSERT", True, "warning: "),
+        ("INSERT; CREATE", [LIMIT, "lost"], True, "INSERT CREATE", True, ""),
+        ("INSERT", ["accessDenied"], False, "", False, "accessDenied"),
+        ("INSERT; CREATE", [("CREATE", "accessDenied")], False, "INSERT", False, "accessDenied"),
+    ],
+)
+def test_bigquery_repeats_only_what_is_safe(sql, query, faults, once, applied, succeeds, said):
+    server = BigQuery(*faults)
+    result = on_bigquery(sql, server, query, **{RUNS_ONCE: "true"} if once else {})
+    assert (server.applied, result == 500, server.faults) == (applied.split(), succeeds, []), sql.log
+    assert said in sql.log
+    assert "Storage" not in sql.log
+
+
+@pytest.mark.parametrize("faults", [(), ("lost",)])
+def test_a_stop_cancels_the_bigquery_job_without_listing_jobs(sql, faults):
+    server = BigQuery(*faults, on_poll=lambda: sql.attempt.send_signal(signal.SIGTERM))
+    log = on_bigquery(sql, server, "DELETE FROM d.t WHERE true")
+    assert (len(server.jobs), server.cancelled) == (1, list(server.jobs)), log
+
+
+def test_bigquery_reports_the_columns_of_a_table_in_a_hyphenated_project(sql):
+    server = BigQuery(result=ONE_COLUMN)
+    on_bigquery(sql, server, "INSERT", TABLE="my-shop.d.t", JOB_DESTINATION="sql://p/my-shop.d.t")
+    assert server.applied == ["INSERT", "SELECT * FROM `my-shop.d.t` WHERE 1 = 0"]
+    assert outputs_of(sql.host)["tables"]["sql://p/my-shop.d.t"]["columns"] == [{"name": "a", "type": ""}]
 
 
 @pytest.fixture(scope="module")

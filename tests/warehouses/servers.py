@@ -11,12 +11,17 @@ from urllib.parse import parse_qsl, urlsplit
 
 @contextmanager
 def serving(respond, tls=None):
-    """Yield the port of a server. respond(request, body) returns a status, bytes or JSON, and further headers."""
+    """Yield the port of a server. respond(request, body) returns a status, bytes or JSON, and further headers.
+
+    With the status None, the connection closes without a response.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             status, data, headers = respond(self, gzip.decompress(body) if body[:2] == b"\x1f\x8b" else body)
+            if status is None:
+                return
             data = data if isinstance(data, bytes) else json.dumps(data).encode()
             self.send_response(status)
             for header in {"Content-Length": len(data), **headers}.items():
@@ -116,6 +121,69 @@ class Snowflake:
             return None
         self.open = None
         return "090232"
+
+
+class BigQuery:
+    """The jobs API for a regional dataset and an account that cannot list jobs. Each statement commits by itself.
+
+    Args:
+        faults: each happens once, in this order. A pair of a verb and a reason fails the job at that statement,
+            "lost" drops the response to a new job, and any other text is the reason for rejecting the request.
+        on_poll: if given, jobs run until they are cancelled, and each request for their results calls it.
+    """
+
+    LOCATION = "europe-west3"
+
+    def __init__(self, *faults, result=None, on_poll=None):
+        self.faults, self.result, self.on_poll = list(faults), result or {}, on_poll
+        self.jobs, self.applied, self.cancelled = {}, [], []
+
+    def __call__(self, request, body):
+        url = urlsplit(request.path)
+        if url.path == "/token":
+            return 200, {"access_token": "t", "expires_in": 3600}, {}
+        kind, name, verb, *_ = *url.path.partition("/projects/shop/")[2].split("/"), "", ""
+        if not name:
+            return self._insert(json.loads(body)) if body and kind == "jobs" else self._error(403, "accessDenied")
+        if name not in self.jobs or dict(parse_qsl(url.query)).get("location") != self.LOCATION:
+            return self._error(404, "notFound")
+        job = self.jobs[name]
+        if verb == "cancel":
+            if job["status"]["state"] == "RUNNING":
+                self.cancelled.append(name)
+                job["status"] = {"state": "DONE", "errorResult": {"reason": "stopped", "message": "stopped"}}
+            return 200, {"job": job}, {}
+        if kind == "jobs":
+            return 200, job, {}
+        if error := job["status"].get("errorResult"):
+            return self._error(400, error["reason"].replace("rateLimit", "jobRateLimit"))
+        if self.on_poll:
+            self.on_poll()
+        done = {"jobComplete": job["status"]["state"] == "DONE", "jobReference": job["jobReference"]}
+        return 200, done | {"numDmlAffectedRows": "500"} | self.result, {}
+
+    def _insert(self, job):
+        name = job["jobReference"]["jobId"]
+        if name in self.jobs:
+            return self._error(409, "duplicate", f"Already Exists: Job shop:{self.LOCATION}.{name}")
+        fault = self.faults.pop(0) if self.faults else None
+        if isinstance(fault, str) and fault != "lost":
+            return self._error(403, fault)
+        self.jobs[name] = job
+        job["jobReference"]["location"] = self.LOCATION
+        job["status"] = {"state": "RUNNING"} if self.on_poll else self._execute(job, fault)
+        return None if fault == "lost" else 200, job | {"status": {"state": "RUNNING"}}, {}
+
+    def _execute(self, job, fault):
+        for statement in map(str.strip, job["configuration"]["query"]["query"].split(";")):
+            if isinstance(fault, tuple) and statement.startswith(fault[0]):
+                return {"state": "DONE", "errorResult": {"reason": fault[1], "message": fault[1]}}
+            self.applied.append(statement)
+        return {"state": "DONE"}
+
+    def _error(self, status, reason, message=None):
+        error = {"reason": reason, "message": message or reason}
+        return status, {"error": {"code": status, "message": error["message"], "errors": [error]}}, {}
 
 
 class ClickHouse:

@@ -11,7 +11,6 @@ from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, of_step, pool_of
 from agent.jobspec.jobspec import (
     WAIT_S_MIN,
-    HookRetrySpec,
     HookSpec,
     JobSpec,
     OnFailure,
@@ -137,8 +136,7 @@ def _sensor(job: JobSpec, position: int) -> SensorPlan:
 
 
 def _retry_of(job: JobSpec, spec: TaskSpec | HookSpec) -> RetrySpec:
-    own = spec.retry if isinstance(spec, HookSpec | StepSpec) else None
-    retry = own.over(job.behavior.retry) if isinstance(own, HookRetrySpec) else job.behavior.retry
+    retry = job.retry_of(spec)
     return retry if isinstance(spec, HookSpec) else with_no_retry(spec, retry)
 
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-import uuid
 from importlib import import_module
 from typing import Any, Final
 
 from ..reporting import warn
 from .alchemy import Other
-from .databases import WRITES, Count, drain
+from .bigquery import BigQuery
+from .databases import WRITES, Count
 from .percent import DoubledPercent
 from .script import WHOLE, Statement
 
@@ -136,41 +136,6 @@ class ClickHouse(DoubledPercent):
                 summary = summary or dict(zip((column[0] for column in cursor.description), row, strict=False))
         rows = int(summary.get("written_rows", 0))
         return Count(rows, written=True) if rows or statement.verb == "INSERT" else None
-
-
-class BigQuery(DoubledPercent):
-    """BigQuery. Its driver does not reveal the job of a statement that runs, so a label identifies it."""
-
-    _LABEL: Final = "prime_attempt"
-
-    def connect(self) -> None:
-        from google.cloud.bigquery import QueryJobConfig
-
-        super().connect()
-        self._client = self._connection._client  # noqa: SLF001 - as its dialect does
-        self._id = uuid.uuid4().hex
-        config = self._client.default_query_job_config or QueryJobConfig()
-        config.labels = {**config.labels, self._LABEL: self._id}
-        self._client.default_query_job_config = config
-
-    def cancel(self) -> None:
-        if self._cursor is None:
-            return
-        for state in ("running", "pending"):
-            for job in self._client.list_jobs(state_filter=state):
-                if getattr(job, "labels", {}).get(self._LABEL) == self._id:
-                    job.cancel()
-
-    def _run(self, statement: Statement) -> Any:
-        return super()._run(self._for_driver(statement))
-
-    def _count(self, cursor: Any, statement: Statement) -> Count | None:
-        """A change can have the columns of its table, without rows."""
-        if not cursor.description:
-            return super()._count(cursor, statement)
-        if rows := drain(cursor):
-            return Count(rows, written=False)
-        return Count(max(0, cursor.rowcount), written=cursor.rowcount > 0 or statement.verb in WRITES)
 
 
 BY_SCHEME: Final[dict[str, type[Other]]] = {

@@ -9,6 +9,7 @@ from typing import Final
 from prime._contract import OUTPUTS_BYTES_MAX, VALUE_ROOM
 
 from ..reporting import encode_outputs, say
+from .bigquery import BigQuery
 from .databases import Database, DuckDB, PostgreSQL, SQLite
 from .script import Statement
 
@@ -30,7 +31,10 @@ def outputs_with_table(database: Database, rows: int) -> dict[str, object]:
         return {"rows": rows}
     columns = []
     try:
-        columns = _columns(database, table) if _NAME.fullmatch(table) else []
+        if isinstance(database, BigQuery) and re.fullmatch(r"[\w.`-]+", table):  # project IDs contain hyphens
+            columns = _columns(database, f"`{table.replace('`', '')}`")
+        elif _NAME.fullmatch(table):
+            columns = _columns(database, table)
     except Exception as error:  # each driver has its own, and its text could show the URL
         say(f"the columns of {table} are not reported: {type(error).__name__}")
     outputs = {"rows": rows, "tables": {name: {"rows": rows, "columns": columns}}}
