@@ -25,7 +25,7 @@ def dropped_tables(before: Mapping[str, JobResources], after: Mapping[str, JobRe
     found = {}
     for name, old in before.items():
         new = after.get(name, JobResources())
-        if old != new and (dropped := set(_written(old)).difference(_written(new))):
+        if old != new and (dropped := set(written_tables(old)).difference(written_tables(new))):
             found[name] = sorted(dropped)
     return found
 
@@ -47,7 +47,7 @@ def abandoned_tables(
     rows = dict(_sharing_with(project, resources, alone))
     present = Writers(at_most=1)
     for key, row in rows.items():
-        present.add(key, _written(row))
+        present.add(key, written_tables(row))
 
     readers: dict[tuple[str, str], set[JobKey]] = {}
     for key, row in rows.items():
@@ -65,7 +65,8 @@ def _sharing_with(project: str, resources: Resources, alone: Collection[str]) ->
             yield (owner, name), row
 
 
-def _written(row: JobResources) -> tuple[str, ...]:
+def written_tables(row: JobResources) -> tuple[str, ...]:
+    """Return all resources that a job writes."""
     if row.destinations:
         return row.destinations
     return (row.destination,) if row.destination else ()

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 SQL: Final = "sql://"  # begins the name of a table in a database
+BIGQUERY: Final = "bigquery://"  # the same for the `bq2bq` plugin of Optimus
 DATE: Final = "*"  # a number that changes with the scheduled time
 WILDCARD: Final = "…"  # any text
 
@@ -17,3 +18,19 @@ def whole_name(name: str, project: str) -> str:
 def short_name(name: str, project: str) -> str:
     """Return the name of a resource as the jobs of a project can write it."""
     return name.removeprefix(f"{SQL}{project}/")
+
+
+class NameParts(NamedTuple):
+    """The parts of `sql://DATABASE/CATALOG.SCHEMA.TABLE` or `bigquery://CATALOG:SCHEMA.TABLE`; "" = omitted."""
+
+    database: str
+    catalog: str
+    schema: str
+    table: str
+
+
+def name_parts(name: str) -> NameParts:
+    """Split the name of a SQL or BigQuery table."""
+    database, _slash, path = name.partition("://")[2].rpartition("/")
+    parts = ["", "", *path.replace("`", "").replace(":", ".").rsplit(".", 2)]
+    return NameParts(database, *parts[-3:])

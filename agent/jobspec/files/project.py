@@ -25,6 +25,7 @@ KEEP_LOGS: Final = "logs.keep"  # how long agents keep the output of a project's
 POKE_INTERVAL: Final = "dependency.poke_interval"  # the time between two requests of an http dependency
 RETRY_COUNT: Final = "retry.count"  # the retries of jobs without `behavior.retry`
 RETRY_DELAY: Final = "retry.delay"  # the time between them
+BIGQUERY_PROJECT: Final = "bigquery.default_project"  # gives the tables of `sql` tasks their `bq2bq` names too
 SCHEDULER: Final = "scheduler"  # who runs the schedules of new jobs
 EXTERNAL: Final = "external"  # another scheduler, until they are enabled here
 SCHEDULERS: Final = ("prime", EXTERNAL)
@@ -152,6 +153,8 @@ def wrong_settings(config: Mapping[str, str]) -> dict[str, str]:
             seconds_of(config, key)
         except ValueError as error:
             wrong[key] = str(error)
+    if BIGQUERY_PROJECT in config and not _NAME.fullmatch(config[BIGQUERY_PROJECT]):
+        wrong[BIGQUERY_PROJECT] = f"expected a project ID such as my-shop, got {shorten(config[BIGQUERY_PROJECT])}"
     if SCHEDULER in config and _scheduler(config) not in SCHEDULERS:
         wrong[SCHEDULER] = f"expected {' or '.join(SCHEDULERS)}, got {shorten(config[SCHEDULER])}"
     return wrong

@@ -15,6 +15,7 @@ from typing import Final
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
+from agent.jobspec.files.project import BIGQUERY_PROJECT
 from agent.jobspec.instances import plugin_key, task_path, tasks_of
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
 from agent.jobspec.needed_ticks import past_kind
@@ -23,6 +24,7 @@ from agent.jobspec.render.compile import STEPS_MAX, Compiled, raw_config, render
 from agent.jobspec.render.declared_tables import Named, declared_tables, declares_tables
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_warnings import incremental_warnings
+from agent.jobspec.tables.sql_drivers import bigquery_name, driver_dialect
 from agent.jobspec.template import Budget
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template_lookups import MASK, TaskOutputs
@@ -156,7 +158,28 @@ def lasting_resources(
     if items:
         found = _with_all_values(found, trials, items, at)
     unknown = _unknown_names(trials, found, sources, values_known=bool(items))
-    return replace(found, problems=tuple(dict.fromkeys((*found.problems, *unknown))))
+    found = replace(found, problems=tuple(dict.fromkeys((*found.problems, *unknown))))
+    return _with_driver(trials, task, found, sources) if bundle.plugins[trials.spec.name].origin == "sql" else found
+
+
+def _with_driver(trials: _Trials, task: Compiled, found: Resources, sources: Sources) -> Resources:
+    """Add what follows from an `sql` task's database: BigQuery's names, and a warning if DIALECT is needed."""
+    config = {**task.environment, **task.secrets}
+    chosen = config.get("DIALECT", "").strip().lower()
+    dialect = chosen or driver_dialect(config)
+    if dialect and not chosen:
+        proper = _sources(trials.bundle, replace(task, environment={**task.environment, "DIALECT": dialect}))
+        if {name.lower() for name in proper.names} - {name.lower() for name in sources.names}:
+            text = f"prime misses tables in this query unless it is parsed as {dialect}; add `DIALECT: {dialect}`"
+            warning = _warning(trials.bundle, f"{task_path(trials.spec)}.config", text)
+            found = replace(found, problems=(*found.problems, warning))
+    project = trials.bundle.variables.get(BIGQUERY_PROJECT)
+    if not project or dialect != "bigquery":
+        return found
+    written = set(found.destinations or (found.destination,))
+    written |= {bigquery_name(name, config, project) for name in written}
+    reads = [read._replace(name=name) for read in found.reads if (name := bigquery_name(read.name, config, project))]
+    return replace(found, destinations=tuple(sorted(written - {""})), reads=tuple(sorted({*found.reads, *reads})))
 
 
 def _sources(bundle: Bundle, task: Compiled) -> Sources:

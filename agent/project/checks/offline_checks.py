@@ -216,7 +216,9 @@ def _in_graph(
     folder: Folder, project: str, jobs: Iterable[tuple[str, ParsedJob]], resources: Mapping[str, Resources]
 ) -> Iterator[Problem]:
     """Yield warnings about circles of jobs that read each other's tables, and about windows. resources: by path."""
+    from agent.lineage.near_misses import near_miss_warnings
     from agent.project.checks.window_waits import between_windows
+    from agent.project.resource_rows import resource_row
 
     named = {parsed.job.name: (path, parsed) for path, parsed in jobs if parsed.job is not None}
     graph = graph_of(
@@ -227,6 +229,11 @@ def _in_graph(
     for circle in graph.circles:
         yield Problem(named[circle.jobs[0][1]][0], 1, 1, "", circle.text(project), Severity.WARNING)
     yield from between_windows(folder, project, named, graph)
+    rows = {name: resource_row(resources[path]) for name, (path, _parsed) in named.items()}
+    scheduled = {name: name for name, (_path, parsed) in named.items() if parsed.job and parsed.job.schedule.text}
+    for name, text in near_miss_warnings(project, graph, {project: rows}, scheduled, scheduled).items():
+        path, parsed = named[name]
+        yield relocate(Problem(path, 1, 1, "task", text, Severity.WARNING), path, parsed.positions)
 
 
 def graph_of(project: str, jobs: Mapping[str, JobSpec], resources: Mapping[str, Resources]) -> JobGraph:

@@ -16,6 +16,8 @@ from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
 from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
+from agent.lineage.near_misses import near_miss_warnings
+from agent.lineage.partitions import family_key
 from agent.runtable.indexes import families
 from agent.service.jobs.dependencies import broken_circles, may_be_warned_of, missing_jobs
 from agent.service.jobs.dependency_plans import abandoned_warnings
@@ -43,7 +45,8 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     deployment = deployment.with_samples()
     unchanged = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
     blobs = {**deployment.blobs, **await _worth_checking(deployment, unchanged)}
-    return of_families + await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
+    near_misses = await _near_misses(deployment, [*deployment.blobs, *unchanged])
+    return of_families + near_misses + await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
 
 
 async def edit_warnings(deployment: Deployment) -> tuple[Problem, ...]:
@@ -68,6 +71,21 @@ async def _worth_checking(deployment: Deployment, unchanged: Collection[str]) ->
     names = [*may_be_warned_of(table, project, unchanged)]
     names += [name for name in unchanged if (project, name) in downstream]
     return await deployment.catalog.blobs_by_name(project, names)
+
+
+async def _near_misses(deployment: Deployment, readers: Collection[str]) -> tuple[Problem, ...]:
+    """Compare the tables of scheduled jobs. This needs only their rows, so it covers every unchanged job."""
+    table, project = deployment.table, deployment.project
+    own = table.rows.resources.get(project, {})
+    if not any(own[name].reads for name in own.keys() & readers):
+        return ()
+    visible = deployment.reach.jobs_of(table, project)
+    writers = {name: family_key(table, (project, name))[1] for name, job in visible.items() if job.interval}
+    resources = {owner: dict(some) for owner, some in table.rows.resources.items()}  # the table changes meanwhile
+    scheduled = writers.keys() & readers
+    found = await asyncio.to_thread(near_miss_warnings, project, table.graph, resources, scheduled, writers)
+    blobs = await deployment.catalog.blobs_by_name(project, list(found))
+    return tuple(warning_at(blob, "task", found[name]) for name, blob in blobs.items())
 
 
 async def _missing_upstreams(deployment: Deployment) -> Iterable[Problem]:
