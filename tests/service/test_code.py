@@ -200,6 +200,15 @@ def test_the_print_of_a_tree_is_the_same_with_every_python() -> None:
     )
 
 
+def test_only_a_lazy_import_shows_the_field_that_python_3_15_adds() -> None:
+    def printed(is_lazy: int) -> str:
+        fields = {"_fields": ("names", "is_lazy"), "names": [ast.alias("a")], "is_lazy": is_lazy}
+        return prints.of_tree(type("Import", (ast.AST,), fields)())
+
+    assert printed(0) == prints.of_tree(ast.parse("import a").body[0]) == "(Import names= (alias name= 'a' ) )"
+    assert printed(1) != printed(0)
+
+
 # -- SQL and scripts ---------------------------------------------------------------------------------------------------
 
 

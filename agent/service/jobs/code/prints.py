@@ -13,6 +13,7 @@ from agent.service.jobs.code.parsing import syntax_tree
 
 UNPARSABLE: Final = (SyntaxError, ValueError, RecursionError, MemoryError)  # such as the syntax of a newer Python
 _LAYOUT_FIELDS: Final = frozenset({"ctx", "kind", "type_comment", "type_ignores", "str"})  # of nodes
+_EAGER_IMPORT: Final = ("is_lazy", 0)  # Python 3.15 adds this field to ordinary imports
 _ACTION: Final = re.compile(r"\{\{.*?(?:\}\}|\Z)", re.DOTALL)
 _TEMPLATE_MARKS: Final = ("{{", "{%")  # in a comment too, they are rendered
 
@@ -69,7 +70,7 @@ def _add_words(value: object, words: list[str]) -> None:
         return
     words.append(f"({type(value).__name__}")
     for name, field in ast.iter_fields(value):
-        if field is None or name in _LAYOUT_FIELDS:
+        if field is None or name in _LAYOUT_FIELDS or (name, field) == _EAGER_IMPORT:
             continue
         members = [one for one in field if not is_filler(one)] if isinstance(field, list) else [field]
         if members:
