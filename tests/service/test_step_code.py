@@ -2,6 +2,7 @@
 
 import pytest
 
+from agent.service.jobs.code.sources import FileSet, Source
 from agent.service.jobs.code.work import changed_functions
 
 JOBS = """
@@ -37,11 +38,29 @@ FILES = {
 }
 
 
+def file_set(files):
+    return FileSet(Source(path, "", content, is_template=False) for path, content in files.items())
+
+
 def is_changed(path, before="", after=""):
     assert before in FILES.get(path, "")
     old = {name: text.encode() for name, text in FILES.items()}
     new = old | ({path: FILES[path].replace(before, after).encode()} if path in FILES else {})
-    return bool(changed_functions(["jobs:extract"], old, new, {path, path.rpartition("/")[0]} - {""}))
+    paths = {path, path.rpartition("/")[0]} - {""}
+    return bool(changed_functions(["jobs:extract"], file_set(old), file_set(new), paths))
+
+
+@pytest.mark.parametrize("manifest", ["pyproject.toml", "setup.py"])
+@pytest.mark.parametrize("root", ["libs/a.b", "libs/a.b/src", "libs/a.b/python"])
+def test_a_step_changes_with_a_local_package_that_it_imports(root, manifest):
+    old = {
+        "jobs.py": b"import common\ndef taxed(): return common.RATE\ndef other(): pass",
+        f"libs/a.b/{manifest}": b"",
+        f"{root}/common/__init__.py": b"from .rates import RATE",
+        f"{root}/common/rates.py": b"RATE = 7",
+    }
+    edit = {f"{root}/common/rates.py": b"RATE = 19"}
+    assert changed_functions(["jobs:taxed", "jobs:other"], file_set(old), file_set(old | edit), edit) == {"jobs:taxed"}
 
 
 @pytest.mark.parametrize(

@@ -132,8 +132,8 @@ class CodeComparison:
         functions = {kind.function for kind in kinds if kind.kind is Kind.FUNCTION}
         if not paths or not functions:
             return Edits(paths)
-        before = (await self._packed(old)).python
-        after = (await self._packed(new)).python
+        before = await self._packed(old)
+        after = await self._packed(new)
         return Edits(paths, await asyncio.to_thread(changed_functions, functions, before, after, paths))
 
     async def _changed_paths(self, old: Version, new: Version) -> set[str]:

@@ -15,7 +15,7 @@ from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.tables import dbt_models
 from agent.service.jobs.code import prints
-from agent.service.jobs.code.python_code import ROOTS, Imports, PythonFiles
+from agent.service.jobs.code.python_code import Imports, PythonFiles
 from agent.service.jobs.code.python_modules import ANY, ModuleParser, Statement
 from agent.service.jobs.code.sources import PYTHON, Sources
 from agent.service.jobs.code.sql_layout import normalized_sql
@@ -185,7 +185,7 @@ class Fingerprinter:
     def _of_dag(self, version: Version, dag: DagDescription) -> tuple[Section, ...]:
         """Return the code of a DAG. Its steps and params are generated, and differ between releases of prime."""
         folders = [source_of(dag["mounts"], folder) for folder in (dag["dags"], dag["plugins"]) if folder]
-        roots = [*ROOTS, *(f"{normpath(folder)}/" for folder in folders)]
+        roots = [*(f"{normpath(folder)}/" for folder in folders), *self.sources.package_roots]
         path = normpath(source_of(dag["mounts"], normpath(f"{dag['dags']}/{dag['file']}")))
         strings = set[str]()
         try:
@@ -206,7 +206,7 @@ class Fingerprinter:
         """Return the statements that a function needs, and the files that they name. In doubt, all files count."""
         if function not in self._functions:
             try:
-                files = PythonFiles(self.sources.python, self._parser)
+                files = PythonFiles(self.sources.python, self._parser, self.sources.package_roots)
                 statements = files.of_function(function, Imports.BY_NAME)
                 section = self._of_statements(statements)
                 path = files.path_of(function)

@@ -15,7 +15,7 @@ from typing import Final
 from agent.service.jobs.code.python_modules import ANY, Import, Module, ModuleParser, Statement
 
 WHOLE: Final = "<whole>"  # in place of a name: all statements of a file
-ROOTS: Final = ("", "src/")  # the folders in which a task finds modules
+_ROOTS: Final = ("", "src/")  # the folders in which a task finds modules
 
 Wanted = tuple[str, str]  # a path, and a global name in that file
 
@@ -30,11 +30,11 @@ class Imports(Enum):
 class PythonFiles:
     """The Python files of one version of a job. Its methods raise one of `prints.UNPARSABLE`."""
 
-    def __init__(self, files: Mapping[str, bytes | None], parser: ModuleParser, roots: Sequence[str] = ROOTS) -> None:
-        """files: by path; None = it is too large to be parsed."""
+    def __init__(self, files: Mapping[str, bytes | None], parser: ModuleParser, roots: Sequence[str] = ()) -> None:
+        """files: by path; None = it is too large to be parsed. roots: more folders with modules."""
         self._files = files
         self._parser = parser
-        self._roots = roots
+        self._roots = (*_ROOTS, *roots)
 
     def of_function(self, function: str, imports: Imports) -> dict[str, list[Statement]]:
         """Return by file the statements that a function (`module:name`) needs. An installed package has none."""
@@ -43,7 +43,7 @@ class PythonFiles:
 
     def path_of(self, function: str) -> str | None:
         """Return the file that defines a function (`module:name`), or None if it is in an installed package."""
-        return next(self._paths(function.partition(":")[0], ""), None)
+        return next(self._paths(function.partition(":")[0].replace(".", "/"), ""), None)
 
     def of_file(self, path: str) -> dict[str, list[Statement]]:
         """Return by file the statements of a file and of the modules that it imports."""
@@ -96,12 +96,11 @@ class PythonFiles:
         for place in module.setters.get(ANY, ()):
             for node in module.statements[place].imports:
                 if isinstance(node, ast.ImportFrom) and node.names[0].name == "*":
-                    starred = ".".join(_package_of(node, dirname(path)))
+                    starred = "/".join(_package_of(node, dirname(path)))
                     yield from ((other, name) for other in self._paths(starred, dirname(path)))
 
-    def _paths(self, module: str, folder: str) -> Iterator[str]:
-        """Yield the files that a module's name can mean: in one of the roots, or in the importer's folder."""
-        stem = module.replace(".", "/")
+    def _paths(self, stem: str, folder: str) -> Iterator[str]:
+        """Yield the files that a module (`a/b`) can mean: in one of the roots, or in the importer's folder."""
         for base in (*self._roots, f"{folder}/"):
             for path in (f"{base}{stem}.py", f"{base}{stem}/__init__.py"):
                 if path in self._files:
@@ -127,7 +126,7 @@ def _imported(node: Import, folder: str) -> Iterator[tuple[str, str]]:
     for alias in node.names:
         parts = package + alias.name.split(".")
         for length in range(1, len(parts) + 1):
-            module = ".".join(parts[:length])
+            module = "/".join(parts[:length])
             if length > len(package):
                 yield module, WHOLE
             elif length == len(package):

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 from pathlib import PurePosixPath
-from posixpath import basename, normpath
+from posixpath import basename, dirname, normpath
 from typing import Final, NamedTuple
 
 from agent.service.jobs.code import prints
@@ -18,6 +18,7 @@ _LANGUAGES: Final = {".sql": prints.of_sql, ".sh": prints.of_shell, ".bash": pri
 PARSED_SUFFIXES: Final = (PYTHON, *_LANGUAGES)
 _ONLY_SUFFIX: Final = re.compile(r"(?:\*\*/)?\*\.\w+|\.sql")  # f"{name}.sql" is an input, and f"{name}.csv" seldom
 _PATH_CHARACTERS_MAX: Final = 4096
+_MANIFESTS: Final = ("/pyproject.toml", "/setup.py")  # of a local package
 
 
 class Source:
@@ -84,6 +85,17 @@ class FileSet:
         return {path: file.parsed_content for path, file in self.files.items() if path.endswith(PYTHON)}
 
     @cached_property
+    def package_roots(self) -> list[str]:
+        """The folders in which the module names of local packages start, each with a final slash.
+
+        These are a package's own folder, its `src`, and any folder in it with a top-level import package.
+        """
+        local = tuple({f"{dirname(path)}/" for path in self.files if path.endswith(_MANIFESTS)})
+        packages = {dirname(path) for path in self.python if path.endswith("/__init__.py") and path.startswith(local)}
+        above = {f"{folder}/" for folder in set(map(dirname, packages)) - packages}
+        return sorted({*local, *(f"{folder}src/" for folder in local), *above})
+
+    @cached_property
     def data(self) -> _DataIndex:
         """The other files. A folder with Python is a package, whose name in a string means none of its files."""
         packages = {folder for path in self.python for folder in PurePosixPath(path).parents}
@@ -103,12 +115,14 @@ class Sources:
 
     Attributes:
         assets: the paths of the templates.
+        package_roots: as in `FileSet`.
     """
 
     def __init__(self, packed: FileSet, assets: FileSet) -> None:
         self._sets = packed, assets
         self.files = packed.files | assets.files
         self.assets = list(assets.files)
+        self.package_roots = packed.package_roots
 
     @cached_property
     def python(self) -> Mapping[str, bytes | None]:

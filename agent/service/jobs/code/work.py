@@ -7,7 +7,7 @@ and windows count, and an imported module counts as a whole.
 from __future__ import annotations
 
 import ast
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import NamedTuple
@@ -22,6 +22,7 @@ from agent.plugins import shipped
 from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import Imports, PythonFiles
 from agent.service.jobs.code.python_modules import ModuleParser
+from agent.service.jobs.code.sources import FileSet
 from agent.service.jobs.code.versions import Version
 from prime._contract import IMPORTS
 
@@ -95,17 +96,17 @@ def _without_operating_keys(task: TaskSpec) -> TaskSpec:
 
 
 def changed_functions(
-    functions: Collection[str], old: Mapping[str, bytes | None], new: Mapping[str, bytes | None], paths: Collection[str]
+    functions: Collection[str], old_files: FileSet, new_files: FileSet, paths: Collection[str]
 ) -> set[str]:
     """Return the functions (`module:name`) that have changed. If one cannot be parsed, any edit of Python counts.
 
-    Args:
-        old, new: the Python files, as for `PythonFiles`.
-        paths: all files and folders that differ.
+    paths: all files and folders that differ.
     """
+    old = old_files.python
+    new = new_files.python
     parser = ModuleParser()
-    before = PythonFiles(old, parser)
-    after = PythonFiles(new, parser)
+    before = PythonFiles(old, parser, old_files.package_roots)
+    after = PythonFiles(new, parser, new_files.package_roots)
     changed_data = _names_of_data(paths, [*old, *new])
 
     def has_changed(function: str) -> bool:
