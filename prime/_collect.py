@@ -132,6 +132,8 @@ def _failure(error: BaseException, root: Path, target: str) -> _Error:
     elif isinstance(error, SystemExit):
         message = f"the import has ended with sys.exit({error.code!r}); a jobs file must run to its end"
     elif isinstance(error, ModuleNotFoundError) and target.endswith(".py"):
+        if (root / "pyproject.toml").is_file():
+            message += "; to use a package or workspace member, add it to the dependencies of the root pyproject.toml"
         message += f"; {_DECLARE.format(str(error.name).partition('.')[0])}"
     elif missing := re.search(r"'prime' has no attribute '(\w+)'|import name '(\w+)' from 'prime'", message):
         message += f"; {equivalent('attribute', missing[1] or missing[2]) or 'see `prime help reference/python-api`'}"

@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.project import children
 from agent.project.children import ChildFailed
 from agent.project.kept_imports import Found, KeptImports
+from agent.project.local_packages import MANIFEST, local_packages
 from agent.project.sent_files import Packed, Packer
 from agent.util.text import listed
 
@@ -36,6 +37,8 @@ _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
 _ADD_FILES: Final = "add the missing files to the `files` argument"
+_MOVE_INSIDE: Final = "move it into the project, or build it with `uv build --wheel -o wheels` and `uv add` the wheel"
+_PREINSTALLED: Final = re.compile(r"\bINSTALL\W+(?i:false)")  # in a config
 _FAILURES: Final = (ChildFailed, OSError, UnicodeError)
 _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
@@ -84,13 +87,16 @@ class _Packages:
 
     requirements: str = ""
     texts: Mapping[str, str] = field(default_factory=dict)
+    local: Mapping[str, Packed] = field(default_factory=dict)  # the archives of the local packages, by path
+    unsent: Sequence[str] = ()  # a message for each local package that cannot be uploaded
 
     @property
     def are_assets(self) -> bool:
         return self.requirements == PACKAGES_ASSET
 
     def warnings(self) -> Iterator[str]:
-        """Warn if one of prime's own packages would come from PyPI, where anyone could publish under its name."""
+        """Warn about missing local packages, and if one of prime's own would come from PyPI, which is open to all."""
+        yield from self.unsent
         declaration = self.texts.get(self.requirements, "")
         may_name_source = "tool.uv" in declaration or "uv.toml" in self.texts
         if not may_name_source and (found := _OWN_PACKAGE.search(declaration)):
@@ -210,6 +216,7 @@ class Importer:
         inherited: Mapping[str, str],
     ) -> None:
         key = _key(file, text, namespaces, packages := self._packages(file, text))
+        result.read += [name for archive in packages.local.values() for name in archive.listing.files]
         found = self._known(key) or self._import(file, packages, namespaces)
         child = found.result
         proven = len(found.importable)
@@ -219,6 +226,8 @@ class Importer:
         for job in jobs:
             _drop_unread_defaults(job, inherited)
         result.jobs = [_defined(file, job, packages) for job in jobs]
+        if not _PREINSTALLED.search(inherited.get("", "")):
+            result.jobs = [_with_local_packages(job, packages, entries) for job in result.jobs]
         result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in child["warnings"]]
         result.warnings += [Problem(file, 1, 1, "", text, Severity.WARNING) for text in packages.warnings()]
         if not result.problems:
@@ -232,17 +241,29 @@ class Importer:
         text = text.replace("\r\n", "\n")
         project = self._texts("pyproject.toml", "uv.lock", "uv.toml")
         if block := _BLOCK.search(text):
-            _declared(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
+            document = _declaration(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
             lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
-            return _Packages(PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
+            return self._with_local(file, document, PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
         if re.search(r"(?m)^# /// script$", text):
             raise ChildFailed("the `# /// script` block is not closed; begin each line with `# `, and add `# ///`")
         if re.search(r"(?m)^\s*\[project\]", project.get("pyproject.toml", "")):
-            declared = _declared("pyproject.toml", project["pyproject.toml"])
+            document = _declaration("pyproject.toml", project["pyproject.toml"])
+            declared = document.get("project", document)
             needs_python = declared.get("requires-python", _ANY_PYTHON) != _ANY_PYTHON
             if needs_python or declared.get("dependencies") or declared.get("dynamic"):  # else no index is needed
-                return _Packages("pyproject.toml", project)
+                return self._with_local(file, document, "pyproject.toml", project)
         return _Packages()
+
+    def _with_local(self, file: str, document: Mapping[str, Any], name: str, texts: Mapping[str, str]) -> _Packages:
+        """Return the packages that a document declares, including the local ones."""
+        try:
+            paths = local_packages(self._root, document, is_locked="uv.lock" in texts)
+        except (AttributeError, TypeError):  # a value has the wrong type, which uv reports with its line
+            paths = []
+        outside = [path for path in paths if path.startswith(("..", "/"))]
+        local, messages = self._packer.pack(file, [path for path in paths if path not in outside])
+        messages += [f"{path}: it is outside the project; {_MOVE_INSIDE}" for path in outside]
+        return _Packages(name, texts, local, [f"tasks do not get the local package {text}" for text in messages])
 
     def _texts(self, *names: str) -> dict[str, str]:
         return {name: path.read_text("utf-8") for name in names if (path := self._root / name).is_file()}
@@ -256,8 +277,12 @@ class Importer:
             (scratch / "in").mkdir()
             for name, text in packages.texts.items():
                 (scratch / "in" / name).write_text(text, "utf-8")
+            children.copy_files(self._packer, MANIFEST, packages.local, scratch / "in")
             config = {"REQUIREMENTS": packages.requirements} if packages.requirements else {}
-            python = children.interpreter(scratch, config)
+            try:
+                python = children.interpreter(scratch, config)
+            except ChildFailed as error:
+                raise ChildFailed("; ".join(packages.unsent) or str(error)) from None
             if not Path(python[0]).is_relative_to(scratch):  # it is there if the user has no cache
                 self._pythons[key] = python
             return python
@@ -320,7 +345,8 @@ class Importer:
 
 def _key(file: str, text: str, namespaces: Sequence[str], packages: _Packages) -> object:
     """Return what decides the result of an import, beside the variables and the files that it reads."""
-    return file, text, tuple(namespaces), tuple(packages.texts.items())
+    local = tuple(archive.digest for archive in packages.local.values())
+    return file, text, tuple(namespaces), tuple(packages.texts.items()), local
 
 
 def _cores() -> int:
@@ -338,7 +364,7 @@ def _scratch() -> Iterator[Path]:
         yield Path(name).resolve()
 
 
-def _declared(file: str, declaration: str) -> Mapping[str, Any]:
+def _declaration(file: str, declaration: str) -> Mapping[str, Any]:
     """Return the keys of a declaration of packages in TOML. Raises ChildFailed, also if it requires `prime`."""
     import tomllib
 
@@ -351,7 +377,7 @@ def _declared(file: str, declaration: str) -> Mapping[str, Any]:
     if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
         why = "that name belongs to an unrelated project on PyPI; remove it, because tasks get `prime` from the agent"
         raise ChildFailed(f"{file} requires the prime package, but {why}")
-    return declared
+    return document
 
 
 def _collect(python: Sequence[str], folder: Path, scratch: Path, *arguments: str) -> Any:
@@ -386,12 +412,30 @@ def _drop_unread_defaults(job: dict[str, Any], inherited: Mapping[str, str]) -> 
             param.pop("template_default", None)
 
 
+def _configs(spec: Mapping[str, Any]) -> list[dict[str, Any]]:
+    tasks = spec["steps"].values() if "steps" in spec else [spec["task"]]
+    return [task["config"] for task in tasks if isinstance(task.get("config"), dict)]
+
+
+def _with_local_packages(job: Defined, packages: _Packages, entries: Callable[[Defined], Iterable[str]]) -> Defined:
+    """Add local packages to the `files` of a job that installs them, unless the job lists their files itself."""
+    configs = _configs(job.spec) if job.modules else []
+    installed = [one.get("REQUIREMENTS") for one in configs if str(one.get("INSTALL")).lower() != "false"]
+    if not packages.local or packages.requirements not in installed:
+        return job
+    sent = [entry for entry in entries(job) if not entry.startswith(".")]
+    missing = [path for path in packages.local if not any(map(Path(path, MANIFEST).is_relative_to, sent))]
+    files = [*job.files, *missing]
+    files = [one for one in files if one.startswith("./") or {*map(str, Path(one).parents)}.isdisjoint(missing)]
+    spec = {**job.spec, "files": files}  # without the entries inside a package, because entries must not overlap
+    return replace(job, spec=spec, text=as_yaml(spec), files=tuple(files))
+
+
 def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
     """Return a job of the child's result, with the files and packages of its functions."""
     spec = job["spec"]
     assets = job["assets"]
-    tasks = (spec["steps"].values() if "steps" in spec else [spec["task"]]) if job["modules"] else ()
-    configs = [task["config"] for task in tasks if isinstance(task.get("config"), dict)]
+    configs = _configs(spec) if job["modules"] else []
     needed: Collection[str] = job["files"]
     if packages.requirements and (configs := [config for config in configs if "REQUIREMENTS" not in config]):
         for config in configs:

@@ -22,6 +22,8 @@ from agent.project.sent_files import Packer
 def test_only_a_dependency_without_a_source_is_warned_of(tmp_path, monkeypatch, dependency, more, is_warned):
     monkeypatch.setenv(INTERPRETER, sys.executable)  # nothing is installed
     (tmp_path / "pyproject.toml").write_text(f'[project]\nname = "a"\ndependencies = ["{dependency}"]\n{more}')
+    (tmp_path / "vendor").mkdir()
+    (tmp_path / "vendor/setup.py").touch()
     text = "import prime\n\n@prime.job()\ndef load(): ...\n"
     (tmp_path / "jobs.py").write_text(text)
     found = Importer(tmp_path, Packer(tmp_path)).load("jobs.py", text, [""], lambda _job: ())
