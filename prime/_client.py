@@ -43,10 +43,14 @@ class RequestFailed(Exception):
 
 
 class RunFailed(Exception):
-    """A run finished without a return value. `run` holds its API representation."""
+    """A run finished without a return value. `run` holds its API representation.
 
-    def __init__(self, message: str, run: dict[str, Any] | None = None) -> None:
+    `error` is a failed run's exception or `prime.Fail` message. It is None inside a task, which may not read logs.
+    """
+
+    def __init__(self, message: str, run: dict[str, Any] | None = None, error: str | None = None) -> None:
         super().__init__(message)
+        self.error = error
         self.run = run or {}
 
 
@@ -182,13 +186,15 @@ class Client:
 
     def _read(self, run_id: str, timeout_s: float | None, *, exact: bool) -> Any:
         path = f"runs/{quote(run_id, safe='')}"
-        run = self._wait(path, time.monotonic() + (float("inf") if timeout_s is None else timeout_s))
+        answer = self._wait(path, time.monotonic() + (float("inf") if timeout_s is None else timeout_s))
+        run = answer["run"]
         if not run["finished_at"]:
             raise TimeoutError(f"the run {run_id} of {run['job']} is still {run['state']}")
         if run["state"] == "skipped":
             return None
         if run["state"] != "success":
-            raise RunFailed(f"the run {run_id} of {run['job']} is {run['state']}; see `prime run show {run_id}`", run)
+            message = f"the run {run_id} of {run['job']} is {run['state']}; see `prime run show {run_id}`"
+            raise RunFailed(message, run, answer.get("error"))
         if (task := _last_task(run)) is None:
             return _values.decode({})
         if task["state"] != "success":  # a skipped last step
@@ -229,19 +235,19 @@ class Client:
                 raise RunFailed(f"the value of the run {run['id']} is not available: {error}", run) from error
 
     def _wait(self, path: str, until_s: float) -> dict[str, Any]:
-        """Return a run when it has ended, or at a time. A task lends its slot meanwhile, which the run may need."""
+        """Return the response of `/wait` when a run has ended, or at a time. A task lends its slot meanwhile."""
         is_lent = False
         wait_s = QUICK_S
         while True:
             wait_s = max(0.0, min(wait_s, until_s - time.monotonic()))
-            run: dict[str, Any] = self.request(f"{path}/wait?timeout={wait_s:.3f}")["run"]
-            if run["finished_at"] or time.monotonic() >= until_s:
+            answer: dict[str, Any] = self.request(f"{path}/wait?timeout={wait_s:.3f}")
+            if answer["run"]["finished_at"] or time.monotonic() >= until_s:
                 break
             wait_s = WAIT_S
             is_lent = (self._in_task and _lend_slot(self, "waiting")) or is_lent  # another thread may have taken it
         if is_lent:
             _take_slot(self)
-        return run
+        return answer
 
     def request(self, path: str, body: Any = None, *, method: str = "", key: str = "") -> Any:
         """Send a request to a path under /api/v1 and return the JSON response. Raises RequestFailed.

@@ -58,6 +58,7 @@ RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"  # which of them belong to the ste
 COPY_FOLDER: Final = ".prime-job"  # beside `in/`: has the copy of it in which some Python tasks start
 STATE_FILE: Final = ".state.json"  # in `in/` of a job with `state`: what its run has loaded
 OUTPUTS_FILE: Final = "outputs.json"  # in `out/`
+ERROR_FILE: Final = ".error"  # in `out/`: the exception that has ended a function
 KEPT_MARK: Final = ".prime-mark"  # in a kept folder
 
 # -- exit codes --------------------------------------------------------------------------------------------------------
@@ -88,6 +89,7 @@ DATA_MAGIC: Final = b"#prime-data "  # begins the line of `_data_report.py`, bef
 DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: its warning about files that it left
 KILLED_FACT: Final = "killed_processes"  # among those facts: the programs that still ran when the task exited
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
+ERROR_FACT: Final = "error"  # among the facts of an attempt: its masked ERROR_FILE. Views omit it
 DROPPED: Final = "dropped"
 COMPLETE: Final = "complete"
 STATE_KEY: Final = "_state"  # the output with the changes of the state

@@ -30,6 +30,7 @@ from agent.service.schedules.status import ScheduleStatus
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 from consensus.messages import NONE
+from prime._contract import ERROR_FACT
 
 Report = InstanceStarted | InstanceEnded
 
@@ -184,7 +185,7 @@ def _attempt(row: Attempt) -> r.AttemptView:
         started_at=maybe(row.started_at_ms),
         finished_at=maybe(row.finished_at_ms),
         stop_wanted=row.stop_wanted,
-        facts=row.facts,
+        facts={name: text for name, text in row.facts.items() if name != ERROR_FACT},  # tasks may not read it
         outputs=row.outputs,
         waited=row.waited,
         lends_slot=row.open and row.slot is not Slot.TAKEN,

@@ -216,7 +216,15 @@ class Values:
         offset, size = span_of(header, blob, position)
         if header.url:
             yield blob_of(Header(url=header.url, offset=offset, size=size, hash=hash_of(header, blob, position)))
-        elif header.held is None:
+        else:
+            async for piece in self.part(blob, offset, size):
+                yield piece
+
+    async def part(self, blob: bytes, offset: int, size: int) -> AsyncIterator[bytes]:
+        """Yield a range of the file of a value that is neither gone nor in a store. Raises as `content`."""
+        header = header_of(blob)
+        assert header is not None
+        if header.held is None:
             yield blob[offset : offset + size]
         else:
             async for piece in self._range(header.held, offset, size, []):

@@ -56,7 +56,7 @@ from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.exit_waiters import pause
 from executors.given import NAME as GIVEN
-from prime._contract import COMPLETE, DROPPED, OUTPUTS_FACT
+from prime._contract import COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT
 from prime._dag_contract import ASKS
 
 log = logging.getLogger(__name__)
@@ -511,6 +511,7 @@ class AttemptRunner:
             collected = await self._stored(collected.large, collected.note, run)
         elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
             collected = CollectedOutputs.gone("its process has ended without returning one")
+        reported = {ERROR_FACT: collected.error} if collected.error and note.reason == Reason.EXIT_CODE else {}
         dropped = collected.dropped or note.facts.get(OUTPUTS_FACT) == DROPPED  # a pod can lose them too
         try:
             if note.reason is None:
@@ -522,7 +523,7 @@ class AttemptRunner:
         if collected.report is not None and collected.data is not None:
             collected = await self._with_report(collected.report, collected.data, collected.note, run)
         message = "; ".join(text for text in (note.message, collected.note) if text)
-        fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else {}
+        fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else reported
         return msgspec.structs.replace(
             note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact | attempt.log_facts
         )

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -161,15 +163,30 @@ async def _value(request: web.Request, asked: ValueQuery) -> web.StreamResponse:
         return web.Response(body=blob, content_type=BYTES_TYPE)
     if asked.position is not None and asked.position >= len(header.items or ()):
         raise Refusal("invalid", f"query: the value of {asked.instance} has no element {asked.position}", 400)
+    size = span_of(header, blob, asked.position)[1] if header.held else None
     pieces = context.worker.values.content(blob, asked.position)
+    return await streamed(request, pieces, {"Content-Type": BYTES_TYPE}, size)
+
+
+@contextmanager
+def reading_values() -> Iterator[None]:
+    """Turn the errors of reading a value into refusals."""
     try:
-        first = await anext(pieces, b"")
+        yield
     except ValueGone as error:
         raise Refusal("gone", str(error), 410) from error
     except BlobError as error:
         raise Refusal("unavailable", str(error), 503, retry_after_s=1) from error
-    response = web.StreamResponse(headers={"Content-Type": BYTES_TYPE})
-    response.content_length = span_of(header, blob, asked.position)[1] if header.held else len(first)
+
+
+async def streamed(
+    request: web.Request, pieces: AsyncIterator[bytes], headers: dict[str, str], size: int | None
+) -> web.StreamResponse:
+    """Send the pieces of a value as they are read. size: None if there is only one piece."""
+    with reading_values():
+        first = await anext(pieces, b"")
+    response = web.StreamResponse(headers=headers)
+    response.content_length = len(first) if size is None else size
     await response.prepare(request)
     await response.write(first)
     try:

@@ -368,6 +368,21 @@ class RunAnswer(View, frozen=True):
     meta: MetaView
 
 
+class RunWaitAnswer(RunAnswer, frozen=True):
+    """A run. `error`: why it failed, such as its exception, with secrets masked. Null unless it has failed."""
+
+    error: str | None = None
+
+
+class ChildRunView(View, frozen=True):
+    """An active run that a task of another run started."""
+
+    id: str
+    project: str
+    job: str
+    state: str
+
+
 class RunWindowView(View, frozen=True):
     """The span of data that a run covers, `end` excluded."""
 
@@ -383,6 +398,7 @@ class RunDetailAnswer(RunAnswer, frozen=True):
     - `events`: its notifications, newest first.
     - `events_forgotten`: whether there were notifications of its end that are no longer stored.
     - `replaced_by`: the newer run of its tick, null if there is none.
+    - `children`: the active runs that its tasks started.
     """
 
     params: dict[str, Any] | None
@@ -390,6 +406,7 @@ class RunDetailAnswer(RunAnswer, frozen=True):
     events_forgotten: bool
     window: RunWindowView | None = None
     replaced_by: str | None = None
+    children: list[ChildRunView] = []
 
 
 class AcceptedAnswer(View, frozen=True):
@@ -481,7 +498,7 @@ class ExplanationView(View, frozen=True):
     """Why an instance is in its state (P11).
 
     - `stalled`: the state of its running attempt cannot be seen, because of its agent or its engine.
-    - `exception`: the Python exception that ended it, if it is the instance that made the run fail. Otherwise "".
+    - `exception`: if it made the run fail: its Python exception, or its cause if that is not its last line of output.
     """
 
     instance: str
@@ -533,6 +550,7 @@ class ExplainAnswer(View, frozen=True):
     - `progress`: what the run does now, like `state` in `RecentRunView`. Null if it has ended.
     - `outlook`: its root cause and expected end. Null if it has succeeded.
     - `trigger`: the event that has started it, with its key and the beginning of its body. Null for other runs.
+    - `error`: as in `RunWaitAnswer`.
     """
 
     run: RunView
@@ -544,6 +562,7 @@ class ExplainAnswer(View, frozen=True):
     outlook: OutlookView | None = None
     trigger: str | None = None
     grouped_gates: list[GateExplanationView] = []
+    error: str | None = None
 
 
 class RunsQuery(ReadQuery, frozen=True):

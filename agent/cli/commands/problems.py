@@ -564,7 +564,7 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
             unit = _unit([ticks], ticks["count"])
             period = f"{count(ticks['count'], unit)} since {_first_day(ticks) or when(ticks['first'])}"
         subject = f"{formatting.cell(ticks['job'])} ({period})"
-        output = f": {formatting.cell(formatting.error_line(root))}" if root["output"] else ""
+        output = f": {formatting.cell(error)}" if (error := formatting.error_line(root)) else ""
         closed = "; it is not listed as missing, but has no data" if ticks["closed"] else ""
         formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):

@@ -185,9 +185,23 @@ def _show_reruns(client: api.Client, run: api.RunView) -> None:
             formatting.sentence(f"{one['instance']}: {one['why']}")
 
 
+def _show_error(client: api.Client, run_id: str) -> None:
+    if error := client.get(("runs", run_id, "explain")).get("error"):
+        formatting.sentence(f"cause: {formatting.cell(error)}")
+
+
+def _show_children(run_id: str, children: list[api.ChildRunView]) -> None:
+    if children:
+        formatting.table(["CHILD RUN", "JOB", "STATE"], [(one["id"], one["job"], one["state"]) for one in children])
+        formatting.note(f"note: to cancel this run's active children too, run `prime run cancel {run_id} --children`")
+
+
 def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
     formatting.show_run(response["run"], response["params"], response.get("window"), show_usage)
     _show_reruns(client, response["run"])
+    if response["run"]["state"] == "failed":
+        _show_error(client, response["run"]["id"])
+    _show_children(response["run"]["id"], response.get("children", []))  # older agents send none
     if any(attempt["outputs"] for instance in response["run"]["instances"] for attempt in instance["attempts"]):
         try:
             show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])
@@ -322,21 +336,48 @@ assume_stopped_option = click.option(
 @run.command(epilog=IDS)
 @run_argument
 @click.option("--teardown", is_flag=True, help="Stop its teardown hooks too.")
+@click.option("--children", is_flag=True, help="Also cancel the active runs that its tasks started, and theirs.")
 @reason_option
 @assume_stopped_option
 @format_option
 @on_a_run
-def cancel(client: api.Client, run_id: str, teardown: bool, reason: str, assume_stopped: bool) -> None:  # noqa: FBT001
+def cancel(
+    client: api.Client, run_id: str, *, teardown: bool, children: bool, reason: str, assume_stopped: bool
+) -> None:
     """Cancel a run or a pipeline. Running attempts are stopped first; then the teardown hooks run."""
     body: api.CancelBody = {"assume_stopped": assume_stopped, "teardown": teardown}
-    if pipelines.is_pipeline(run_id):
-        pipelines.show_change(
-            client.post(("pipelines", run_id, "cancel"), with_reason(body, reason)), "is being cancelled"
-        )
+    body = with_reason(body, reason)
+    if children:
+        pipelines.only_runs(run_id, "cancel --children")
+        runs = _cancel_with_children(client, run_id, body)
+        lines = [f"{one['id']} of {one['job']} is being cancelled: {one['state']}" for one in runs]
+        formatting.output({"runs": runs}, "\n".join(lines) or f"{run_id} has ended, and has no active children")
         return
-    response = client.post(("runs", run_id, "cancel"), with_reason(body, reason))
+    if pipelines.is_pipeline(run_id):
+        pipelines.show_change(client.post(("pipelines", run_id, "cancel"), body), "is being cancelled")
+        return
+    response = client.post(("runs", run_id, "cancel"), body)
     others = " with its whole batch" if response["run"].get("batch") else ""
     _after(response, f"is being cancelled{others}")
+    if not formatting.wants_document():
+        _show_children(response["run"]["id"], client.get(("runs", run_id)).get("children", []))
+
+
+def _cancel_with_children(client: api.Client, run_id: str, body: api.CancelBody) -> list[api.RunView]:
+    """Cancel a run and its descendants, and return those that had not ended. Parents are cancelled first."""
+    cancelled = []
+    pending = [run_id]
+    for one in pending:  # grows in the loop
+        try:
+            cancelled.append(client.post(("runs", one, "cancel"), body)["run"])
+        except Refused as error:
+            if error.code != "run_final":
+                raise
+        detail = client.get(("runs", one), consistent=True)
+        if "children" not in detail:
+            fail("this agent's release cannot list child runs; cancel them by ID, or ask an upgraded agent", REFUSED)
+        pending += [child["id"] for child in detail["children"]]
+    return cancelled
 
 
 @run.command(epilog=IDS)

@@ -183,7 +183,10 @@ def exact(text: str, *, err: bool = False) -> None:
 
 def error_line(failure: Mapping[str, Any]) -> str:
     """Return the exception of a failure, or else the last line of its output. Older agents send no exception."""
-    return str(failure.get("exception") or failure["output"])
+    exception = failure.get("exception")
+    if exception and exception in failure.get("why", ""):  # such as a timeout
+        return ""
+    return str(exception or failure["output"])
 
 
 def file_text(text: str | None) -> str:
@@ -358,7 +361,7 @@ def exceptions(response: api.ExplainAnswer, without: Container[str | None] = ())
     return [
         f"{one['instance']}: {cell(one['exception'])}"
         for one in response["explanations"]
-        if one.get("exception") and one["exception"] not in without  # older agents send none
+        if one.get("exception") and one["exception"] not in without and one["exception"] not in one["why"]
     ]
 
 

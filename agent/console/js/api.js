@@ -236,11 +236,12 @@ export const post = (path, body = {}) => call("POST", `/api/v1${path}`, body);
  */
 export const postOnce = (path, body) =>
   call("POST", `/api/v1${path}`, body, { "Idempotency-Key": crypto.randomUUID?.() ?? String(Math.random()).slice(2) });
-/** Return a response as a file. @param {string} path @returns {Promise<Blob>} */
+/** Return a response as a file. @param {string} path @returns {Promise<File>} */
 export async function download(path) {
   const response = await ask(base, `/api/v1${path}`, { headers: headers({ Accept: "text/plain" }) }, 30_000);
   if (!response.ok) throw await problemOf(response);
-  return response.blob();
+  const name = response.headers.get("Content-Disposition")?.split("UTF-8''")[1] ?? "";
+  return new File([await response.blob()], decodeURIComponent(name));
 }
 /** The part of a path that names something. @param {string} name */
 export const part = encodeURIComponent;

@@ -1,8 +1,8 @@
 // The tabs of a run: its log, code, rendered files, outputs, the changes since the last success, and notes.
-import { Problem, get, post } from "./api.js";
+import { Problem, download, get, post, query } from "./api.js";
 import { say } from "./dialogs.js";
 import { actionButton, draw, el, linkButton, own, roving } from "./dom.js";
-import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
+import { SECOND, bytes, clipped, count, sentence, time, withCommands } from "./format.js";
 import { isPassenger, labels } from "./items.js";
 import { readRunState, runState, stateHooks } from "./job-state.js";
 import { asText, stringify } from "./json.js";
@@ -94,7 +94,8 @@ export function tabsView(log, code) {
           showMore(() => (state.most += PAGE)),
         ),
     ];
-    return (tab === "diff" ? differences : tab === "files" ? files : outputs)(state.data, paged, named);
+    if (tab === "outputs") return outputs(state.data, paged, named, explained.run.id);
+    return (tab === "diff" ? differences : files)(state.data, paged, named);
   }
   return {
     show,
@@ -253,8 +254,22 @@ function described({ type, size, length, shape, columns, url, gone }) {
       ),
   ];
 }
-/** @param {Schemas["OutputsAnswer"]} data @param {Pager} paged @param {(name: string) => string} named */
-function outputs(data, paged, named) {
+/** Download a result. A plain link could not send the token. @param {string} run @param {string} instance */
+async function saveResult(run, instance) {
+  try {
+    const file = await download(`/runs/${run}/result${query({ instance })}`);
+    const link = el("a", { href: URL.createObjectURL(file), download: file.name || `${run}-${instance}.json` });
+    link.click();
+    setTimeout(() => URL.revokeObjectURL(link.href), SECOND);
+  } catch (error) {
+    say(`Could not download the result: ${/** @type {Error} */ (error).message}`);
+  }
+}
+/**
+ * @param {Schemas["OutputsAnswer"]} data @param {Pager} paged @param {(name: string) => string} named
+ * @param {string} run
+ */
+function outputs(data, paged, named, run) {
   const some = data.outputs.filter((one) => one.value || Object.keys(one.outputs).length);
   if (!some.length) return quiet("None");
   return paged(
@@ -266,6 +281,10 @@ function outputs(data, paged, named) {
         { key: one.instance },
         el("h3", {}, named(one.instance)),
         one.value && described(one.value),
+        ["run", "agents"].includes(one.value?.place ?? "") &&
+          !one.value?.gone &&
+          !one.value?.shape &&
+          linkButton("Download result", () => saveResult(run, one.instance)),
         Object.keys(one.outputs).length > 0 &&
           !one.value?.columns.length &&
           el("pre", { tabindex: 0, class: "json" }, stringify(one.outputs, 2)),

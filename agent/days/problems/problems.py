@@ -308,7 +308,8 @@ def _selected_roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Se
     roots = []
     for number, group in survey.group_of.items():
         cause = general_cause(survey.graph, number)
-        has_text = text and any(text in f"{cause.why}: {line}".casefold() for line in (cause.output, cause.exception))
+        lines = (cause.output, cause.exception, cause.group_line)
+        has_text = text and any(text in f"{cause.why}: {line}".casefold() for line in lines)
         if has_text or group.is_selected(number, ids):
             roots.append(number)
         yield

@@ -25,7 +25,9 @@ LEFT_OUT: Final = {
     "transfer": "needs a second agent, and reads no job or run",
     "resumeCluster": "needs a restored cluster; it changes every schedule and run, about as `acceptClock` does",
     "submitEvent": "needs the secret of a webhook; it reads one job, and does less than `submitRun`",
-    **dict.fromkeys(("runInputs", "runValue"), "needs the run of a Python function, and reads only that run"),
+    **dict.fromkeys(
+        ("runInputs", "runValue", "runResult"), "needs the run of a Python function, and reads only that run"
+    ),
     "showTableSql": "needs a run of dbt; it reads the runs of one job, and one file in a thread",
     "showRunSql": "needs a run of dbt; it reads that run, and one file in a thread",
     "airflowLogin": "reads one token, as every request does",

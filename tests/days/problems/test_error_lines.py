@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-from agent.days.problems.survey.error_lines import LENGTH_MAX, exception_in
+from agent.days.problems.survey.error_lines import exception_in, later_error
+from agent.util.error_text import LENGTH_MAX
 from prime._contract import NO_RETRY
 
 PRELUDE = """\
@@ -51,3 +52,21 @@ def test_a_function_keeps_its_whole_message_and_the_reason_of_prime_fail():
     assert exception_in(f"{traceback}Bad: one two\n\r50%\n", 1) == "Bad: one two"
     assert exception_in(f"{traceback}on purpose\n\r50%\n", NO_RETRY) == "on purpose"
     assert exception_in(f"{traceback}on purpose\n", NO_RETRY) == ""
+
+
+FRAMES = 'Traceback (most recent call last):\n  File "job.py", line 1, in {}\n    read()\nOSError: no cache\n'
+
+
+@pytest.mark.parametrize(
+    ("stderr", "later_stdout", "expected"),
+    [
+        ("WARNING: continuing\n" + FRAMES.format("read"), "17 rows have no customer\n", "17 rows have no customer"),
+        ("WARNING: continuing\n" + FRAMES.format("read"), "", ""),
+        (FRAMES.format("<module>"), "buffered: 0 errors, 0 failed\n", ""),
+        ("connecting\n", "ERROR: no such table\n", "ERROR: no such table"),
+        ("no rows\n", "loading\n", ""),
+        ("fatal: no such host\n", "the export failed\n", ""),
+    ],
+)
+def test_a_later_line_of_stdout_is_the_cause_only_if_it_explains_more(stderr, later_stdout, expected) -> None:
+    assert later_error(stderr, f"ERROR: an earlier line\n{stderr}{later_stdout}", 1) == expected

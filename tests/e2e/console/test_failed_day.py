@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import chdir
 from pathlib import Path
@@ -111,3 +112,6 @@ def test_a_failed_day_has_one_date_and_one_state_everywhere(
     page.locator(".runs tbody tr", has_text="Sun 7 Jan").get_by_role("link", name="orders").click()
     page.get_by_role("tab", name="Outputs").click()
     expect(page.locator(".value")).to_have_text(re.compile(r"^list.*, 2 items, \d+ bytes$"))
+    with page.expect_download() as saved:
+        page.get_by_role("button", name="Download result").click()
+    assert len(json.loads(saved.value.path().read_text())) == 2

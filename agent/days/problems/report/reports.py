@@ -307,7 +307,7 @@ def _shown_cause(graph: WaitGraph, group: Group, first_root: int, windows: JobWi
 def _about_differing_errors(graph: WaitGraph, roots: Sequence[int]) -> Iterator[str]:
     """Yield a warning if the first roots of a group have similar error lines that may yet mean different causes."""
     compared = roots[:COMPARED_MAX]
-    lines = [(graph.nodes[number].ticks.job_name, general_cause(graph, number).error_line) for number in compared]
+    lines = [(graph.nodes[number].ticks.job_name, general_cause(graph, number).group_line) for number in compared]
     if differ_in_words(lines):
         yield "these jobs have similar but not identical errors. To see each one: `prime run explain JOB`"
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from http import HTTPStatus
 from typing import Final, Literal
 
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 from agent.days.problems.census.waits import strict_gates
 from agent.days.problems.freshness import patience_for_causes
 from agent.days.problems.survey.causes import Cause
-from agent.days.problems.survey.error_lines import LENGTH_MAX, ErrorLines, exception_in, has_only_progress, last_line
+from agent.days.problems.survey.error_lines import ErrorLines, exception_in, has_only_progress, last_line, later_error
 from agent.days.problems.survey.run_causes import first_failed, how_it_failed, is_unapproved, why_failed
 from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
@@ -35,7 +36,9 @@ from agent.service.context import Context
 from agent.store.errors import HistoryError, LogsError
 from agent.store.run_records import run_of
 from agent.util.clock import loop_time
+from agent.util.error_text import LENGTH_MAX
 from agent.util.phrases import Phrase, Sentence
+from prime._contract import ERROR_FACT
 
 log = logging.getLogger("agent.service.problems.survey.endings")
 
@@ -69,7 +72,7 @@ class ForgottenRun(msgspec.Struct, frozen=True, gc=False):
 
 
 EndedRun = RunEnd | ForgottenRun
-ReadOutput = Callable[[Run, str, int, Literal["stderr", "stdout"]], Awaitable[str]]
+ReadOutput = Callable[[Run, str, int, Literal["stderr", "stdout"] | None], Awaitable[str]]
 """Returns the last lines of an attempt (instance, number), wherever they are. Raises Refusal, LogsError."""
 
 
@@ -81,7 +84,9 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         cause, key: the same without that value, as in `Sentence`. Problems are grouped by the key.
         hook, step: the failed instance, if that is a hook; if it is a step, or the step of a failed item.
         output: the last line of the failed attempt's stderr, or else of its stdout.
-        exception: the Python exception that ended that attempt, "" if none did.
+        exception: the Python exception that ended that attempt, or its real cause if `output` would mislead. Else "".
+        group_line: the exception that its log suggests, or else `output`. Problem IDs depend on it, so it must not
+            depend on which release ran the attempt.
         output_explains: whether these lines say why. They do not if the attempt was stopped.
         awaited: the job and the first and last tick of each gate that was not open.
         inputs: the same for the open gates that one failed tick would shut.
@@ -118,6 +123,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     exception: str = ""
     in_batch: bool = False
     has_written: bool = False
+    group_line: str = ""
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
@@ -131,7 +137,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def error_line(self) -> str:
-        """The line of its log that best says why it failed."""
+        """The line that best says why it failed."""
         return self.exception or self.output
 
     def is_within(self, reach: Reach) -> bool:
@@ -201,6 +207,10 @@ class Endings:
         finally:
             del self._waiting_requests[done]
 
+    async def of_run(self, run: Run, patience_s: float) -> Ending:
+        """Return how a run has ended. It is not kept for problems, because its log may be incomplete this soon."""
+        return self._known.get(RunEnd.of(run)) or await self._ending(RunEnd.of(run), patience_s)
+
     async def close(self) -> None:
         """Stop reading."""
         self._queue.clear()
@@ -246,7 +256,7 @@ class Endings:
             if not awaited:
                 done.set()
 
-    async def _ending(self, wanted: EndedRun) -> Ending:
+    async def _ending(self, wanted: EndedRun, patience_s: float = READ_S) -> Ending:
         """Read the record of a run and its last line. If either may become available later, note when to try again."""
         later_s = loop_time() + AGAIN_S
         run = await self._find_run(wanted)
@@ -256,18 +266,22 @@ class Endings:
 
         if run.is_passenger and run.reason is not Reason.MARKED:
             lead = RunEnd(run.batch, run.finished_at_ms)
-            shared = self._known.get(lead) or await self._ending(lead)
+            shared = self._known.get(lead) or await self._ending(lead, patience_s)
             if shared.in_batch:  # otherwise the lead was marked or deleted since
                 return replace(shared, run_id=run.id)
         ending = _from_record(run)
         try:
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(patience_s):
                 lines = await self._error_lines_of_run(run)
-                return replace(ending, output=lines.output, exception=lines.exception)
+                return replace(ending, output=lines.output, exception=lines.exception, group_line=lines.group_line)
         except (Refusal, LogsError, OSError, TimeoutError) as error:
             log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
             is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
-            return replace(ending, read_again_at_s=None if is_gone else later_s)
+            failed = run.instance(ending.instance)
+            reported = (
+                failed.last.facts.get(ERROR_FACT, "") if failed and failed.last and ending.output_explains else ""
+            )
+            return replace(ending, exception=reported, read_again_at_s=None if is_gone else later_s)
 
     async def _find_run(self, wanted: EndedRun) -> Run | None:
         """Return a run from memory or from the history, or None if neither has it."""
@@ -296,18 +310,27 @@ class Endings:
         return await self.error_lines(run, failed, failed.last)
 
     async def error_lines(self, run: Run, instance: Instance, attempt: Attempt) -> ErrorLines:
-        """Return the last line and the exception in an attempt's stderr, or else in its stdout. Raises as `ReadOutput`.
+        """Return the last line of an attempt's log and the cause of its failure. Raises as `ReadOutput`.
 
-        Both are "" for an approval, which has no output, and as long as the API has not set `read_output`.
+        All are "" for an approval, which has no output, and as long as the API has not set `read_output`.
         """
         if self.read_output is None or instance.plan.kind is InstanceKind.APPROVAL:
             return ErrorLines()
-        text = await self.read_output(run, instance.plan.name, attempt.number, "stderr")
-        output = last_line(text)
-        if has_only_progress(text):
-            text = await self.read_output(run, instance.plan.name, attempt.number, "stdout")
-        has_exited = attempt.reason is Reason.EXIT_CODE  # otherwise it was stopped, and an exception is only the effect
-        return ErrorLines(output or last_line(text), exception_in(text, attempt.exit_code) if has_exited else "")
+        read = partial(self.read_output, run, instance.plan.name, attempt.number)
+        stderr = await read("stderr")
+        is_quiet = has_only_progress(stderr)
+        text = await read("stdout") if is_quiet else stderr
+        output = last_line(stderr) or last_line(text)
+        if attempt.reason in {Reason.TIMEOUT, Reason.OOM} and output:  # the log has nothing to do with the cause
+            return ErrorLines(output, ": ".join(filter(None, (attempt.reason.value, attempt.message))), output)
+        if attempt.reason is not Reason.EXIT_CODE:  # it was stopped, and an exception is only the effect
+            return ErrorLines(output, "", output)
+        exception = exception_in(text, attempt.exit_code)
+        group_line = exception or output
+        cause = attempt.facts.get(ERROR_FACT, "")
+        if not cause and not is_quiet:
+            cause = later_error(stderr, await read(None), attempt.exit_code)
+        return ErrorLines(output, exception if cause in {"", group_line} else cause, group_line)
 
 
 def _from_record(run: Run) -> Ending:

@@ -7,12 +7,11 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
 
+from agent.util.error_text import ESCAPE, shortened
 from prime._contract import NO_RETRY
 
-LENGTH_MAX: Final = 300  # characters of a line
 SEARCHED_LINES: Final = 200  # at the end of each stream
 UNCAUGHT: Final = 1  # Python's exit code after an uncaught exception
-_ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1f\x7f]")
 _REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
 _HEADER: Final = "Traceback (most recent call last):"
 _GROUP_MARGIN: Final = re.compile(r"^ +\| ")  # before each line of an ExceptionGroup
@@ -20,14 +19,16 @@ _FRAME: Final = re.compile(r'  File ".*", line \d+|╰─+╯')  # the box is th
 _TOP_LEVEL: Final = (", in <module>", ", in _run_module_as_main")
 _EXCEPTION: Final = re.compile(r"[^\W\d][\w.<>]*(:|$)")
 _LOG_RECORD: Final = re.compile(r"\b(WARNING|ERROR|CRITICAL)\b")
+_ERROR_WORD: Final = re.compile(r"error\b|\b(fatal|failed|cannot)\b", re.IGNORECASE)
 _IGNORED: Final = ("Exception ignored", "Exception in thread", "--- Logging error ---")  # Python goes on after these
 
 
 class ErrorLines(NamedTuple):
-    """The masked lines of a failed attempt. Each is "" if it is unknown."""
+    """The masked lines of a failed attempt. Each is "" if it is unknown. `Ending` describes them."""
 
     output: str = ""
     exception: str = ""
+    group_line: str = ""
 
 
 class _Line(NamedTuple):
@@ -46,9 +47,9 @@ class _Traceback(NamedTuple):
 def last_line(log: str) -> str:
     """Return the last line of a log that is no warning or note, or ""."""
     for raw_line in reversed(log.splitlines()):
-        line = _ESCAPE.sub("", raw_line).strip()
+        line = ESCAPE.sub("", raw_line).strip()
         if line and not line.startswith(_REMARKS):
-            return _shortened(line)
+            return shortened(line)
     return ""
 
 
@@ -61,11 +62,25 @@ def exception_in(log: str, exit_code: int | None) -> str:
     """Return the Python exception that ended a process with this log, or "" if none did."""
     lines = _lines(log)
     if exit_code == NO_RETRY and lines and lines[-1].is_redrawn:  # `prime.Fail` prints only its message
-        return next((_shortened(line.text) for line in reversed(lines) if not line.is_redrawn), "")
+        return next((shortened(line.text) for line in reversed(lines) if not line.is_redrawn), "")
     tracebacks = [one for one in _tracebacks(lines) if not one.before.startswith(_IGNORED)]
     if not tracebacks or not _has_ended_process(tracebacks[-1], exit_code):
         return ""
-    return _shortened(_message([line.text for line in tracebacks[-1].rest if not line.is_redrawn]))
+    return shortened(_message([line.text for line in tracebacks[-1].rest if not line.is_redrawn]))
+
+
+def later_error(stderr: str, both_streams: str, exit_code: int | None) -> str:
+    """Return the last line of stdout if it follows all of stderr and explains the failure better, or else "".
+
+    Order alone does not decide, because a program's buffered stdout arrives after its error message.
+    """
+    line = last_line("\n".join(one.text for one in _lines(both_streams) if not one.is_redrawn))
+    if any(line == shortened(one.text.strip()) for one in _lines(stderr)):
+        return ""
+    if exception_in(stderr, exit_code):
+        was_handled = not exception_in(f"{stderr}\n{line}", exit_code)
+        return line if was_handled else ""
+    return line if _ERROR_WORD.search(line) and not _ERROR_WORD.search(last_line(stderr)) else ""
 
 
 def _lines(log: str) -> list[_Line]:
@@ -73,7 +88,7 @@ def _lines(log: str) -> list[_Line]:
     lines = []
     for raw_line in log.split("\n"):
         _earlier, carriage_return, state = raw_line.rstrip("\r").rpartition("\r")
-        text = _GROUP_MARGIN.sub("", _ESCAPE.sub("", state)).rstrip()
+        text = _GROUP_MARGIN.sub("", ESCAPE.sub("", state)).rstrip()
         if text and not text.startswith(_REMARKS):
             lines.append(_Line(text, bool(carriage_return)))
     return lines
@@ -125,11 +140,3 @@ def _message(lines: Sequence[str]) -> str:
     announced = below[:1] if first.endswith(":") else []
     indented = takewhile(lambda line: line.startswith(" ") and "+--" not in line, below[len(announced) :])
     return " ".join(line.strip() for line in (first, *announced, *indented))
-
-
-def _shortened(line: str) -> str:
-    """Return a line of at most LENGTH_MAX characters. Its end stays, because wrapped errors have their cause there."""
-    if len(line) <= LENGTH_MAX:
-        return line
-    end = f" ... {line[-LENGTH_MAX // 3 :]}"
-    return line[: LENGTH_MAX - len(end)] + end

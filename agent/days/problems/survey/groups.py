@@ -164,7 +164,7 @@ def _cause_ids(graph: WaitGraph, roots: list[int], *, by_exception: bool) -> Ste
         job = node.ticks.job_name
         cause = general_cause(graph, number)
         if cause.output_explains:  # the task has exited with an error, so its log says why
-            lines.append((job, cause.error_line if by_exception else cause.output))
+            lines.append((job, cause.group_line if by_exception else cause.output))
             detail = cause.key  # such as "exit code 2"
         else:
             lines.append((job, cause.key))
