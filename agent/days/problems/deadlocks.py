@@ -105,7 +105,7 @@ def _view(table: Table, stuck: list[_Parent], shortages: dict[str, str]) -> Dead
         run=child.id,
         why=f"deadlock: {tasks} waiting for child runs that cannot start, because waiting tasks hold the {what}",
         advice=[
-            f"raise {limits}, or cancel one of the waiting runs that `prime run explain {child.id}` lists",
+            f"raise {limits}, or cancel any queued parents and then one that `prime run explain {child.id}` lists",
             "to prevent this, limit the number of parents with max_active_runs, or with a pool of their own",
         ],
     )
