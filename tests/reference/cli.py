@@ -87,9 +87,9 @@ def commands(_now: str) -> str:
         ", ".join(f"[`{word}`](#prime-{word})" for word in sorted(chapters)),
         "## Common options",
         "These options belong to `prime` itself. The connection options work with every command that uses a cluster.",
-        _table(root.options),
+        _list(root.options),
         "Several commands share the following options.",
-        _table(common),
+        _list(common),
     ]
     for chapter in chapters.values():
         blocks += _chapter(chapter, common)
@@ -164,29 +164,30 @@ def _chapter(entries: list[Entry], common: list[Option]) -> Iterator[str]:
     head, *below = entries
     options = [option for entry in entries for option in entry.options]
     shared = _repeated(option for option in options if option not in common)
-    tables = {f"[Group options]({_anchor(head.name)})": shared, "[Common options](#common-options)": common}
+    elsewhere = {f"[Group options]({_anchor(head.name)})": shared, "[Common options](#common-options)": common}
 
     yield f"## {head.name}"
-    yield from _section(head, tables)
+    yield from _section(head, elsewhere)
     if shared:
-        yield _table(shared, title="group option")
+        yield "Group options:"
+        yield _list(shared)
     for entry in below:
         yield f"### {entry.name}"
-        yield from _section(entry, tables)
+        yield from _section(entry, elsewhere)
 
 
-def _section(entry: Entry, tables: Mapping[str, list[Option]]) -> Iterator[str]:
-    """Yield the blocks about one command. `tables` has the options that are described elsewhere, by their link."""
+def _section(entry: Entry, elsewhere: Mapping[str, list[Option]]) -> Iterator[str]:
+    """Yield the blocks about one command. `elsewhere` has the options that are described elsewhere, by their link."""
     if entry.arguments:
         yield "    " + " ".join([entry.name, *entry.arguments])
     yield entry.text
 
-    elsewhere = {option for table in tables.values() for option in table}
-    own = [option for option in entry.options if option not in elsewhere]
+    shared = {option for options in elsewhere.values() for option in options}
+    own = [option for option in entry.options if option not in shared]
     if own:
-        yield _table(own)
-    for link, table in tables.items():
-        flags = [f"`{option.flag}`" for option in entry.options if option in table]
+        yield _list(own)
+    for link, options in elsewhere.items():
+        flags = [f"`{option.flag}`" for option in entry.options if option in options]
         if flags:
             yield f"{link}: {', '.join(flags)}."
 
@@ -195,10 +196,5 @@ def _anchor(name: str) -> str:
     return "#" + name.replace(" ", "-")
 
 
-def _table(options: Iterable[Option], title: str = "option") -> str:
-    rows = [f"| `{_cell(option.usage)}` | {_cell(option.help)} |" for option in options]
-    return "\n".join([f"| {title} | |", "|---|---|", *rows])
-
-
-def _cell(text: str) -> str:
-    return text.replace("|", "\\|")
+def _list(options: Iterable[Option]) -> str:
+    return "\n".join(f"- `{option.usage}`: {option.help}" for option in options)
