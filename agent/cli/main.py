@@ -161,11 +161,12 @@ class Program(LazyGroup):
             with ending():
                 _warn_of_shared_files(Path(__file__).parents[2])
                 return super().invoke(ctx)
-        except click.UsageError as error:
-            if isinstance(error, click.NoSuchOption) and (own := _own_option(error)):
-                error.message, error.possibilities = f"{error.message} Use {own}.", None
-            error.message = hinted(error.message)
+        except click.exceptions.NoArgsIsHelpError:
             raise
+        except click.UsageError as error:
+            own = _own_option(error) if isinstance(error, click.NoSuchOption) else ""
+            message = f"{error.message} Use {own}." if own else error.format_message()
+            raise click.UsageError(hinted(message), error.ctx) from None
 
 
 def _own_option(error: click.NoSuchOption) -> str:

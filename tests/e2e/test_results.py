@@ -65,6 +65,15 @@ def failing(how: str, token: prime.Secret):
         logging.info("closing the connection")
 
 
+@prime.job(timeout="5s", **KEYS)
+def hanging():
+    try:
+        raise KeyError("amount")
+    except KeyError:
+        logging.exception("cannot load")
+    time.sleep(600)
+
+
 @prime.job(api=True, **KEYS)
 def asking():
     client = prime.Client()
@@ -161,6 +170,12 @@ def test_the_exception_of_a_function_is_its_cause_whatever_it_prints_later(three
         assert [get(agent, run, route).json()["error"] for route in ("wait", "explain")] == [error, error]
     assert error in shop("run", "show", run)
     assert get(shop.agent, run).json()["code"] == "no_value"
+
+
+def test_a_timeout_is_its_own_cause(shop):
+    error = shop.client.request(f"runs/{finished(shop, 'hanging')}/wait")["error"]
+    assert "time" in error
+    assert "amount" not in error
 
 
 def test_an_error_is_masked_before_it_is_shortened(shop):
