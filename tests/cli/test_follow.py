@@ -175,7 +175,8 @@ def test_who_waits_for_a_replay_is_told_how_far_it_is_whenever_that_changes(caps
     }
     further = {**replay, "counts": {"success": 1}, "why": "waits for run b to end"}
     ended = {**further, "finished_at": TIME}
-    with serving(*(says({"replay": one}) for one in (replay, replay, further, ended))) as server:
+    answers = [says({"replay": one}) for one in (replay, replay, further, ended)]
+    with serving(*answers, says({"runs": [], "next_cursor": None})) as server:
         assert until_ended(Client([server.url]), replay) == ended
     assert capsys.readouterr().err.splitlines() == [
         "0 of 3 runs have ended; waits for run a to end",

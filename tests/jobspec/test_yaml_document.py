@@ -205,9 +205,9 @@ def test_the_nearest_known_word_is_suggested() -> None:
 def test_of_ten_thousand_words_the_nearest_is_found_among_those_that_share_most_letters() -> None:
     """It is looked for while an agent has other things to do."""
     known = [f"daily-{number}" for number in range(10_000)] + ["weekly-report"]
-    assert nearest("weekly-repotr", known).startswith("; did you mean 'weekly-report'? Known: ")
+    assert nearest("weekly-repotr", known) == "; did you mean 'weekly-report'?"
     assert nearest("daily_8765", known).startswith("; did you mean 'daily-8765'?")
-    assert nearest("zzz", known).endswith(", ...")
+    assert nearest("zzz", known) == ""
 
 
 def test_who_has_many_unknown_words_has_not_misspelt_them() -> None:
@@ -216,7 +216,7 @@ def test_who_has_many_unknown_words_has_not_misspelt_them() -> None:
     }
     many = [f"onwer{number}" for number in range(10)]
     assert nearest_to_few(many, ["owner"]) == dict.fromkeys(many, "")
-    assert nearest("zzz", [f"k{i:02}" for i in range(60)]).endswith(", k19, ...")
+    assert nearest("zzz", [f"k{i:02}" for i in range(60)]) == ""
 
 
 def test_long_texts_are_cut_in_messages() -> None:
