@@ -162,7 +162,7 @@ function verdictOf(problems) {
 
 /** The jobs with missing or stale data, counted as `prime problems` does. @param {Problems | null} problems */
 function dataVerdict(problems) {
-  return Object.entries({ missing: problems?.open_jobs, stale: problems?.stale_jobs })
+  return Object.entries({ missing: problems?.open_jobs ?? 0, stale: problems?.stale_jobs ?? 0 })
     .filter(([, jobs]) => jobs)
     .map(([state, jobs]) => `${count(jobs, "job")} ${jobs === 1 ? "has" : "have"} ${state} data`)
     .join(", and ");

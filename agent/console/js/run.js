@@ -377,7 +377,7 @@ function facts({ run, outlook }, detail, job) {
 
 /** The warnings about deleted files and killed processes. @param {Schemas["RunView"]} run */
 function lostWork(run) {
-  const facts = run.instances.flatMap((one) => one.attempts.at(-1)?.facts ?? []);
+  const facts = run.instances.map((one) => one.attempts.at(-1)?.facts ?? {});
   const programs = facts.flatMap((one) => one.killed_processes ?? []);
   const killed = programs.map((names) => `background processes were killed when the task exited (${names})`);
   const warnings = new Set([...facts.flatMap((one) => one.deleted_files ?? []), ...killed]);
