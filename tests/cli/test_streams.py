@@ -283,6 +283,7 @@ OFFLINE |= {"agent start", "agent ready", "wal inspect", "wal verify", "completi
 OFFLINE |= {f"cluster {one}" for one in ("init", "recover", "key list", "key new", "key rotate")}
 OFFLINE |= {f"cluster snapshot {one}" for one in ("save", "inspect", "restore")}
 OFFLINE |= {
+    "help",
     "job install",
     "plugin add",
     "secret set",

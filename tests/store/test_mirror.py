@@ -362,7 +362,7 @@ from agent.store.mirror.mirror import Mirror
 from tests.store.mirrors import Attempt, Instance, Plan, Run
 from agent.store.history.history import History
 from agent.store.mirror.fencing import Owner, Writer
-from dataclasses import replace
+from msgspec import structs
 writer = lambda: Writer(Owner("c1", -1), 1, 1, True)
 die_at, steps, url, path = int(sys.argv[4]), int(sys.argv[5]), sys.argv[3], Path(sys.argv[2])
 decoded = 0
