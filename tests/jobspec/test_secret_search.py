@@ -9,7 +9,7 @@ import pytest
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.render.declared_tables import is_written_by
-from agent.jobspec.secret_search import SecretSearch, sought
+from agent.jobspec.secret_search import SecretSearch, rejection, sought
 from agent.jobspec.task_outputs import secret_in, tables_without_secrets
 from tests.jobspec.searches import named
 
@@ -82,3 +82,14 @@ writes: [Analytics.Orders, analytics.b]
         "analytics.b": {"rows": 0},
         "raw.c": plain,
     }
+
+
+def test_a_piece_of_a_file_is_read_with_enough_context_to_tell_a_word() -> None:
+    search = named(PORT="5432")
+    for data, name in ((b"db:5432/shop and more", "PORT"), (b"db:54321/shop and more", "")):
+        assert search.in_bytes(data[: 4 + search.reach], 0, 4) == name
+
+
+def test_a_rejection_names_the_secret_and_how_to_make_it_a_setting() -> None:
+    assert "DB_PORT" in rejection("DB_PORT")
+    assert "`variables`" in rejection("DB_PORT")

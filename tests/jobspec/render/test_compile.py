@@ -192,6 +192,12 @@ def test_a_config_value_of_the_name_of_primes_own_variable_is_not_handed_over(na
     assert compiled(hook, "transporter").environment["SOURCE"] == "mine"
 
 
+@pytest.mark.parametrize("template", ["{{ ds }}", "{{ .ds }}"])
+def test_an_airflow_macro_gets_its_equivalent(template: str) -> None:
+    with pytest.raises(SpecError, match=r"use \{\{ \.START_DATE \}\}"):
+        compiled(bundle(config(A=template)))
+
+
 def test_what_a_template_lacks_is_told_with_the_nearest_name_and_what_mends_it() -> None:
     with pytest.raises(SpecError) as caught:
         compiled(bundle(config(A="{{ .DSTRT }}", B="{{ if .DSTART }}")))
