@@ -122,8 +122,8 @@ def _success(route: Route) -> dict[str, Any]:
     elif route.response is not None:
         content = {"application/json": {"schema": {"$ref": REF.format(name=route.response.__name__)}}}
     else:
-        schema = {} if route.media == "*/*" else {"type": "string"}  # any type includes any JSON
-        content = {route.media: {"schema": schema}} if route.media else {}
+        kinds = ["object", "array", "string", "number", "boolean", "null"] if route.media == "*/*" else "string"
+        content = {route.media: {"schema": {"type": kinds}}} if route.media else {}
     if route.events:
         content["text/event-stream"] = {"schema": {"oneOf": [_event(name, kind) for name, kind in route.events]}}
     return {"description": route.summary, "content": content}
