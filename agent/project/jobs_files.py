@@ -425,6 +425,8 @@ def _with_local_packages(job: Defined, packages: _Packages, entries: Callable[[D
         return job
     sent = [entry for entry in entries(job) if not entry.startswith(".")]
     missing = [path for path in packages.local if not any(map(Path(path, MANIFEST).is_relative_to, sent))]
+    partly_inherited = {str(above) for entry in sent if entry not in job.files for above in Path(entry).parents}
+    missing = [path for path in missing if path not in partly_inherited]  # adding these would be an overlap
     files = [*job.files, *missing]
     files = [one for one in files if one.startswith("./") or {*map(str, Path(one).parents)}.isdisjoint(missing)]
     spec = {**job.spec, "files": files}  # without the entries inside a package, because entries must not overlap

@@ -9,6 +9,7 @@ from agent.project.folder import load_folder
 from agent.project.jobs_files import Importer
 from agent.project.sent_files import Packer
 from tests.cli.functions import folder  # noqa: F401
+from tests.cli.terminal import prime
 from tests.plugins.attempts import wheel, write
 from tests.project.monorepos import WORKSPACE, library, manifest
 
@@ -98,3 +99,10 @@ def test_a_path_outside_the_project_is_reported_and_a_wheel_replaces_it(folder, 
     write(folder, {**built, "pyproject.toml": manifest("shop", tiny=f'{{path = "{path}"}}')})
     found = load(folder, "import tiny\n" + JOB.format(""))
     assert (found.problems, found.warnings, path in found.jobs[0].files) == ([], [], True)
+
+
+def test_a_project_still_applies_if_its_jobs_inherit_part_of_a_local_package(folder, monkeypatch):
+    monkeypatch.setenv(INTERPRETER, sys.executable)
+    write(folder, FILES | {"jobs/jobs.py": JOB.format(""), "jobs/this.yaml": "files: [libs/rates/src]"})
+    done = prime("job", "validate", folder=folder)
+    assert done.code == 0, done.err

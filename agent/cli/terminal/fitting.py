@@ -42,7 +42,7 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
     """Return the head and the rows as lines of cells that fit `width` if possible. Nothing is ever cut.
 
     Columns without a value are dropped first, then those of LEAST. Then columns are wrapped, except for the first,
-    which has the names: texts between words, and as a last resort names after `/`, `_` or `.`.
+    which identifies the row. Sentences wrap between words, and names only as a last resort, after `/`, `_` or `.`.
     """
     columns = [list(column) for column in zip(head, *rows, strict=True)]
     empty = [column[0] for column in columns[1:] if rows and set(column[1:]) <= {"-", ""}]

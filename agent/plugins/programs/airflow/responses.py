@@ -111,7 +111,7 @@ class Responder:
 
     def ended(self, message: Message) -> None:
         self.state = message.get("state") or "success"
-        if message.get("retry_delay_seconds") is not None:  # the apply cannot see what a custom policy will decide
+        if message.get("retry_delay_seconds") is not None:  # a custom policy's delay is only known at run time
             warn("warning: the delay that retry_policy chose has no effect; retries wait for the task's retry_delay")
         if self.state == "success":
             with suppress(Failure), self._required():  # the process ends anyway
