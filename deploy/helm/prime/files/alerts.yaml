@@ -13,29 +13,29 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "No agent of the cluster responds"
+          summary: "No agent in the cluster is responding"
           description: >-
-            Either all agents have stopped, and then no job runs and no notification is sent, or Prometheus cannot read
-            their metrics. Its page of targets has the error, such as an expired token. Start the agents with their data
-            directories. If their disks are lost, see backup.md. If you have retired the cluster, silence this for a day.
+            Either all agents are down, so no jobs run and no notifications are sent, or Prometheus cannot scrape them.
+            Check its Targets page for an error such as an expired token. Restart the agents with their data
+            directories. If their disks are lost, see backup.md. If you retired the cluster, silence this for a day.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeNoLeader
         expr: max without (instance, pod) (prime_raft_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster has no leader, so it accepts and starts no runs"
+          summary: "The cluster has no leader, so it cannot accept or start runs"
           description: >-
-            More than half of the voters must reach each other on their `--bind` ports. Start the agents that are down;
-            `prime cluster status` on any agent shows which ones it can reach. If most of the voters are lost
-            permanently, continue with the remaining ones: `prime cluster recover`. Running work is stopped when its
-            lease ends, after two minutes by default.
+            A majority of voters must be able to reach each other on their `--bind` ports. Start the agents that are
+            down; `prime cluster status` on any agent shows which ones it can reach. If most voters are permanently
+            lost, run `prime cluster recover` to continue with the rest. Running tasks are stopped when their leases
+            expire, after two minutes by default.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTablesDiffer
         expr: max without (instance, pod) (prime_proposals_held) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The agents' run tables differ, so the cluster accepts nothing"
+          summary: "The agents' run tables have diverged, so the cluster is rejecting all changes"
           description: >-
             Start the agents that are down. Once a majority has the same table, the leader continues automatically.
             Otherwise see "When tables differ" in troubleshooting.md.
@@ -45,21 +45,21 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not respond"
+          summary: "{{ $labels.instance }} is not responding"
           description: >-
-            Check its host and the end of its log, then start it again with the same data directory. If it hung, the
-            log of the new start says so. Other agents take over its work when its lease has ended, after two minutes by
-            default. If it cannot return, start another agent first, then remove this one with `prime cluster leave`.
+            Check the host and the end of the agent's log, then restart it with the same data directory. If it hung, it
+            logs that on restart. Other agents take over its work when its lease expires, after two minutes by default.
+            If it is gone for good, start a replacement first, then remove it with `prime cluster leave`.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeAgentNotReady
         expr: prime_agent_ready == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} accepts no work"
+          summary: "{{ $labels.instance }} is not accepting work"
           description: >-
-            `GET /readyz` shows the reason: it cannot reach a leader, its disk is full, its only engine refuses it, or it
-            is still starting.
+            `GET /readyz` shows why: the agent cannot reach a leader, its disk is full, its only engine rejects it, or
+            it is still starting.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeAgentLost
         expr: max without (instance, pod) (prime_agents{state="lost"}) > 0
@@ -68,43 +68,43 @@ groups:
         annotations:
           summary: "{{ $value }} agents are lost"
           description: >-
-            `prime cluster status` lists them. Start them again, or start others and then remove these with `prime cluster leave`. After an
-            hour the leader removes them itself.
+            `prime cluster status` lists them. Restart them, or start replacements and then remove the lost agents with
+            `prime cluster leave`. The leader removes them automatically after an hour.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeNoSpareVoter
         expr: prime_raft_voters_silent > 0 and prime_raft_voters - prime_raft_voters_silent <= floor(prime_raft_voters / 2) + 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "If one more voter fails, the cluster stops"
+          summary: "The cluster will lose quorum if one more voter fails"
           description: >-
-            Start the agents that are down, or add a new one with `--join`. A standby receives the vote of an agent
-            that is gone.
+            Start the agents that are down, or add a new one with `--join`. A standby is promoted to replace a lost
+            voter.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeLeaderChanges
         expr: max without (instance, pod) (increase(prime_raft_leader_changes_total[15m])) > 4
         labels: {severity: warning}
         annotations:
-          summary: "The leader changes too often"
+          summary: "The leader is changing too often"
           description: >-
             Possible causes are hosts that stall for 0.3 s, slow disks, and packet loss. Check PrimeAgentSlow,
-            PrimeDiskSlow and the network between the hosts, or raise the setting election-time.
+            PrimeDiskSlow and the network between the hosts, or raise the election-time setting.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeAgentSlow
         expr: histogram_quantile(0.99, rate(prime_loop_delay_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} sends its heartbeats late"
+          summary: "{{ $labels.instance }} is sending heartbeats late"
           description: >-
-            The host has too little CPU for its work. Lower `--slots`, or limit the CPU of tasks.
+            The host is short of CPU. Lower `--slots`, or set CPU limits on tasks.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeAgentStalls
         expr: max_over_time(prime_loop_longest_turn_seconds[10m]) > 0.3
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} stalls again and again"
+          summary: "{{ $labels.instance }} keeps stalling"
           description: >-
             A stall of 0.3 s on the leader can cause an election. Check the host for swapping and CPU throttling.
           runbook: docs/reference/metrics.md#alerts
@@ -113,9 +113,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is slow"
+          summary: "The disk on {{ $labels.instance }} is slow"
           description: >-
-            Every accepted request waits for a majority of disks. Move `--data-dir` to a disk that tasks do not use.
+            Every write must reach a majority of the voters' disks. Move `--data-dir` to a disk that tasks do not use.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeCommitSlow
         expr: histogram_quantile(0.99, rate(prime_raft_commit_duration_seconds_bucket[5m])) > 0.5
@@ -131,16 +131,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} entries behind"
+          summary: "{{ $labels.instance }} is {{ $value }} Raft log entries behind"
           description: >-
-            It shows an old state. Check its CPU, its disk, and its connection to the other agents.
+            The agent is serving stale state. Check its CPU, its disk, and its connection to the other agents.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeClockOff
         expr: abs(prime_clock_ahead_seconds) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of agent {{ $labels.agent }} is off by {{ $value }} s"
+          summary: "The clock on agent {{ $labels.agent }} is off by {{ $value }} s"
           description: >-
             Correct the clock and enable NTP on the host. The cluster ignores clocks that are off by more than 30
             seconds.
@@ -150,19 +150,18 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The clocks of the voters have jumped by {{ $value }} s"
+          summary: "The voters' clocks jumped by {{ $value }} s"
           description: >-
-            The cluster accepts the new time five minutes after the jump. If it is wrong, correct the clocks before
-            that.
+            The cluster accepts the new time five minutes after the jump. If it is wrong, fix the clocks before then.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTimeAhead
         expr: prime_table_time_ahead_seconds > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The time of the run table is {{ $value }} s ahead"
+          summary: "The run table's clock is {{ $value }} s ahead"
           description: >-
-            Schedules, retries and time-outs wait. Check the clocks of the hosts, then run `prime cluster clock
+            Schedules, retries and timeouts are on hold. Check the hosts' clocks, then run `prime cluster clock
             --accept`.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeDiskFull
@@ -170,9 +169,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full"
+          summary: "The disk on {{ $labels.instance }} is nearly full"
           description: >-
-            Free some space or inodes. When the disk is full, work waits and output is lost. docs/install.md says what
+            Free up space or inodes. When the disk is full, tasks wait and output is lost. See docs/install.md for what
             prime stores there and for how long.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeCertificateEnds
@@ -180,10 +179,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "The TLS certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            Replace the files of `--tls-cert` and `--tls-key`; the agent uses them at once. After the certificate
-            expires, clients and Prometheus refuse to connect, but the agent continues its work.
+            Replace the `--tls-cert` and `--tls-key` files; the agent reloads them immediately. Once the certificate
+            expires, clients and Prometheus cannot connect, but the agent keeps running jobs.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeLimitNear
         expr: max without (instance, pod) (prime_table_bytes / prime_table_limit_bytes or prime_table_rows{kind!="finished"} / prime_table_rows_limit) > 0.8
@@ -192,45 +191,45 @@ groups:
         annotations:
           summary: "The run table is nearly full"
           description: >-
-            Beyond its limit, requests are refused with HTTP 429. `prime cluster limits` shows the usage and changes
+            Once it is full, requests are rejected with HTTP 429. Use `prime cluster limits` to see the usage and raise
             the limits.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTicksWait
         expr: min without (instance, pod) (prime_schedule_lag_seconds) > 300
         labels: {severity: critical}
         annotations:
-          summary: "A schedule has waited for its run for {{ $value | humanizeDuration }}"
+          summary: "A scheduled run is {{ $value | humanizeDuration }} overdue and has not been created"
           description: >-
-            `prime schedule list --due 0s` shows the schedules that wait. If PrimeLimitNear fires too, the run table is
-            full. Otherwise the leader's log has the reason, in lines with "tick".
+            `prime schedule list --due 0s` lists the overdue schedules. If PrimeLimitNear is also firing, the run table
+            is full. Otherwise, search the leader's log for "tick" to find the reason.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTicksMissed
         expr: max without (instance, pod) (increase(prime_ticks_missed_total{reason=~"outage|late|invalid"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Ticks of schedules got no run ({{ $labels.reason }})"
+          summary: "Scheduled runs were missed ({{ $labels.reason }})"
           description: >-
-            After an outage, jobs without `catch_up` run for their latest tick only. `prime problems` shows the ticks
-            that are still needed, and `prime repair` runs them.
+            After an outage, jobs without `catch_up` run only their latest tick. `prime problems` shows the runs that
+            are still needed, and `prime repair` starts them.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTicksOpen
         expr: sum without (kind) (max without (instance, pod) (prime_ticks_open)) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Ticks lack their data ({{ $value }})"
+          summary: "Scheduled data is missing ({{ $value }})"
           description: >-
-            They have failed, were cancelled or missed, are overdue, or wait for such a tick. `prime problems` shows the
-            causes and the commands that repair them. The alert ends when each tick has succeeded or was dismissed.
+            Scheduled runs failed, were cancelled or missed, are overdue, or are blocked by such a run. `prime problems`
+            shows the causes and repair commands. The alert resolves once every run has succeeded or been dismissed.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeWorkWaits
         expr: max without (instance, pod) (prime_instances_ready_age_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Instances have waited for a slot for {{ $value }} s"
+          summary: "Tasks or hooks have been waiting for a slot for {{ $value }} s"
           description: >-
-            `prime run explain` shows what a run waits for. Add agents, raise `--slots`, or enlarge the pool.
+            `prime run explain` shows what a run is waiting for. Add agents, raise `--slots`, or enlarge the pool.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeNoAgentFits
         expr: max without (instance, pod) (prime_instances_ready{reason="agent"}) > 0
@@ -239,7 +238,7 @@ groups:
         annotations:
           summary: "No agent can run {{ $value }} waiting tasks or hooks"
           description: >-
-            No agent has the executor, labels or memory that they require. `prime run explain` names these.
+            No agent has the executor, labels or memory that they require. `prime run explain` shows what is missing.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeWorkUnknown
         expr: max without (instance, pod) (prime_instances{state="unknown"}) > 0
@@ -248,17 +247,17 @@ groups:
         annotations:
           summary: "{{ $value }} tasks or hooks are in an unknown state"
           description: >-
-            Their agent is lost, and they may still run. Start the agent again. Or make sure that the work has ended
-            and set its result with `prime run mark --assume-stopped`.
+            Their agent is lost, and they may still be running. Restart the agent, or confirm that they have stopped and
+            set their result with `prime run mark --assume-stopped`.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeEndUnproven
         expr: prime_attempts_unproven > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot end {{ $value }} attempts"
+          summary: "{{ $labels.instance }} cannot stop {{ $value }} attempts"
           description: >-
-            `prime run explain` on that agent shows the reason. End the processes or the container manually.
+            `prime run explain` on that agent shows why. Stop the processes or the container manually.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeWorkBlocked
         expr: max without (instance, pod) (max_over_time(prime_instances_blocked[5m])) > 0
@@ -266,15 +265,15 @@ groups:
         annotations:
           summary: "{{ $value }} tasks or hooks cannot start"
           description: >-
-            A secret or the key that decrypts it is missing, or a Kubernetes quota is used up. `prime run explain` shows
-            which. After `prime secret set` the work continues at once, and the alert ends five minutes later.
+            A secret or its decryption key is missing, or a Kubernetes quota is exhausted. `prime run explain` shows
+            which. After `prime secret set`, work resumes immediately, and the alert resolves five minutes later.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeEngineAway
         expr: prime_executor_ready == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The engine for {{ $labels.executor }} on {{ $labels.instance }} has never responded, or refuses the agent"
+          summary: "The {{ $labels.executor }} engine on {{ $labels.instance }} has never responded, or rejects the agent"
           description: >-
             Start the engine, renew the agent's credentials for it, or remove the executor from `--executors`.
           runbook: docs/reference/metrics.md#alerts
@@ -282,17 +281,17 @@ groups:
         expr: increase(prime_executor_errors_total[10m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "The engine for {{ $labels.executor }} on {{ $labels.instance }} does not respond"
+          summary: "The {{ $labels.executor }} engine on {{ $labels.instance }} is not responding"
           description: >-
-            The agent keeps waiting for the work on this engine. Check that the engine runs (`docker info`), and its
-            log.
+            The agent is still waiting for its tasks on this engine. Check that the engine is running (`docker info`),
+            and read its log.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeDatabaseAway
         expr: min without (instance, pod) (prime_mirror_up) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Finished runs are not copied to the database"
+          summary: "Finished runs are not being copied to the database"
           description: >-
             `prime cluster status` shows the error. Runs are not affected. When the database is available again, it
             receives all missing runs.
@@ -302,7 +301,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} endpoints do not accept notifications"
+          summary: "Notifications to {{ $value }} endpoints are failing"
           description: >-
             `prime event list` shows the endpoints and their errors.
           runbook: docs/reference/metrics.md#alerts
@@ -310,18 +309,18 @@ groups:
         expr: max without (instance, pod) (increase(prime_events_given_up_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Notifications could not be delivered, and prime has given up"
+          summary: "prime gave up delivering some notifications"
           description: >-
-            Repair the endpoint, then run `prime event retry`.
+            Fix the endpoint, then run `prime event retry`.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeArchiveAway
         expr: prime_log_archive_backlog > 0 and increase(prime_log_archive_failures_total[30m]) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Output of {{ $labels.instance }} is not archived"
+          summary: "Task output on {{ $labels.instance }} is not being archived"
           description: >-
-            The agent's log has the error. The agent keeps trying, and the output stays on its disk until it is
+            See the agent's log for the error. The agent keeps retrying, and the output stays on its disk until it is
             archived.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeBackupOld
@@ -339,7 +338,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Backups fail ({{ $labels.cause }})"
+          summary: "Backups are failing ({{ $labels.cause }})"
           description: >-
             `prime cluster status` shows the error. Runs are not affected, and the leader keeps trying.
           runbook: docs/backup.md#when-a-backup-fails
@@ -347,18 +346,18 @@ groups:
         expr: increase(prime_http_errors_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers requests with internal errors"
+          summary: "{{ $labels.instance }} is returning internal server errors"
           description: >-
-            This is a bug in prime. The agent's log has the error under the request id that the client received. Please
-            report it.
+            This is a bug in prime; please report it. To find the error, search the agent's log for the request ID that
+            the client received.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeWrongTokens
         expr: increase(prime_http_limited_total{limit="tries"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} receives many wrong tokens"
+          summary: "{{ $labels.instance }} is receiving many invalid tokens"
           description: >-
-            The access log has the clients' addresses, in lines with `status` 401 and 429.
+            To find the clients' addresses, search the access log for `status` 401 and 429.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeFewDescriptors
         expr: process_open_fds{job="prime"} / process_max_fds > 0.8

@@ -8,9 +8,9 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "Ticks are stale ({{ $value }})"
+          summary: "Scheduled data is stale ({{ $value }})"
           description: >-
-            Their input or revision changed after they ran. `prime problems` shows the command that reruns them.
+            Inputs or revisions changed after these runs finished. `prime problems` shows the command that reruns them.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeModelsOutdated
         expr: max without (instance, pod) (prime_problems{kind="outdated_models"}) > 0
@@ -35,7 +35,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Ticks wrote far fewer rows than usual ({{ $value }})"
+          summary: "Scheduled runs wrote far fewer rows than usual ({{ $value }})"
           description: >-
             Check the source. `prime problems` shows how to reload these days or accept their row counts.
           runbook: docs/reference/metrics.md#alerts
@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: "Runs started by webhooks or tasks failed ({{ $value }})"
           description: >-
-            No schedule will repeat them. `prime problems` shows how to retry or dismiss them.
+            No schedule will rerun them. `prime problems` shows how to retry or dismiss them.
           runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTasksDeadlocked
         expr: max without (instance, pod) (prime_problems{kind="deadlocks"}) > 0
