@@ -140,6 +140,6 @@ def _who_decides(run: Run, event: Event) -> str:
     """Return who may answer the question of an event, and until when. A late delivery can find it closed."""
     instance = run.instance(event.instance)
     if instance is None or instance.number != event.attempt or (question := instance.open_question) is None:
-        return "This question is no longer open."
+        return "This approval request is no longer open."
     until = moment(min(filter(None, (instance.due_ms, run.end_due_ms))))
-    return f"{listed(question.by) or 'Any operator'} may decide until {until:%Y-%m-%d %H:%M} UTC."
+    return f"{listed(question.by) or 'Any operator'} can approve or reject it until {until:%Y-%m-%d %H:%M} UTC."

@@ -59,7 +59,7 @@ class DoubtSource(Source[_Doubtful]):
         job, doubt = findings[0].root, findings[0].doubt
         jobs = [finding.root for finding in findings]
         view = await doubt_entry(self._finder, job, doubt, self._data_days, jobs)
-        advice = [*view.advice, f"if the count is right: `{view.dismiss_command}`"]
+        advice = [*view.advice, f"if the row count is correct: `{view.dismiss_command}`"]
         facts = ProblemFacts(
             key=announcement_key(endpoint, EventKind.DOUBTFUL, job, doubt.tick_ms),
             kind=EventKind.DOUBTFUL,

@@ -56,7 +56,7 @@ def _affected(view: ProblemGroupView) -> Iterator[str]:
     names = [short_name(name, view.roots[0].project)[:TEXT_MAX] for name in view.tables[:NAMED_MAX]]
     if view.models and names:
         more = view.table_count - len(names)
-        yield f"it affects the tables {', '.join(names)}{f' and {more} more' if more else ''}"
+        yield f"affected tables: {', '.join(names)}{f' and {more} more' if more else ''}"
 
 
 def _names(jobs: Sequence[JobTicksView]) -> tuple[str, ...]:

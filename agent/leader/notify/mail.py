@@ -37,7 +37,7 @@ SUBJECT_CHARACTERS: Final = 200
 LOGIN_NEEDED: Final = 530
 PORTS: Final = {"smtp": 587, "smtps": 465}
 SHAPE: Final = "smtp://USER:PASSWORD@HOST:587?from=ADDRESS"
-RELAY: Final = "prime cannot log in with OAuth, so use a relay: docs/reference/notifications.md"
+RELAY: Final = "prime does not support OAuth, so use an SMTP relay: docs/reference/notifications.md"
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,17 +89,17 @@ class MailServer:
         except ValueError:
             host = None
         if host is None or url.scheme not in PORTS or url.path not in {"", "/"} or url.query.keys() - {"from", "tls"}:
-            raise ValueError(f"expected {SHAPE}, with other characters than letters and digits as %XX")
+            raise ValueError(f"expected {SHAPE}, with special characters percent-encoded")
         user = url.user or ""
         password = url.password or ""
         plain = url.query.get("tls") == "no"
         sender = url.query.get("from", user).replace(" ", "+")  # a + in a query is a space
         if not MAIL_ADDRESS.fullmatch(sender):
-            raise ValueError("there is no valid sender: add ?from=ADDRESS")
+            raise ValueError("the sender is missing or invalid; add ?from=ADDRESS")
         if plain and (password or url.scheme == "smtps"):
-            raise ValueError("tls=no is for smtp:// without a password only")
+            raise ValueError("tls=no is only allowed for smtp:// without a password")
         if not plain and "tls" in url.query:
-            raise ValueError("the only value of tls is no")
+            raise ValueError("tls can only be set to no")
         return cls(host, port or PORTS[url.scheme], sender, user, password, url.scheme == "smtps", plain)
 
 
@@ -130,7 +130,7 @@ class MailClient:
         try:
             server = MailServer.parse(mail.server)
         except ValueError as error:
-            return DeliveryResult(f"the secret with the mail server is not valid: {error}", final=True)
+            return DeliveryResult(f"the mail server secret is invalid: {error}", final=True)
         client = None
         try:
             async with asyncio.timeout(TIMEOUT_S):
@@ -174,13 +174,13 @@ async def _log_in(client: SMTP, server: MailServer) -> None:
     if server.password:
         _require(client, "AUTH")
         if not client.supported_auth_methods:
-            raise NotOffered(f"the mail server offers no login with a password; {RELAY}")
+            raise NotOffered(f"the mail server does not support password authentication; {RELAY}")
         await client.login(server.user, server.password)
 
 
 def _require(client: SMTP, extension: str) -> None:
     if not client.supports_extension(extension):
-        raise NotOffered(f"the mail server does not offer {extension}")
+        raise NotOffered(f"the mail server does not support {extension}")
 
 
 def _own_name(connection: socket.socket) -> str:
@@ -211,32 +211,32 @@ def _failure(error: Exception) -> DeliveryResult:
         return _refusal(error.code, error.message, type(error).__name__)
     cause = error.__cause__ if isinstance(error.__cause__, OSError) else error
     if isinstance(cause, ReservedAddress):
-        return DeliveryResult(f"the address is refused: {cause}", final=True)
+        return DeliveryResult(f"the address is not allowed: {cause}", final=True)
     if isinstance(error, TimeoutError):
-        return DeliveryResult(f"the mail server did not accept the mail within {TIMEOUT_S:g} s")
+        return DeliveryResult(f"the mail server did not accept the email within {TIMEOUT_S:g} s")
     if isinstance(cause, ssl.SSLError):
-        return DeliveryResult("the certificate of the mail server is not valid, or it does not use TLS")
+        return DeliveryResult("the mail server has an invalid certificate, or does not use TLS")
     if isinstance(error, NotOffered):
         return DeliveryResult(str(error))
     if isinstance(error, SMTPException):
         return DeliveryResult(f"no valid response from the mail server: {type(error).__name__}")
     if isinstance(error, OSError):
         return DeliveryResult(f"cannot connect to the mail server: {outbound_http.why(error)}")
-    return DeliveryResult(f"the mail is not valid: {type(error).__name__}", final=True)
+    return DeliveryResult(f"the email is invalid: {type(error).__name__}", final=True)
 
 
 _REFUSED: Final = {
     "SMTPAuthenticationError": "the login",
     "SMTPSenderRefused": "the sender",
     "SMTPRecipientRefused": "the recipient",
-    "SMTPDataError": "the mail",
+    "SMTPDataError": "the email",
 }
 """What a mail server has refused, by the type of the error."""
 _LOGINS: Final = {
-    "550 5.7.30": f"the mail server has switched off logins with a password; {RELAY}",  # Microsoft 365
-    "535 5.7.139": f"logins with a password are switched off for this user, or the password is wrong; {RELAY}",
-    "534": f"the mail server needs an app password or another kind of login; {RELAY}",
-    "535": "the mail server does not accept the user or password",
+    "550 5.7.30": f"the mail server has disabled password authentication; {RELAY}",  # Microsoft 365
+    "535 5.7.139": f"password authentication is disabled for this user, or the password is wrong; {RELAY}",
+    "534": f"the mail server requires an app password or another authentication method; {RELAY}",
+    "535": "the mail server rejected the username or password",
 }
 """Why a login has failed, by the status with or without its enhanced code."""
 
@@ -245,9 +245,9 @@ def _refusal(code: int, text: str, kind: str) -> DeliveryResult:
     """Return the result for a response: 4xx is temporary, 5xx is final."""
     enhanced = re.match(r"[245]\.\d{1,3}\.\d{1,3}\b", text)
     status = f"{code} {enhanced[0]}" if enhanced else str(code)
-    reason = f"the mail server does not accept {_REFUSED.get(kind, 'the connection')}"
+    reason = f"the mail server rejected {_REFUSED.get(kind, 'the connection')}"
     if kind == "SMTPAuthenticationError":
         reason = _LOGINS.get(status) or _LOGINS.get(str(code), reason)
     elif code == LOGIN_NEEDED:
-        reason = "the mail server needs a login or TLS; add a user and a password to the secret, and remove tls=no"
+        reason = "the mail server requires a login or TLS; add a username and password to the secret, and remove tls=no"
     return DeliveryResult(f"SMTP {status}: {reason}", final=code >= 500)

@@ -223,9 +223,9 @@ def explanation(notice: Notice) -> list[str]:
 def _question(notice: Notice) -> list[str]:
     """Return a question and how to answer it. It is quoted, so that none of its lines looks like one of prime."""
     event = notice.event
-    where = "the link below" if notice.link else f"the run in the console, or type `prime run show {event.run_id}`"
+    where = "the link below" if notice.link else f"the run in the web UI, or run `prime run show {event.run_id}`"
     quoted = (f"> {line}" for line in event.message.splitlines())
-    return [*quoted, "", *filter(None, [notice.cause.approval]), f"To answer, open {where}.", ""]
+    return [*quoted, "", *filter(None, [notice.cause.approval]), f"To approve or reject, open {where}.", ""]
 
 
 def details_of(notice: Notice) -> list[str]:

@@ -126,12 +126,12 @@ class Notifier:
         except NotificationError as error:
             return DeliveryResult(str(error), final=True)
         except msgspec.ValidationError:
-            return DeliveryResult("this release cannot read the bundle of the run")
+            return DeliveryResult("this release cannot read the run's bundle")
         except (StoreError, SecretError) as error:
             return DeliveryResult(f"not sent: {error}")
         except Exception as error:  # a job must not be able to stop the leader
             log.exception("unexpected error in a delivery", extra={"event": event.id})
-            message = f"internal error ({type(error).__name__}); see the log of the agent"
+            message = f"internal error ({type(error).__name__}); see the agent's log"
             return DeliveryResult(message, wait_ms=UNEXPECTED_ERROR_MS)
 
     async def _request(self, event: Event) -> Payload:
@@ -187,5 +187,5 @@ def _read(data: bytes, place: str, secrets: Mapping[str, str]) -> tuple[Notifica
     bundle = bundles.decode(data)
     rule = notifications.find(bundle.job, place)
     if rule is None:
-        raise NotificationError("the run's job has no such endpoint")
+        raise NotificationError("the run's job does not define this endpoint")
     return rule, notifications.resolve(bundle, rule, secrets)

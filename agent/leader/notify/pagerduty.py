@@ -24,7 +24,7 @@ SEVERITIES: Final = {
 }
 KEY_CHARACTERS: Final = 32
 SUMMARY_CHARACTERS: Final = 1_024  # PagerDuty's limit
-PAGERDUTY_REFUSALS: Final = {400: "the secret is not an integration key, or PagerDuty does not accept this event"}
+PAGERDUTY_REFUSALS: Final = {400: "the secret is not an integration key, or PagerDuty rejected the event"}
 
 
 def check_secret(value: str) -> None:
@@ -61,7 +61,7 @@ def payload(notice: Notice, url: str) -> Message:
             "custom_details": described(notice),
         }
         if link:
-            sent["links"] = [{"href": link, "text": "Open in the console"}]
+            sent["links"] = [{"href": link, "text": "Open in the web UI"}]
     return Message(url, {"Content-Type": "application/json"}, json.dumps(sent).encode(), refusals=PAGERDUTY_REFUSALS)
 
 

@@ -105,7 +105,7 @@ def _result(status: int, wait_ms: int, message: Message) -> DeliveryResult:
         return DeliveryResult(f"HTTP {status}: redirects are not followed", final=True)
     if 400 <= status < 500 and status not in AGAIN:
         meaning = f": {message.refusals[status]}" if status in message.refusals else ""
-        return DeliveryResult(f"HTTP {status}, which no retry would change{meaning}", final=True)
+        return DeliveryResult(f"HTTP {status} (not retried){meaning}", final=True)
     return DeliveryResult(f"HTTP {status}", wait_ms=wait_ms)
 
 

@@ -27,9 +27,9 @@ from agent.util.text import printable
 SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
 SLACK_PAUSE_MS: Final = 1_000  # a channel accepts one message a second, with short bursts
 SLACK_REFUSALS: Final = {
-    400: "Slack does not accept this message",
-    403: "the webhook may not post to this channel",
-    404: "the webhook was removed, or there is no such channel",
+    400: "Slack rejected the message",
+    403: "the webhook is not allowed to post to this channel",
+    404: "the webhook was removed, or the channel does not exist",
     410: "the channel is archived",
 }
 SCOPES: Final = {
@@ -46,12 +46,12 @@ TRANSIENT: Final = frozenset(
     }
 )
 _NEW_TOKEN: Final = "set the secret to a valid token"  # noqa: S105  a remedy
-_INVITE: Final = "check the name of the channel, and invite the Slack app to it"
+_INVITE: Final = "check the channel name, and invite the Slack app to it"
 REMEDIES: Final = {
     **dict.fromkeys(("invalid_auth", "not_authed", "account_inactive", "token_revoked", "token_expired"), _NEW_TOKEN),
     **dict.fromkeys(("channel_not_found", "not_in_channel"), _INVITE),
     "is_archived": "the channel is archived",
-    "users_not_found": "no user of the workspace has this mail address",
+    "users_not_found": "no user in the workspace has this email address",
 }
 RESPONSE_BYTES_MAX: Final = 8 * 1024**2  # the list of all groups of a workspace comes in one piece
 LOOKUP_KEEP_S: Final = 300.0  # Slack allows about 20 lookups of groups in a minute
@@ -101,7 +101,7 @@ def _is_plain(notice: Notice) -> bool:
 
 def _text(notice: Notice, *more: str) -> str:
     """Return the text of a message for Slack. `&`, `<` and `>` are markup there, so they are escaped."""
-    link = notice.link if _is_plain(notice) else f"<{notice.link}|Open in the console>"
+    link = notice.link if _is_plain(notice) else f"<{notice.link}|Open in the web UI>"
     last_line = f"\n{link}" if notice.link else ""
     lines = (summary(notice), *explanation(notice), ", ".join((*details_of(notice), *more)))
     text = "\n".join(lines)[: SLACK_CHARACTERS - len(last_line)]
@@ -174,7 +174,7 @@ class SlackClient:
         groups = (await self._call(post, "usergroups.list", _Groups)).usergroups
         group = next((group for group in groups if group.handle == post.to.lstrip("@")), None)
         if group is None:
-            raise _Failure("Slack has no user group with this handle; name a person by mail address", final=True)
+            raise _Failure("Slack has no user group with this handle; use an email address to notify a person", final=True)
         members = (await self._call(post, "usergroups.users.list", _Members, usergroup=group.id)).users
         if not members:
             raise _Failure("the user group has no members", final=True)
@@ -196,7 +196,7 @@ class SlackClient:
             else:
                 reached.add(receiver)
         if refused:
-            raise _Failure(f"{len(refused)} of {len(receivers)} members did not get it: {refused[0]}", final=True)
+            raise _Failure(f"{len(refused)} of {len(receivers)} members were not notified: {refused[0]}", final=True)
         self._reached.drop(post.event_id)
 
     async def _call(self, post: SlackPost, method: str, shape: type[T], **arguments: str) -> T:
@@ -211,7 +211,7 @@ class SlackClient:
             if status.ok:
                 return msgspec.json.decode(body, type=shape)
         except (ValueError, msgspec.DecodeError, RecursionError):
-            error = f"Slack's {method}: the response is not one of Slack's API; check the agents' slack-url and proxy"
+            error = f"Slack's {method}: the response is not from the Slack API; check the agents' slack-url and proxy"
             raise _Failure(error, final=False) from None
         code = status.error if _CODE.fullmatch(status.error) else "an unknown error"
         remedy = f"give the Slack app the scope {SCOPES[method]}" if code == "missing_scope" else REMEDIES.get(code)

@@ -127,7 +127,7 @@ class Round:
             done = first + SPANS_MAX >= len(spans)
             code = await self._propose(project, job, known, spans=part, done=done)
             if code == "invalid":
-                raise Refusal(code, "the run table refuses the spans", 500)
+                raise Refusal(code, "the run table rejected the spans", 500)
             if code != "ok":
                 return
 
