@@ -256,20 +256,20 @@ KINDS: Final = (  # the most urgent first
         name="doubtful",
         find=_doubtful,
         words=counted("doubtful", "doubtful"),
-        verdict="Nothing has failed, but some days have few rows",
+        verdict="Nothing has failed, but some days have low row counts",
     ),
     Kind(
         name="notes",  # it comes after `outdated_models`, whose finder adds a note if it cannot judge a job
         find=_notes,
         words=counted("note", "notes"),
-        verdict="Some jobs wait for an agent or a job that is gone",
+        verdict="Some jobs are waiting for a lost agent or a deleted job",
         is_counted=False,
     ),
     Kind(
         name="ending_schedules",
         find=_ending_schedules,
         words=counted("ending schedule", "ending schedules"),
-        verdict="Some schedules need more times",
+        verdict="Some schedules are running out of listed times",
         fails_check=True,
     ),
 )

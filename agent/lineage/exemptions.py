@@ -34,10 +34,10 @@ def warning_on_trust(job: DbtJob, tables: Collection[str], what: str) -> str:
     flow = job.listing.flow
     names = listed(sorted(flow.incremental[table].name for table in tables))
     command = refresh_command(job, tables)
-    cure = f"after the loads, run `{command}`" if command else "prime never refreshes it, so correct its rows yourself"
+    cure = f"after the loads, run `{command}`" if command else "fix its rows manually, since prime never refreshes it"
     return (
-        f"{names} in {job.key[1]} may miss {what}, and prime does not check that, because of `{EXEMPTION_KEY}: true`; "
-        f"if a model looks back only some days, write that period, such as `3d`, and {cure}"
+        f"{names} in {job.key[1]} may miss {what}, which prime does not check because of `{EXEMPTION_KEY}: true`; "
+        f"if a model only looks back a few days, set that period instead, such as `3d`, and {cure}"
     )
 
 

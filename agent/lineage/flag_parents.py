@@ -30,12 +30,12 @@ def refresh_warnings(models: Collection[Model], refreshed_ids: Iterable[str]) ->
 
     texts = [
         f"{_name(parent)} reads flags.FULL_REFRESH, but this job does not build it, so the refresh of {listed(names)} "
-        "gets only the rows that it has now; select it in ARGS too"
+        "only sees its current rows; select it in ARGS too"
         for parent, names in sorted(unbuilt.items())
     ]
     texts += [
         f"{_name(parent)} sees the full refresh, and also feeds incremental models that are not refreshed: "
-        f"{listed(names)}. It is built again without the flag for them, which repeats its hooks"
+        f"{listed(names)}. It is rebuilt for them without the flag, so its hooks run again"
         for parent, names in sorted(shared.items())
     ]
     if len(texts) > _PARENTS_MAX:

@@ -193,7 +193,7 @@ async def test_a_backfill_adds_the_ticks_that_a_changed_schedule_has_left_out(p)
     await p.until(day(23, 15))
     assert await p.gaps() == {("load", "changed"): [(day(16), day(19))]}
     assert await p.load("load", 16, 18) == days("copy", 16, 17, 18) + days("load", 16, 17, 18)
-    assert {tick["why"] for tick in p.plan["ticks"]} == {"no tick had this data"}
+    assert {tick["why"] for tick in p.plan["ticks"]} == {"no scheduled run covered this data"}
     assert await p.load("load", 16, 18) == []
     assert await p.troubled("weekly") == {day(23, 12)}
     await p.repair(stale=True)

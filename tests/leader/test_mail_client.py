@@ -179,8 +179,8 @@ async def test_no_text_of_a_job_or_task_can_add_a_header_or_a_recipient() -> Non
         ("smtp://example.com?from=a@b.example&hidden=1", "expected smtp://"),
         ("smtp://hidden@example.com", "?from="),
         ("smtp://example.com?from=hidden%0d%0aBcc:x@b.example", "?from="),
-        ("smtp://me:hidden@example.com?from=a@b.example&tls=no", "tls=no is for"),
-        ("smtps://example.com?from=a@b.example&tls=no", "tls=no is for"),
+        ("smtp://me:hidden@example.com?from=a@b.example&tls=no", "tls=no is only allowed"),
+        ("smtps://example.com?from=a@b.example&tls=no", "tls=no is only allowed"),
         ("smtp://example.com?from=a@b.example&tls=hidden", "tls"),
     ],
 )

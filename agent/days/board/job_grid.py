@@ -89,7 +89,7 @@ class JobGrids:
         """Return the cursor from which the runs around this one follow. None: it is among the newest."""
         run = await self._queries.run(around, rights)
         if (run.project, run.job) != (selection.project, selection.job):
-            raise Refusal("unknown_run", f"run {run.id} is of the job {run.project}/{run.job}", 404)
+            raise Refusal("unknown_run", f"run {run.id} belongs to job {run.project}/{run.job}", 404)
         since = replace(selection, since_ms=run.created_at_ms)
         page = await self._queries.page(since, LIST_MAX)
         if page.next_cursor is not None:  # far back: it becomes the newest

@@ -138,7 +138,7 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
     if ending is None:
         return Trouble(row, row.state, last.run_id, "", Cause.UNREAD.text, since_ms, None, blocks)
     if not ending.has_cause:
-        why = f"retention has deleted the record of run {last.run_id}, or this agent does not have it yet"
+        why = f"the record of run {last.run_id} has expired, or this agent does not have it yet"
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
     windows = await days.of_jobs(ending.awaited_jobs)
     why = ending.why_with(windows.day)

@@ -335,13 +335,13 @@ def _check(request: DismissRequest, caller: Caller) -> None:
     has_times = request.since_ms is not None or request.until_ms is not None
     means_others = (means_events, request.problems, request.stale, request.doubtful, request.callbacks)
     if request.uncovered and (has_times or any(means_others)):
-        raise Refusal("invalid", "uncovered: expected only jobs, a namespace or days beside it", 422)
+        raise Refusal("invalid", "uncovered: can only be combined with jobs, a namespace or days", 422)
     if request.doubtful and any((means_events, request.problems, request.stale)):
-        raise Refusal("invalid", "doubtful: expected only jobs, a namespace or a period beside it", 422)
+        raise Refusal("invalid", "doubtful: can only be combined with jobs, a namespace or a period", 422)
     if request.callbacks and any((means_events, means_ticks, request.doubtful)):
-        raise Refusal("invalid", "callbacks: expected only jobs or a namespace with it, got ticks or events too", 422)
+        raise Refusal("invalid", "callbacks: can only be combined with jobs or a namespace, not ticks or events", 422)
     if means_events and means_ticks:
-        raise Refusal("invalid", "expected either failed events or ticks, got keys of both", 422)
+        raise Refusal("invalid", "expected either failed events or ticks, got both", 422)
     if request.runs:
         if request.events or request.jobs or request.namespace:
             raise Refusal("invalid", "expected either runs, or the events of jobs, got both", 422)

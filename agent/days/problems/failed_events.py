@@ -196,7 +196,7 @@ class FailedEvents:
         for run_id in run_ids:
             run = await self._queries.run(run_id, caller.rights)
             if not (may_be_event(run) and self._is_open(run)):
-                text = f"run {run.id} is no failed run of an event, or is closed already; `prime problems` lists them"
+                text = f"run {run.id} is not a failed event run, or is already closed; see `prime problems`"
                 raise Refusal("unknown_problem", text, 404)
             found[run.id] = FailedEvent.of(run)
         return list(found.values())

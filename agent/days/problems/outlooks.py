@@ -178,14 +178,14 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
     name = relative_name(tick.project, job_of(root))
     cause = census.cause_of(root)
     if cause is StaleCause.LOOKBACK:
-        why = f"{name} loads this day again (lookback)"
+        why = f"{name} reloads this day (lookback)"
     elif cause is StaleCause.REVISION:
         revision = census.finder.table.rows.schedules[root].terms.revision
-        why = f"its data is from before revision {revision} of {name}"
+        why = f"its data predates revision {revision} of {name}"
     elif cause is StaleCause.FORGOTTEN_KEY:
         why = f"{name} read a partition key that was later forgotten"
     else:
-        why = f"{name} has run again since, or was marked as failed"
+        why = f"{name} has since been rerun or marked as failed"
     problem = stale_id(root)
     remedy = yield from stale_remedy(census.finder, (Argument("problem", problem),), census.marked_and_stale(root))
     return RootCauseView(

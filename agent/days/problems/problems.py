@@ -331,5 +331,5 @@ def _check_ids(survey: Survey, ids: Collection[str]) -> None:
         known |= group.ids
     for each in dict.fromkeys(ids):
         if each not in known and not stale_roots(survey.census, [each]):
-            text = f"there is no problem {each!r}: it is over, or has another id now; `prime problems` lists them"
+            text = f"there is no problem {each!r}: it was resolved, or its ID changed; see `prime problems`"
             raise Refusal("unknown_problem", text, 404)

@@ -65,7 +65,7 @@ class RerunNotes:
         ticks = census.marked_and_stale(path_in(run))
         selection = (Argument(value=run.job), Argument("project", run.project))
         remedy = await paced(stale_remedy(census.finder, selection, ticks))
-        note = f"the runs that have read its data are stale; `{remedy.command}` runs it and them again"
+        note = f"downstream runs that read its data are now stale; `{remedy.command}` reruns it and those runs"
         return replace(done, notes=(note, *remedy.advice, *done.notes))
 
     async def _old_spec(self, run: Run, rights: Rights) -> str:
@@ -74,12 +74,12 @@ class RerunNotes:
             if not await self._specs.differs(run, rights):
                 return ""
         except (Refusal, BlobError) as error:
-            return f"it runs with the spec that it was accepted with; the applied job cannot be compared: {error}"
-        text = "it runs with the spec that it was accepted with, and the applied job differs"
+            return f"the run keeps its original job spec, which cannot be compared with the current one: {error}"
+        text = "the run keeps its original job spec, but the job has changed since"
         if run.pipeline:
-            return f"{text}; `prime job run {run.project}/{run.job} --pipeline` starts anew with the applied jobs"
-        command = f"`prime run retry {run.id} --latest` uses the applied job"
-        return f"{text}; once it has ended, {command}, as `prime run clear --latest` does for some instances"
+            return f"{text}; `prime job run {run.project}/{run.job} --pipeline` starts over with the current specs"
+        command = f"`prime run retry {run.id} --latest` uses the current spec"
+        return f"{text}; once it finishes, {command} (or `prime run clear --latest` for selected instances)"
 
     async def _old_data(self, run: Run) -> str:
         """Return a note if a run may overwrite newer data, as that of 3 March does after 4 March has run. Else ""."""
@@ -91,7 +91,7 @@ class RerunNotes:
         finder = await self._problems.finder()
         if not finder.needs(path_in(run)).kind.may_replace_all:
             return ""
-        return "a later day has run; if each run replaces all data, repeat the newest run after this one"
+        return "a later day has already run; if each run replaces all data, rerun the latest day after this one"
 
     async def _failed_input(self, run: Run, rights: Rights) -> str:
         """Return a note if a run cannot start, because a tick above it has ended without a success. Else ""."""
@@ -112,7 +112,7 @@ def _cannot_start(root: RootCauseView) -> str:
     """Return the note that a run waits for a failed root, with the command and the advice for that root."""
     ticks = root.ticks
     tick = f"{ticks.project}/{ticks.job} {labelled(ticks.data, milliseconds(ticks.last))}"
-    parts = [f"it cannot start while {tick} has no success"]
+    parts = [f"it cannot start until {tick} succeeds"]
     if root.command:
         parts.append(f"use `{root.command}`")
     return "; ".join(parts + root.advice)

@@ -41,8 +41,8 @@ def absence_notes(table: Table, silent: Collection[str], scope: Scope, reach: Re
                 selected.append(run.id)
             yield
         if selected:
-            state = "is lost" if absent[name].lost else "does not respond"
-            runs = "1 run waits" if len(selected) == 1 else f"{len(selected)} runs wait"
+            state = "is lost" if absent[name].lost else "is not responding"
+            runs = "1 run is waiting" if len(selected) == 1 else f"{len(selected)} runs are waiting"
             notes.append(f"agent {name} {state}, and {runs} for it; see `prime run explain {min(selected)}`")
     return notes[:NOTES_MAX]
 

@@ -131,7 +131,7 @@ class Repairs:
             text = f"repair {repair_id} was accepted, but this agent does not have it yet; try again"
             raise Refusal("outcome_unknown", text, 504)
         if replay.plan.repair is None:
-            raise Refusal("unknown_repair", f"{repair_id} is no repair; see `prime replay show {repair_id}`", 404)
+            raise Refusal("unknown_repair", f"{repair_id} is not a repair; see `prime replay show {repair_id}`", 404)
         return parts_of(table, replay)
 
     async def _plan(
@@ -149,7 +149,7 @@ class Repairs:
         # This also finds the upstream ticks whose returned values are gone.
         plan = await producers.plan(make_plan, selection, request.rules, request.parallel)
         if not is_staleness_current:
-            plan.notes.append("the latest results are not examined yet, so more days may be stale; repeat this later")
+            plan.notes.append("recent results are still being checked, so more days may be stale; try again later")
         plan.notes += notes_on_approvals(plan)
         await plan_batches(self._context, self._catalog, plan, request.rules)
         if request.backfill is not None:

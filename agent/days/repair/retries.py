@@ -88,7 +88,7 @@ class Retries:
         key, _keep_ms = request_key(self._context, request, run.project, caller)
         is_repeated_request = key in rows.requests  # its first try has then replaced the run
         if is_replaced and not is_repeated_request:
-            raise Refusal("run_replaced", f"a later run has replaced run {run.id} and its results; clear that one", 409)
+            raise Refusal("run_replaced", f"run {run.id} was replaced by a later run; clear that run instead", 409)
         selected = to_clear(run, instances, downstream=False, only_failed=only_failed)
         if only_failed and not selected:
             raise Refusal("nothing_to_clear", f"none of these instances of run {run.id} has failed", 409)
@@ -243,7 +243,7 @@ class Retries:
                 run.id, Action.EVENT_REPEATED, successor, caller
             )
         except Refusal as refusal:
-            return (f"run {run.id} may show in `prime problems` again; dismiss it then ({refusal.message})",)
+            return (f"run {run.id} may reappear in `prime problems`; if so, dismiss it ({refusal.message})",)
         return ()
 
     async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> Accepted:
@@ -256,7 +256,7 @@ class Retries:
         self._refuse_downstream(run)
         chosen = for_retry(context, run, only_failed=only_failed)
         if run.state is RunState.SUCCESS and only_failed:
-            text = f"run {run.id} has succeeded; `prime repair` runs what is missing downstream, and --all repeats it"
+            text = f"run {run.id} already succeeded; use --all to rerun it, or `prime repair` for downstream jobs"
             raise Refusal("nothing_to_retry", text, 409)
         command = await command_for(context, self._queries, [chosen], caller)
         rules = Rules(retried=_tick_of(run), stale=not only_failed)
@@ -268,14 +268,14 @@ class Retries:
         """Refuse `--downstream` for a run that nothing can wait for: it is of no tick and in no pipeline."""
         if run.pipeline or run.origin in TICK_ORIGINS:
             return
-        text = f"run {run.id} belongs to no pipeline and no tick, so no runs are downstream of it; retry it alone"
+        text = f"run {run.id} is neither scheduled nor part of a pipeline, so it has no downstream runs; retry it alone"
         raise Refusal("no_pipeline", f"{text}, or run the missing days with {repair_command(run)}", 409)
 
     async def _refuse_repetition(self, run: Run, caller: Caller, *, only_failed: bool) -> None:
         """Refuse to replace a run that is part of a pipeline, cannot be retried, or may still be at work."""
         if run.final and run.pipeline:
             text = (
-                f"run {run.id} belongs to pipeline {run.pipeline}, whose other runs wait for this very run; start "
+                f"run {run.id} belongs to pipeline {run.pipeline}, whose other runs depend on this exact run; start "
                 f"a new pipeline with `prime job run {run.job} --pipeline`, or use `prime repair` for missing days"
             )
             raise Refusal("in_pipeline", text, 409)
@@ -300,7 +300,7 @@ class Retries:
         if not bundle.own_assets:  # the earlier request had replaced no asset
             return request, ()
         own = ", ".join(bundle.own_assets)
-        return request, (f"run {run.id} had its own {own}; this run has what is applied",)
+        return request, (f"run {run.id} overrode {own}; the new run uses the deployed version",)
 
     async def _retry_later(self, later: Sequence[str], caller: Caller) -> str:
         """Retry later runs that could not start because of the ended run, each with the spec that it had.
@@ -315,7 +315,7 @@ class Retries:
             await run_again(self._context, self._queries, chosen, caller.stating(caller.why, assume_stopped=False))
         except Refusal as refusal:
             return (
-                f"later runs that waited for it do not run again: {refusal.message}; use `prime run retry {later[0]}`"
+                f"later runs that waited for it were not retried: {refusal.message}; use `prime run retry {later[0]}`"
             )
         return later_note(later)
 
@@ -353,7 +353,7 @@ def _note_on_kept_tasks(run: Run) -> str:
             again.append(instance.plan.name)
         else:
             kept.append(instance.plan.name)
-    return f"runs again: {listed(again, NAMES_SHOWN) or 'no task'}; kept: {listed(kept, NAMES_SHOWN) or 'no task'}"
+    return f"rerunning: {listed(again, NAMES_SHOWN) or 'no task'}; kept: {listed(kept, NAMES_SHOWN) or 'no task'}"
 
 
 def _tick_of(run: Run) -> Tick:

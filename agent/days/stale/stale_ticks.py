@@ -194,7 +194,7 @@ class StaleTicks:
             if applied.code == "stale":  # another agent was faster
                 return
             if not applied.ok:
-                raise Refusal(applied.code, "the run table refuses the stale ticks", 500)
+                raise Refusal(applied.code, "the run table rejected the stale ticks", 500)
 
 
 async def _examine_batch(examination: Examination, target: int) -> tuple[int, list[StaleEdit]]:

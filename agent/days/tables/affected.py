@@ -110,8 +110,8 @@ def _about_refresh(path: str, advice: RefreshAdvice | None) -> list[str]:
         project, job = job_of(path)
         run = ["prime", "job", "run", job, "-p", project]
         command = shlex.join([*run, "--select", f"{model.name}+", "--full-refresh"])
-        cure = f"`{command} --wait` builds it from nothing; then repair the day"
-    return [f"dbt about {model.name}: {advice.error}", cure]
+        cure = f"`{command} --wait` rebuilds it from scratch; then repair the day"
+    return [f"dbt error in {model.name}: {advice.error}", cure]
 
 
 async def _tables_of_builds_below(

@@ -29,7 +29,7 @@ from agent.service.schedules.undecided_ticks import EARLIER
 from agent.util.timestamps import moment
 
 TICKS: Final = 20
-SPARED: Final = "its run has built this model, and failed at others"
+SPARED: Final = "the run built this model, but failed on others"
 STALE: Final = "its data is stale"
 
 

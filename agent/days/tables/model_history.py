@@ -98,7 +98,7 @@ class StoredReports:
         values = self._context.values
         place = ended.outcome.report
         if values is None or place is None or not place.is_whole:
-            raise ValueGone("its attempt has left none")
+            raise ValueGone("the attempt did not store one")
         reference = blob_of(Header(held=_as_value(ended, place)))
         pieces = [piece async for piece in values.content(reference)]
         return await asyncio.to_thread(dbt_report.decode, b"".join(pieces))
@@ -303,9 +303,9 @@ class History:
         """
         chosen = await self._attempt_to_show(nodes)
         if chosen is None:
-            raise Refusal("no_sql", f"none of the last {RUNS} runs has run {nodes[0].id}; run its job", 404)
+            raise Refusal("no_sql", f"none of the last {RUNS} runs executed {nodes[0].id}; run its job", 404)
         node, ended = chosen
-        lack = f"the run {ended.run.id} has no compiled SQL of {node.id}"
+        lack = f"run {ended.run.id} has no compiled SQL for {node.id}"
         try:
             reported = await self._reports.nodes(ended)
         except ValueGone as error:

@@ -237,7 +237,7 @@ class OutdatedModels:
             is_changed = outdated.cause is ledger_rows.OutdatedCause.CHANGED
             if outdated.model.id in failed and is_changed and outdated.refreshable:
                 (model,) = await self._views(standing, [table], readers)
-                note = f"the SQL of {outdated.model.name} has changed, so begin with its refresh"
+                note = f"the SQL of {outdated.model.name} has changed, so refresh it first"
                 return replace(group, first_command=model.command, advice=[note, *group.advice])
         return group
 
@@ -255,9 +255,9 @@ class OutdatedModels:
             if table is None:
                 continue
             (model,) = await self._views(standing, [table], readers)
-            note = f"{entry.job} reads out-of-date models, so begin with their refresh, which also runs their readers"
+            note = f"{entry.job} reads out-of-date models, so refresh them first, which also reruns downstream jobs"
             if not model.refreshable:
-                note = f"{entry.job} reads out-of-date models; first correct and dismiss these, and then repair it"
+                note = f"{entry.job} reads out-of-date models; fix and dismiss them first, then repair the job"
             return replace(group, first_command=model.command, advice=[note, *group.advice])
         return group
 
@@ -298,7 +298,7 @@ class OutdatedModels:
             needs = 'MODELS: "true", `needs_ticks: latest` and an incremental model'
             raise Refusal("no_models", f"no model of {key[1]} can be out of date; that needs {needs}", 422)
         if request.seen is not None and self._last_change(reading) > request.seen:
-            raise Refusal("new_result", f"the data of {key[1]} has changed meanwhile; look at its problems again", 409)
+            raise Refusal("new_result", f"the data of {key[1]} changed in the meantime; check its problems again", 409)
         tables, ledger = await asyncio.to_thread(_dismissed, reading, models)
         await self._refuse_returning(reading, ledger, tables)
 
@@ -343,9 +343,9 @@ class OutdatedModels:
             return
         all_above = standing.job.listing.flow.above(returning) - returning
         above = all_above & standing.outdated.keys()
-        why = "a build that is under way, or a dbt job above, has not read the late data yet; try again after it"
+        why = "a running build or an upstream dbt job has not read the late data yet; try again when it finishes"
         if above:
-            why = f"of {_names(standing, above)} above; refresh that first, or dismiss it too"
+            why = f"of upstream {_names(standing, above)}; refresh that first, or dismiss it too"
         raise Refusal("still_outdated", f"{_names(standing, returning)} would stay out of date, because {why}", 409)
 
 

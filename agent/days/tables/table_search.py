@@ -195,7 +195,7 @@ async def table_named(look: Look, name: str, project: str | None) -> Entry:
     matches = [entry for entry, short_name in short_names.items() if short_name.lower() == name.lower()]
     if len(matches) > 1:
         names = listed([entry.name for entry in matches], 5)
-        raise Refusal("ambiguous_table", f"several tables are called {name!r}: {names}; use a whole name", 409)
+        raise Refusal("ambiguous_table", f"several tables are called {name!r}: {names}; use the full name", 409)
     if not matches:
         is_whole_name = "://" in name
         known = [entry.name for entry in visible] if is_whole_name else short_names.values()

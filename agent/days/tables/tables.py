@@ -70,7 +70,7 @@ class Tables:
         entry = await table_named(look, name, project)
         builder = await look.builder(entry)
         if builder is None:
-            raise Refusal("no_sql", f"{entry.name} is no model of a dbt job that you may read", 404)
+            raise Refusal("no_sql", f"{entry.name} is not a model in any dbt job that you can read", 404)
         listing = await look.listing(builder.path)
         if not test:
             return await builder.history.sql(listing.of[entry.identity])

@@ -174,7 +174,7 @@ class SlackClient:
         groups = (await self._call(post, "usergroups.list", _Groups)).usergroups
         group = next((group for group in groups if group.handle == post.to.lstrip("@")), None)
         if group is None:
-            raise _Failure("Slack has no user group with this handle; use an email address to notify a person", final=True)
+            raise _Failure("Slack has no user group with this handle; use an email address for a person", final=True)
         members = (await self._call(post, "usergroups.users.list", _Members, usergroup=group.id)).users
         if not members:
             raise _Failure("the user group has no members", final=True)

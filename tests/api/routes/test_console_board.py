@@ -77,7 +77,7 @@ async def test_the_overview_names_a_failed_job_whose_run_retention_has_deleted(t
         assert agent.replica.history.prune(agent.replica.clock_ms() + 1000, keep_ms=0) == 1
         (trouble,) = (await agent.ok("GET", "/api/v1/overview"))["attention"]
         assert (trouble["job"], trouble["run"]) == ("import", None)
-        assert "retention" in trouble["why"]
+        assert "expired" in trouble["why"]
 
 
 @in_loop

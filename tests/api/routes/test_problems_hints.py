@@ -71,7 +71,7 @@ async def test_a_retry_names_latest_only_if_the_applied_job_differs(tmp_path: Pa
             house.agent.service.run_specs, "differs", side_effect=Refusal("gone", "it is gone", 410)
         ):
             (note,) = (await house.act("load", "retry"))["notes"]
-        assert note.endswith("the applied job cannot be compared: it is gone")
+        assert note.endswith("cannot be compared with the current one: it is gone")
         assert (await house.act("load", "retry", latest=True))["notes"] == []
 
 
@@ -247,7 +247,7 @@ async def test_a_problem_says_that_its_command_names_only_some_dismissed_inputs(
         await dismiss(house, "load")
         (found,) = (await problems(house.agent))["problems"]
         assert found["command"].endswith(" ".join(f"--include p/load@2024-01-{number:02}" for number in range(1, 11)))
-        assert found["advice"][-1] == "the command names the oldest 10; `prime problems` then names the next"
+        assert found["advice"][-1] == "the command covers the oldest 10; see `prime problems` for the rest"
 
 
 @pytest.mark.parametrize(("needs", "loads"), [("latest", []), ("all", ["load 1 v1", "load 2 v1"])])
@@ -437,12 +437,12 @@ async def advice_for(house: Warehouse, state: TickState, days: int) -> str:
 @pytest.mark.parametrize(
     ("state", "days", "said", "unsaid"),
     [
-        (TickState.LOST, 1, "may still run", "run import"),
-        (TickState.LOST, 5, "may still run", "prime backfill"),
-        (TickState.CANCELLED, 1, "mark it", "may still run"),
-        (TickState.CANCELLED_AFTER_TASK, 5, "only if you name them", "prime backfill"),
+        (TickState.LOST, 1, "may still be", "run import"),
+        (TickState.LOST, 5, "may still be", "prime backfill"),
+        (TickState.CANCELLED, 1, "mark it", "may still be"),
+        (TickState.CANCELLED_AFTER_TASK, 5, "only if you select them", "prime backfill"),
         (TickState.RESTORED, 1, "prime run import load --project p --day 2024-01-01 --state success", "mark it"),
-        (TickState.RESTORED, 5, "prime backfill p/load --from 2024-01-01 --to 2024-01-05 --again", "may still run"),
+        (TickState.RESTORED, 5, "prime backfill p/load --from 2024-01-01 --to 2024-01-05 --again", "may still be"),
     ],
 )
 @in_loop

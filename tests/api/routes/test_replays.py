@@ -288,7 +288,7 @@ async def test_a_leader_whose_word_is_not_taken_says_it_again(tmp_path: Path, mo
         now_ms = agent.replica.clock_ms()
         await agent.replica.propose(c.SetLimits(now_ms, Limits(runs_max=0)))
         made = await create(agent, asked("2024-01-01", "2024-01-20", parallel=3, reverse=True))
-        await heard.event("code").wait()  # the run table rejected the run
+        await heard.event("code").wait()  # the run table refuses the run
         agent.replica.pause_proposals("held by a test")
         await heard.event("error").wait()  # the proposal fails
         agent.replica.pause_proposals(None)

@@ -50,11 +50,11 @@ def test_dismiss_keeps_to_the_chosen_project(agent: AgentProcess, page: Page) ->
 def test_the_overview_is_not_healthy_while_runs_wait_for_an_absent_agent(agent: AgentProcess, page: Page) -> None:
     apply(agent, {"fine": "true"}, project="calm")
     until(lambda: agent.client().get("/api/v1/runs", project="calm", state="success")["runs"], "its tick has run")
-    finding = {"kind": "notes", "count": 1, "verdict": "Some jobs wait for an agent or a job that is gone"}
+    finding = {"kind": "notes", "count": 1, "verdict": "Some jobs are waiting for a lost agent or a deleted job"}
     note = {"notes": ["agent a2 is lost, and 1 run waits for it"], "findings": [finding]}
     page.route("**/api/v1/problems?*", lambda route: route.fulfill(json=route.fetch().json() | note))
     page.goto(f"{agent.url}/ui/?project=calm")
-    expect(page.get_by_role("heading", level=1)).to_have_text("Some jobs wait for an agent or a job that is gone")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Some jobs are waiting for a lost agent or a deleted job")
     expect(page.get_by_text(note["notes"][0])).to_be_visible()
     page.unroute_all(behavior="wait")
 

@@ -64,7 +64,7 @@ def remedy_of_closed(
     if old_runs:
         jobs = listed(sorted(set(old_runs.values())))
         risk = f"waiting runs of {jobs} could overwrite newer data"
-        advice = f"if each replaces all data, first cancel them ({listed(list(old_runs))}), and dismiss what is left"
+        advice = f"if each run replaces all data, cancel them first ({listed(list(old_runs))}), then dismiss the rest"
         remedy.advice.insert(0, f"{risk}; {advice}")
     return remedy
 
@@ -106,7 +106,7 @@ def add_dismissed_inputs(remedy: Remedy, graph: WaitGraph, inputs: Collection[Ti
     if not dismissed:
         return
     names = listed(sorted({ticks.job_name for ticks in dismissed}))
-    remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as a success")
+    remedy.advice.append(f"it needs dismissed days of {names}. Repair them too, or mark their runs as successful")
     remedy.inputs = heapq.nsmallest(DISMISSED_MAX, dismissed, key=_oldest_first)
     _name_dismissed(remedy, finder, dismissed, windows)
 
@@ -148,7 +148,7 @@ def _name_dismissed(remedy: Remedy, finder: OpenTickFinder, ranges: Sequence[Tic
     remedy.add_arguments(arguments)
     remedy.names_ticks = True
     if total(ranges) > DISMISSED_MAX:
-        remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
+        remedy.advice.append(f"the command covers the oldest {DISMISSED_MAX}; see `prime problems` for the rest")
 
 
 def _for_deleted(graph: WaitGraph, roots: Sequence[int], below: Sequence[int], windows: JobWindows) -> Steps[Remedy]:
@@ -174,7 +174,7 @@ def _for_deleted(graph: WaitGraph, roots: Sequence[int], below: Sequence[int], w
         remedy.advice.append(f"these runs predate the deletion of {names}; a repair runs them without that data")
         remedy.add_options(options)
     if stuck or not freed:
-        remedy.advice.append(f"{names} is not applied: apply it again, or remove the dependency on it and then repair")
+        remedy.advice.append(f"{names} is not deployed; apply it again, or remove the dependency on it and then repair")
     return remedy
 
 
@@ -203,8 +203,8 @@ def _advice_on_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]
         return []
     names = listed(undeclared)
     return [
-        f"if each run of {names} replaces all data, give it `behavior.needs_ticks: latest`, which ends all waits",
-        "if each run loads its own day, give it `behavior.needs_ticks: all`, and then repair",
+        f"if each run of {names} replaces all data, set `behavior.needs_ticks: latest` to unblock the waiting runs",
+        "if each run loads its own day, set `behavior.needs_ticks: all`, then repair",
     ]
 
 

@@ -46,11 +46,11 @@ _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
 CHANGED_TASK: Final = "only a hook failed. If you also changed the task, add --stale to rerun it"
 _NO_FILES: Final = "the task succeeded, but its files are gone. Add --stale to rerun the task"
 _SKIPPED_INPUT_ADVICE: Final = (
-    "a repair would skip it again. Dismiss it, or to run it with partial input, "
-    "first give its dependency `trigger_rule: none_failed_min_one_success`"
+    "a repair would skip it again. Dismiss it, or run it with partial input: "
+    "first set `trigger_rule: none_failed_min_one_success` on its dependency"
 )
-_FAILED_BATCH: Final = "one bad day fails its whole batch, so --batch-size 1 runs each day separately"
-_MAY_RUN: Final = "it may have finished, or may still run on a lost agent. Check before you repair it"
+_FAILED_BATCH: Final = "one bad day fails the whole batch; --batch-size 1 runs each day separately"
+_MAY_RUN: Final = "it may have finished, or may still be running on a lost agent. Check before you repair it"
 
 
 @dataclass(slots=True)
@@ -215,7 +215,7 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
     if any(ticks.state is TickState.LOST for ticks in to_name):
         remedy.advice.append(_MAY_RUN)
     if total(to_name) > NAMED_MAX:
-        remedy.advise_on_command("a repair runs these days only if you name them; its plan shows how")
+        remedy.advise_on_command("a repair runs these days only if you select them explicitly; the plan shows how")
         longest = max(to_name, key=lambda ticks: ticks.count)
         period = _first_batch(finder.table, to_name)
         if longest.count > 1 and longest.state in WITHOUT_RUN:
@@ -231,11 +231,11 @@ def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks]
         remedy.add_arguments(tick_argument(ticks.path, windows.known.get(ticks.path), tick_ms) for tick_ms in times)
     remedy.names_ticks = True
     first = to_name[0]
-    instead = "mark its run as a success"
+    instead = "mark its run as successful"
     if first.state in _NO_RUN:
         instead = f"use `{import_command(first, first.first_ms, windows)}`"
     risk = "it may have run already, or was stopped on purpose"
-    remedy.advise_on_command(f"{risk}. If its data is there, {instead} instead")
+    remedy.advise_on_command(f"{risk}. If its data already exists, {instead} instead")
 
 
 def _first_batch(table: Table, ranges: Sequence[Ticks]) -> list[Ticks]:
@@ -253,8 +253,8 @@ def _about_obstacles(work: _Work, starts: Sequence[Ticks]) -> Iterator[str]:
     if work.disabled_jobs:
         first, *others = work.disabled_jobs
         project, job = job_of(first)
-        more = f", as have {len(others)} more" if others else ""
-        yield f"the schedule of {job} has disabled itself{more}: `prime job enable {job} -p {project}`"
+        more = f" (and {len(others)} more)" if others else ""
+        yield f"the schedule of {job}{more} was disabled after failures; run `prime job enable {job} -p {project}`"
     if work.lacks_files and "stale" not in work.options:
         yield _NO_FILES
     if any(ticks.state is TickState.INPUT_SKIPPED for ticks in starts):
@@ -267,7 +267,7 @@ def _about_replay(table: Table, replay_id: str) -> str:
     command = "prime replay" if replay is None else replay.command
     is_backfill = replay is not None and replay.kind == "backfill"
     kind = "backfill" if is_backfill else "repair"
-    return f"a {kind} is under way: `{command} show {replay_id}`"
+    return f"a {kind} is in progress: `{command} show {replay_id}`"
 
 
 def _about_approvals(graph: WaitGraph, group: Group, roots: Sequence[int], *, repairable: bool) -> Iterator[str]:
@@ -290,7 +290,7 @@ def _advise_resume(remedy: Remedy, table: Table, to_name: Sequence[Ticks]) -> St
     for ticks, replay in product(to_name[:RESUMED_MAX], cancelled):
         if ticks.state is TickState.CANCELLED and _had_last_run(table, replay, ticks):
             command = f"{replay.command} resume {replay.public_id}"
-            remedy.advice.append(f"these runs were cancelled together. To continue them: `{command}`")
+            remedy.advice.append(f"these runs were cancelled together. To resume them: `{command}`")
             return
         yield
 

@@ -17,7 +17,7 @@ from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, flag
 from agent.util.timestamps import timestamp
 
 RISKS: Final = {
-    "older": "--older runs old days after newer ones. Leave it out if each run replaces all data",
+    "older": "--older runs old days after newer ones. Omit it if each run replaces all data",
     "stale": "--stale reruns successful days. An append-only load would write duplicate rows",
 }
 

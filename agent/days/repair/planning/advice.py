@@ -65,7 +65,7 @@ def _obstacle(planning: Planning, reader: PlannedTick, upstream: Tick) -> _Obsta
         return _Obstacle(state, _wider_backfill(planning, reader, upstream))
     option = planning.plan.option_for(key, tick_ms)
     if planning.finder.records.is_dismissed(path, tick_ms):
-        return _Obstacle("was dismissed", f"add {option}, or mark it as a success", is_dismissed=True)
+        return _Obstacle("was dismissed", f"add {option}, or mark it as successful", is_dismissed=True)
     if state_of(planning.table, *upstream) in _WAITED_FOR_INPUT:
         return _Obstacle("is also blocked", f"see `prime problems --job {path}`")
     return _Obstacle("is not in this repair", f"add {option}, or see `prime problems --job {path}`")

@@ -170,4 +170,4 @@ def _why_repeated(state: TickState) -> str:
         return "it is out of date"
     if state is TickState.MARKED_FAILED:
         return "it was marked as failed, and may have written data"
-    return "a part of it has succeeded, and would run again"
+    return "it partly succeeded, and that work would be repeated"

@@ -97,7 +97,7 @@ class DbtJobs:
         if days is not None:  # a backfill gives its days to microbatch models
             dbt_job.standing = await self._standing(key, above, days) or standing
             dbt_job.config |= days_config(days)
-            dbt_job.why_models_need_run = "its microbatch models get these days"
+            dbt_job.why_models_need_run = "its microbatch models process these days"
         # `--full-refresh` applies to this job, and some of its models need a refresh or batches.
         if self._rules.full_refresh and dbt_job.in_request and dbt_job.standing.refresh_ids:
             dbt_job.config |= refresh_config(dbt_job.standing.refresh_ids)
@@ -230,7 +230,7 @@ class DbtJobs:
                 outdated |= wrong.readers
         names = sorted(key[1] for key in outdated if self._planning.caller_may_run(key))
         if names:
-            yield f"more days of {listed(names)} will be stale after this; then run `prime repair --stale`"
+            yield f"more days of {listed(names)} will become stale; run `prime repair --stale` afterwards"
 
     # -- its readers ---------------------------------------------------------------------------------------------------
 

@@ -107,7 +107,7 @@ class Exclusions:
             needs_run = tick.is_open or self._planning.runs_input_of(tick)
             if needs_run and self._planning.caller_may_run(tick.key):
                 self._plan.other_replays[replay_id] = None  # an ordered set
-            return Exclusion(LeftOut.IN_REPAIR, f"the {replay.kind} {replay_id} runs it")
+            return Exclusion(LeftOut.IN_REPAIR, f"the {replay.kind} {replay_id} already covers it")
         run = case.unfinished_run
         if run is None or run.only_waits:  # the repair can replace a run that has not begun
             return None
@@ -158,7 +158,7 @@ class Exclusions:
         obstacle = Tick(*stopped_at.key, stopped_at.last_ms)
         if self._other_work.may_succeed(obstacle):
             return None
-        return below_input(self._planning, tick, obstacle, "its catch-up waits at")
+        return below_input(self._planning, tick, obstacle, "its catch-up is blocked by")
 
     def _excepted(self, tick: PlannedTick) -> Exclusion | None:
         """Return a reason if a tick's job may not run: because of its state, `--except`, or the caller's rights.
@@ -224,15 +224,15 @@ class Exclusions:
         if stale_input is None:
             return None
         if tick.state is TickState.STALE:
-            return below_input(self._planning, tick, stale_input, "it would read stale data of")
+            return below_input(self._planning, tick, stale_input, "it would read stale data from")
         if self._accepts_stale_input(tick, stale_input):
             return None
         return Exclusion(
             LeftOut.NAMED,
-            cause=f"it would read stale data of {name_of_input(self._plan, tick, stale_input)}",
+            cause=f"it would read stale data from {name_of_input(self._plan, tick, stale_input)}",
             advice=f"add {self._plan.option_for(tick.key, tick.tick_ms)} to run it anyway",
             options=(Including.NAME,),
-            topic=f"it would read stale data of {stale_input.path}",
+            topic=f"it would read stale data from {stale_input.path}",
         )
 
     def _accepts_stale_input(self, tick: PlannedTick, stale_input: Tick) -> bool:

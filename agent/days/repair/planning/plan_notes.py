@@ -45,10 +45,10 @@ def notes_on(planning: Planning) -> Iterator[str]:
     yield from _notes_on_new_ticks(plan, planning.finder)
     ignoring = listed_jobs(planning.table, sorted(filter(planning.caller_may_run, plan.not_repeated)))
     if ignoring:
-        yield f"{ignoring}: not repeated, because of `on_stale: ignore`; to repeat such a job, name it"
+        yield f"{ignoring}: not rerun because of `on_stale: ignore`; to rerun one anyway, select it by name"
     if planning.rules.full_refresh and not any(plan.models.values()):
         anyway = "`prime job run JOB --select MODEL+ --full-refresh` refreshes one anyway"
-        yield f"no dbt model of these jobs is out of date, so none is refreshed; {anyway}"
+        yield f"these jobs have no out-of-date dbt models, so none will be refreshed; {anyway}"
     if plan.up_to_date:
         yield f"up to date, because their latest run covers all days: {listed(plan.up_to_date)}"
 
@@ -89,10 +89,10 @@ def notes_on_retry(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[s
     """Yield which ticks below a retried run follow it, and which do not. repair_id: "" = none follows."""
     if repair_id:
         names = listed([plan.name_of(tick) for tick in plan.ticks])
-        yield f"the repair {repair_id} runs these after it, using the current version of each job: {names}"
+        yield f"the repair {repair_id} then runs these, using the current version of each job: {names}"
     left = [plan.name_of(tick) for tick in plan.left_out if tick.why_left_out not in _RUN_ELSEWHERE_OR_SUPERSEDED]
     if left:
-        yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"
+        yield f"these downstream runs are left out: {listed(left)}; `prime repair --dry-run` shows why"
     yield from _notes_on_kept_steps(plan)
     yield from stopped_at(table, plan.jobs_of_other_teams)
 
@@ -129,7 +129,7 @@ def _notes_on_older_batches(planning: Planning) -> Iterator[str]:
         if has_newer_data(planning.table, *job.key, job.ticks_to_run[0].tick_ms):
             names.append(job.name)
     if names:
-        cure = "if each batch replaces the data of such a job, give it `needs_ticks: latest` instead of running this"
+        cure = "if each batch replaces all of the job's data, set `needs_ticks: latest` instead of running this"
         yield f"warning: {listed(names)} will get an older batch after a newer one; {cure}"
 
 
@@ -154,7 +154,7 @@ def _notes_on_unloaded_sources(planning: Planning) -> Iterator[tuple[JobKey, str
         if not planning.rules.again:  # without `--again`, successful ticks must not run again
             command += " --reprocess failed"
         names = listed(sorted(set(sources.values())))
-        cure = f"if that data is there, `{command}` runs {job.name} anyway"
+        cure = f"if that data already exists, `{command}` runs {job.name} anyway"
         yield job.key, f"prime has not run {names} for these days; {cure}"
 
 
@@ -187,7 +187,7 @@ def _notes_on_new_ticks(plan: RepairPlan, finder: OpenTickFinder) -> Iterator[st
         yield f"scheduled runs of {listed(waiting)} wait until the older days are repaired; {risk}"
     overtaken = [job.path for job in jobs if _is_soon_overtaken(job, finder)]
     if overtaken:
-        yield f"{listed(overtaken)} will soon run by schedule; what is not repaired by then needs --older"
+        yield f"{listed(overtaken)} is scheduled to run soon; any days not repaired by then will need --older"
     skipping = [job.path for job in jobs if _may_skip_new_ticks(job, finder)]
     if skipping:
         yield f"`overlap: skip` may skip scheduled runs of {listed(skipping)} during the repair"

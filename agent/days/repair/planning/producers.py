@@ -150,12 +150,12 @@ class Producers:
         for tick, gone in self._gone.items():
             planned = plan.find(*tick)
             if planned is not None and planned.runs:
-                planned.why = f"its value is gone, so it is marked as failed and runs again: {gone.cause}"
+                planned.why = f"its return value is gone, so it is marked as failed and rerun: {gone.cause}"
             else:
                 by_cause[gone.cause].append(f"{tick.job} {plan.day_in_words(tick.key, tick.tick_ms)}")
         cure = "they are left out" if rules.stale else "--stale marks them as failed and runs them first"
         for cause, names in by_cause.items():
-            plan.notes.append(f"the values of {listed(names)} are gone, so their readers fail: {cause}; {cure}")
+            plan.notes.append(f"return values of {listed(names)} are gone, so downstream runs fail: {cause}; {cure}")
 
     async def _notes_on_steps(self, plan: RepairPlan) -> list[str]:
         """Return notes on the successful steps of failed runs that must run again, because their values are gone."""
@@ -164,7 +164,7 @@ class Producers:
             async for tick, step, cause in self._gone_steps(job):
                 by_cause[cause].append(f"{step} of {plan.name_of(tick)}")
         return [
-            f"the values of the steps {listed(names)} are gone: {cause}; with --stale these steps run again"
+            f"the return values of steps {listed(names)} are gone: {cause}; --stale reruns these steps"
             for cause, names in by_cause.items()
         ]
 
@@ -211,7 +211,7 @@ class Producers:
             if not self._marked:
                 raise
             jobs = listed(sorted({tick.job for tick in self._marked}))
-            marked = f"runs of {jobs} whose values are gone are marked as failed; repair these jobs too"
+            marked = f"runs of {jobs} whose return values are gone were marked as failed; repair these jobs too"
             text = f"{refusal.message}; {marked}"
             raise Refusal(refusal.code, text, refusal.status, retry_after_s=refusal.retry_after_s) from refusal
 

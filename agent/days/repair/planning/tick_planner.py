@@ -45,9 +45,9 @@ from agent.util.text import listed
 AT_ONCE: Final = 100  # ticks whose runs are read from the history together
 _UNFINISHED_OR_UNDECIDED: Final = UNDER_WAY | {TickState.NONE}  # an automatic repair leaves these alone
 _NO_OWN_FAILURE: Final = frozenset({TickState.UPSTREAM_FAILED, TickState.BLOCKED, TickState.SUCCESS})
-_FIRST_LOAD: Final = "it has never loaded anything, so its tables may be empty; it runs once first"
-_ADDED: Final = "no tick had this data"
-_REPEATS: Final = "its window includes loaded time, so appended rows may be duplicated"
+_FIRST_LOAD: Final = "it has never loaded any data, so its tables may be empty; its first load runs first"
+_ADDED: Final = "no scheduled run covered this data"
+_REPEATS: Final = "its window overlaps data that is already loaded, so appended rows may be duplicated"
 _WHY_IT_RUNS: Final = {
     TickState.RUNNING: "its run is waiting",
     TickState.STALE: "it gets new input",
@@ -253,7 +253,7 @@ class TickPlanner:
         if job.gets_backfilled_input:
             return "it gets new input"
         if self._rules.again:  # `backfill --again`
-            return "it runs again"
+            return "rerun requested"
         return job.why_models_need_run
 
     def _note_fresh(self, job: PlannedJob, tick: PlannedTick) -> None:
@@ -330,8 +330,8 @@ class TickPlanner:
         steps = await self._earlier.changed_steps(case.run, case.job.prepared.bundle)
         if not steps:
             return ""
-        subject = "the step" if len(steps) == 1 else "each of the steps"
-        return f"{subject} {listed(steps)} has changed"
+        subject = "step" if len(steps) == 1 else "steps"
+        return f"{subject} {listed(steps)} changed"
 
     async def _describe_run(self, case: Candidate, kept: Sequence[KeptInstance]) -> None:
         """Fill in what the new run of a tick does, and add to its reason what the operator should know."""
@@ -346,7 +346,7 @@ class TickPlanner:
             tick.why = f"{_ADDED}; {_REPEATS}" if addition.repeats else _ADDED
         # The first run of a job with state, or a job that takes its rows.
         elif tick.key in self._planning.selection.first_loads:
-            tick.why = _FIRST_LOAD if needs_first_load(self._table, tick.key) else "it takes the batch of a first load"
+            tick.why = _FIRST_LOAD if needs_first_load(self._table, tick.key) else "it reads a first load's batch"
         elif case.job.needs_only_latest and (self._rules.is_backfill or tick.only_for_readers):
             tick.why += "; one run covers all days"
             tick.covers_all_days = True
@@ -399,7 +399,7 @@ class TickPlanner:
         if case.job.why_models_need_run:  # its incremental models get a refresh or further days
             return case.job.why_models_need_run
         if self._gets_new_input(case.tick):
-            return "an input runs again"
+            return "an input is being rerun"
         # The newest tick of the job is this one. Only a bounded number of those before it is searched.
         earlier_ticks = islice(reversed(case.job.ticks.values()), 1, AT_ONCE)
         if any(tick.runs for tick in earlier_ticks):

@@ -135,11 +135,11 @@ class EarlierRuns:
         # A step runs again if its returned value is needed and gone.
         with_values = await without_gone(self._context, run, bundle, plans, others)
         kept = without_lone_approvals(plans, with_values)  # a step that runs again needs a new approval
-        advice = f"`prime run retry {run.id} --latest --all` repeats all instances"
+        advice = f"`prime run retry {run.id} --latest --all` reruns all instances"
         if kept and self._is_outdated(run, bundle):
-            raise Refusal("outdated", f"a new revision has declared the work of run {run.id} wrong; {advice}", 409)
+            raise Refusal("outdated", f"a new revision invalidated the results of run {run.id}; {advice}", 409)
         if kept and not self._finds_workspace(run, bundle, plans):
-            raise Refusal("workspace_lost", f"a new run would lack the files of run {run.id}; {advice}", 409)
+            raise Refusal("workspace_lost", f"a new run cannot reuse the files of run {run.id}; {advice}", 409)
         return kept
 
     async def kept_code(self, run: Run, new: SubmitRun, bundle: Bundle, kept: Sequence[KeptInstance]) -> int | None:

@@ -118,9 +118,9 @@ class PartialBuilds:
         if len(_dbt_tasks(run, new.bundle)) > 1 or len(dbt_steps) > 1:
             raise _MustBuildAll("several steps or items run dbt")
         if failed.reason is Reason.MARKED:
-            raise _MustBuildAll("its run was marked")
+            raise _MustBuildAll("its run was marked manually")
         if is_discarded(run, new.plans):
-            raise _MustBuildAll("a teardown hook has discarded its work")
+            raise _MustBuildAll("a teardown hook discarded its work")
         if has_new_input(table, run, new.above, new.own_past, failed_start_index=failed.read_index):
             raise _MustBuildAll("an input has changed")
         if old.job.revision != job.revision:
@@ -128,7 +128,7 @@ class PartialBuilds:
         if not has_same_work(old, new.bundle, failed.plan.in_job):
             raise _MustBuildAll("its config or its variables have changed")
         if _follows_repeated_work(failed.plan.name, new):
-            raise _MustBuildAll("a step or a hook before it runs again")
+            raise _MustBuildAll("an earlier step or hook is being rerun")
         if run.workspace is not None:
             raise _MustBuildAll("it has a workspace")
 
@@ -136,7 +136,7 @@ class PartialBuilds:
         """Return a build that skips the models which are still right. Raises _MustBuildAll if these are unknown."""
         outcome = await self._outcomes.of(run, failed.left)  # dbt's results in the last attempt
         if outcome is None or not outcome.results.resumable:
-            raise _MustBuildAll("its run has left no results that a retry could rely on")
+            raise _MustBuildAll("its run left no results to resume from")
         old_graph = (await self._listings.of_bundle(old)).graph
         new_graph = (await self._listings.of_bundle(new)).graph
         if not all(model.checksum for model in (*old_graph.models, *new_graph.models)):
@@ -144,7 +144,7 @@ class PartialBuilds:
         # The failed run had itself replaced an earlier one (`repeats`), and had kept some of its models.
         was_partial_repair = run.repeats and KEPT in outcome.results.states
         if was_partial_repair and old.files == new.files:
-            raise _MustBuildAll("a repair of only some models has failed, and no file has changed since")
+            raise _MustBuildAll("a partial rebuild failed, and no file has changed since")
         began_ms = min(attempt.assigned_at_ms for attempt in failed.current)
         touched = await self._nodes_run_since(run, began_ms)
         await self._check_files(old, new, {*old_graph.files, *new_graph.files})
@@ -197,9 +197,9 @@ class PartialBuilds:
         ended_since = RunFilter(project=run.project, job=run.job, ended_since_ms=since_ms)
         page = await self._queries.page(ended_since, RUNS_MAX)
         if len(page.runs) >= RUNS_MAX:
-            raise _MustBuildAll("many other runs have followed")
+            raise _MustBuildAll("too many other runs have started since")
         if self._context.replica.table.concurrency.active((run.project, run.job)):
-            raise _MustBuildAll("another run is under way")
+            raise _MustBuildAll("another run is in progress")
         nodes: set[str] = set()
         for other in page.runs:
             if other.id != run.id:
@@ -218,7 +218,7 @@ class PartialBuilds:
         of_attempts = [await self._outcomes.of(run, attempt.outputs) for attempt in attempts]
         outcomes = [outcome for outcome in of_attempts if outcome]
         if not outcomes or not await self._is_ended_selection(run):
-            raise _MustBuildAll("another run has begun since")
+            raise _MustBuildAll("another run has started since")
         nodes = set()
         for outcome in outcomes:
             for node, place in outcome.places.of.items():

@@ -34,9 +34,9 @@ from agent.util.pacing import in_slices
 _FILL: Final = 0.9  # the share of the limit that a suggested period uses, because some days have more ticks
 _RANGES: Final = 8  # suggested periods
 _HAS_STATE: Final = (
-    "left out, as a job with state has no days; to go back, use `prime job state JOB --set JSON --reason TEXT`"
+    "a job with state cannot be backfilled by day; to rewind it, use `prime job state JOB --set JSON --reason TEXT`"
 )
-_DISABLED: Final = "left out as disabled, although its tables may be empty; name the job to run its first load"
+_DISABLED: Final = "left out because it is disabled; its tables may be empty, so name it to run its first load"
 
 
 async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, reach: Reach) -> Selection:
@@ -184,11 +184,11 @@ class _DayTicks:
             data_start_ms, _data_end_ms = windows.at(next_ms)
             if data_start_ms < end_ms:
                 next_day, _last_day = windows.days(next_ms)
-                self.note(key, f"the days from {next_day} on are not due yet")
+                self.note(key, f"days from {next_day} onwards are not due yet")
             return
         last_ms = windows.timeline.latest_ms(self.now_ms)
         if last_ms is None:  # it has never had a tick
             return
         _first_day, last_day = windows.days(last_ms)
         if last_day < self.days.last:
-            self.note(key, f"the schedule ends with the data of {last_day}")
+            self.note(key, f"the schedule's last run covers {last_day}")

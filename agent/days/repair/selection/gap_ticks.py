@@ -148,7 +148,7 @@ class GapTicks:
         wanted = {at_ms: tick for at_ms, tick in wanted.items() if not is_outside(self._table, path_of(job.key), at_ms)}
         is_unnamed_follower = bool(job.followed) and job.key not in self._selection.named_jobs
         if wanted and is_unnamed_follower and ignores_changes(self._table, job.key):
-            self._note(job.key, "it gets no added tick, because of `on_stale: ignore`; to run it, name it")
+            self._note(job.key, "its gaps are not filled, because of `on_stale: ignore`; to fill them, name the job")
         elif wanted:
             newest_first = sorted(wanted.values(), reverse=True)
             await self._select(job, self._within_limits(job, self._at_free_times(job, newest_first)))
@@ -187,12 +187,12 @@ class GapTicks:
         is_expected = bundle.job.behavior.expect_gaps and self._selection.periods[job.key]
         if left_out and not is_expected:
             cure = await asyncio.to_thread(gaps.cure, left_out)
-            self._note(job.key, f"no window has {gaps.words(left_out)}; {cure}, and then backfill")
+            self._note(job.key, f"no window covers {gaps.words(left_out)}; {cure}, and then backfill")
         if not changed or await self._is_outside_key(job, gaps, changed):
             return []
         if not is_judged(bundle) or is_elsewhere(self._table.rows.schedules[path_of(job.key)].off):
-            cure = "a backfill adds ticks only to a job that has `needs_ticks: all` and is scheduled here"
-            self._note(job.key, f"no tick has {gaps.words(changed)}, as its schedule or window has changed; {cure}")
+            cure = "a backfill fills gaps only in jobs that have `needs_ticks: all` and are scheduled by prime"
+            self._note(job.key, f"no run covers {gaps.words(changed)}, because its schedule or window changed; {cure}")
             return []
         wanted = without(changed, self._dismissed(job))
         if wanted != changed:
@@ -217,7 +217,7 @@ class GapTicks:
             lacking = union(*await asyncio.to_thread(_without_ticks, followed.gaps))
             added = union((tick.start_ms, tick.end_ms) for tick in self._new.get(key, ()))
             if common(periods, without(lacking, added)):
-                self._note(job.key, f"{key[1]} has no tick for some of these days either; backfill it too")
+                self._note(job.key, f"{key[1]} also has gaps in these days; backfill it too")
             return without(periods, without(lacking, added))
         return periods
 
@@ -247,12 +247,12 @@ class GapTicks:
         for tick in newest_first:
             if len(record.added) + len(found) >= ADDED_MAX:
                 cure = "load the older days with `prime job run --at`, and dismiss their gap"
-                self._note(job.key, f"a job can have {ADDED_MAX} added ticks, so it gets only the newest; {cure}")
+                self._note(job.key, f"only the newest gaps are filled (at most {ADDED_MAX} ticks per job); {cure}")
                 break
             is_apart = not found or job.windows.timeline.bounds(tick.tick_ms, found[-1].tick_ms) is not None
             free_ranges -= 2 * is_apart
             if found and free_ranges < 0:
-                self._note(job.key, f"this backfill adds only the newest {len(found)} ticks; repeat it for the others")
+                self._note(job.key, f"this backfill adds only the newest {len(found)} ticks; run it again for the rest")
                 break
             found.append(tick)
         return found

@@ -77,7 +77,7 @@ class ListedWork:
         if not_repeated:
             names = listed(sorted(name for _project, name in not_repeated))
             reason = "a job with `state` or `on_stale: ignore` never reruns a successful day"
-            selection.notes.append(f"the doubtful days of {names} are not reloaded, because {reason}")
+            selection.notes.append(f"the days with low row counts in {names} are not reloaded, because {reason}")
 
     async def _add_dbt_jobs(self, selection: Selection, scope: Scope, readable: Reach) -> None:
         """Select the dbt jobs whose models lack data of the days, although their own ticks may have other days."""
@@ -122,7 +122,7 @@ def _why_not_loaded(table: Table, path: str, gaps: Gaps) -> str:
     if ignores_changes(table, job_of(path)):
         return f"it has `on_stale: ignore`; to accept them: `{dismiss_command(path, gaps)}`"
     if gaps.cause is GapCause.EARLIER:
-        why = gaps.why if gaps.is_vacated else "they are from before its schedule began"
+        why = gaps.why if gaps.is_vacated else "they predate its schedule"
         return f"{why}; to load them: `{load_command(table, path, gaps)}`"
     return ""
 

@@ -58,8 +58,8 @@ async def add_old_code(selection: Selection, catalog: Catalog, timelines: Timeli
         selection.notes.append(f"{names}: dbt models keep their old code, unless you add --full-refresh")
     if without_days:
         selection.notes.append(
-            f"{listed(without_days)}: only a job with days of its own has old code; "
-            "to replace the data of another job, raise its `revision`"
+            f"{listed(without_days)}: old code is only tracked for jobs that load data by day; "
+            "to reload any other job, increase its `revision`"
         )
 
 

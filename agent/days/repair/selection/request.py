@@ -303,7 +303,7 @@ def _periods_of(ranges: Iterable[Ticks]) -> list[Stretch]:
 def _single_job(table: Table, readable: Reach, project: str | None, name: str) -> JobKey:
     """Return the job with a name. Raises Refusal if the name is a pattern, or fits no visible job or several."""
     if is_pattern(name):
-        raise Refusal("invalid", f"a tick is of one job, and {name!r} is a pattern", 422)
+        raise Refusal("invalid", f"a tick needs a single job name, but {name!r} is a pattern", 422)
     return job_called(table, readable, project, name)
 
 
@@ -315,5 +315,5 @@ def _require_past_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: 
         return
     neighbours = (before_ms, timeline.next_ms(tick_ms))
     nearest = [timestamp(at_ms) for at_ms in neighbours if at_ms is not None and at_ms <= now_ms]
-    hint = f"the nearest: {', '.join(nearest)}" if nearest else "it has none"
-    raise Refusal("no_ticks", f"{timestamp(tick_ms)} is no past tick of {key[1]}; {hint}", 422)
+    hint = f"nearest ticks: {', '.join(nearest)}" if nearest else "it has none"
+    raise Refusal("no_ticks", f"{timestamp(tick_ms)} is not a past tick of {key[1]}; {hint}", 422)
