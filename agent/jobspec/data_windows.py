@@ -205,14 +205,14 @@ def one_tick_of(job: str, day: date | str, ticks: Sequence[tuple[int, str]]) -> 
     if len(ticks) == 1:
         return ticks[0][0]
     if not ticks:
-        raise ValueError(f"{job} has no tick with the data of {day}; check its schedule, or give a time with --at")
+        raise ValueError(f"{job} has no tick that covers {day}; check its schedule, or pass a time with --at")
     names = [f"{timestamp(tick_ms)} ({label})" if label else timestamp(tick_ms) for tick_ms, label in ticks]
-    raise ValueError(f"{job} has {len(ticks)} ticks with the data of {day}; choose one with --at: {listed(names, 25)}")
+    raise ValueError(f"{job} has {len(ticks)} ticks that cover {day}; choose one with --at: {listed(names, 25)}")
 
 
 def no_window_for(job: str, day: date) -> str:
     """Return why a job without a schedule cannot run for a day."""
-    return f"{job} has no schedule, and no window that covers all of {day}; give the period with --from and --to"
+    return f"{job} has no schedule, and no window that covers all of {day}; set the period with --from and --to"
 
 
 def times_around(windows: DataWindows | None, first: date, last: date) -> Bounds:

@@ -77,13 +77,13 @@ class Listing:
             if message := name_problem(path):
                 raise ArchiveError(f"the file {shorten(path)} {message}")
             if files.setdefault(path, member) is not member:
-                raise ArchiveError(f"the file {shorten(path)} is in it twice")
+                raise ArchiveError(f"the file {shorten(path)} appears twice")
             while (path := path.rpartition("/")[0]) and path not in folders:
                 folders.add(path)
             if len(folders) > FILES_MAX:
                 raise ArchiveTooLarge(f"it has more than {FILES_MAX} folders; {LEAVE_OUT}")
         if both := folders & files.keys():
-            raise ArchiveError(f"{shorten(min(both))} is both a file and a folder in it")
+            raise ArchiveError(f"{shorten(min(both))} is both a file and a folder")
         tops = frozenset(path.partition("/")[0] for path in files)
         # all others are between these two
         common = min(files, default="")
@@ -106,7 +106,7 @@ def check_amounts(count: int, size: int) -> None:
     if count > FILES_MAX:
         raise ArchiveTooLarge(f"there are more than {FILES_MAX} files, the limit for a job; {LEAVE_OUT}")
     if size > FILES_BYTES_MAX:
-        raise ArchiveTooLarge(f"the files have more than {FILES_BYTES_MAX >> 20} MiB, the limit for a job; {LEAVE_OUT}")
+        raise ArchiveTooLarge(f"the files exceed {FILES_BYTES_MAX >> 20} MiB, the limit for a job; {LEAVE_OUT}")
 
 
 def pack(contents: Mapping[str, bytes], executable: Collection[str] = ()) -> tuple[bytes, Listing]:
@@ -130,12 +130,12 @@ def check_packed_size(size: int) -> None:
     """Raise ArchiveTooLarge if an archive of this size cannot be stored."""
     if size > ARCHIVE_BYTES_MAX:
         limit = f"the limit for an entry is {ARCHIVE_BYTES_MAX >> 20} MiB"
-        raise ArchiveTooLarge(f"it has {size} bytes after compression, and {limit}; split it, or {LEAVE_OUT}")
+        raise ArchiveTooLarge(f"it is {size} bytes after compression, and {limit}; split it, or {LEAVE_OUT}")
 
 
 def _check_listing_size(size: int) -> None:
     if size > LISTING_BYTES_MAX:
-        raise ArchiveTooLarge(f"the list of its files has more than {LISTING_BYTES_MAX >> 20} MiB; {LEAVE_OUT}")
+        raise ArchiveTooLarge(f"its file list exceeds {LISTING_BYTES_MAX >> 20} MiB; {LEAVE_OUT}")
 
 
 class Unpacker:
@@ -247,7 +247,7 @@ def files_problems(listings: Mapping[str, Listing], assets: Collection[str]) -> 
     for (entry, one), (other_entry, other) in combinations(listings.items(), 2):
         both = _both(one.files, other.files) or _both(one.folders, other.files) or _both(one.files, other.folders)
         if both:
-            yield f"{entry} and {other_entry} both have {shorten(f'in/{min(both)}')}; keep one, or rename the file"
+            yield f"{entry} and {other_entry} both contain {shorten(f'in/{min(both)}')}; keep one, or rename the file"
 
 
 def _both(one: Collection[str], other: Collection[str]) -> list[str]:
@@ -257,7 +257,7 @@ def _both(one: Collection[str], other: Collection[str]) -> list[str]:
 
 def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> Iterator[str]:
     if not listing.files:
-        yield "it has no files, or all of them are left out; see .primeignore"
+        yield "it contains no files, or all of them are excluded; see .primeignore"
     elif place and not f"{listing.common}/".startswith(f"{place}/"):
         yield f"expected only files at or below {shorten(place)} in its archive"
     for name in sorted(listing.tops):

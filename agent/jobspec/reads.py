@@ -185,8 +185,8 @@ def doubt_of_build(build: Reader) -> str:
     if not partial_inputs:
         return ""
     return (
-        f"{job.name} has no window, but gets only the newest ticks of {listed(partial_inputs)} as its input; "
-        "give it a `window`, or write `behavior.needs_ticks: latest` if each run replaces all data"
+        f"{job.name} has no window, so it reads only the latest ticks of {listed(partial_inputs)}; "
+        "add a `window`, or set `behavior.needs_ticks: latest` if each run replaces all data"
     )
 
 

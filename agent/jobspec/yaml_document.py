@@ -190,7 +190,7 @@ def misleading(text: str, *, plain: bool) -> str:
     if found := _INVISIBLE.search(text):
         name = f"U+{ord(found[0]):04X} ({unicodedata.name(found[0])})"
         line = text.count("\n", 0, found.start()) + 1
-        place = f" in its line {line}" if "\n" in text else ""
+        place = f" on line {line} of the value" if "\n" in text else ""
         return f"contains the invisible character {name}{place}; replace it with a space or remove it"
     if plain and len(text) > 1 and text[0] in _CURLY_QUOTES and text[-1] in _CURLY_QUOTES:
         return f"""has the curly quotes {text[0]} and {text[-1]} as part of its text; use " or ' instead"""

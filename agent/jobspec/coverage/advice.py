@@ -12,7 +12,7 @@ from agent.jobspec.timeline import BEGINNING_MS, Timeline, WindowRule
 from agent.jobspec.timing import cron_sets, time_lists
 from agent.util.time_sets import Period
 
-IF_MEANT: Final = "if the gaps are meant, write `behavior.expect_gaps: true`"
+IF_MEANT: Final = "if the gaps are intentional, set `behavior.expect_gaps: true`"
 _HOUR_MS: Final = 3_600_000
 _TRIED_MS: Final = 5 * WEEK_MS  # in which another interval must have no gap
 
@@ -21,7 +21,7 @@ _TRIED_MS: Final = 5 * WEEK_MS  # in which another interval must have no gap
 def cure_of(schedule: ScheduleSpec | None, rule: WindowRule, gap: Period) -> str:
     """Return the change after which a job covers one of its gaps. schedule: None = it has none. Raises ValueError."""
     if schedule is None:
-        return "give the job a schedule again"
+        return "restore the job's schedule"
     start_ms, end_ms = gap
     timeline = Timeline.of(schedule)
     first_ms = timeline.next_ms(BEGINNING_MS)
@@ -38,8 +38,8 @@ def cure_of(schedule: ScheduleSpec | None, rule: WindowRule, gap: Period) -> str
     early_ms = window_of(timeline, rule, tick_ms)[1] - tick_ms if tick_ms != BEGINNING_MS else 0
     if early_ms > 0:
         hours = -(-early_ms // _HOUR_MS)
-        return f"its runs are due before their window ends, so write `behavior.lookback: {hours}h`"
-    return 'use the window `preset: incremental` (in Python, window="incremental")'
+        return f"set `behavior.lookback: {hours}h` (runs are due before their window ends)"
+    return 'set `preset: incremental` in the window (in Python, window="incremental")'
 
 
 def note_of(schedule: ScheduleSpec | None, rule: WindowRule, gap: Period) -> str:

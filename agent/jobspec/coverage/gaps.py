@@ -35,11 +35,11 @@ class GapCause(StrEnum):
 
 
 _WHY: Final = {
-    GapCause.DISABLED: "it was disabled",
-    GapCause.OVERLAP: "`overlap: skip` has skipped its runs or their input",
-    GapCause.EARLIER: "it was first applied later, and no backfill has these days",
-    GapCause.CHANGED: "its schedule or window has changed",
-    GapCause.SCHEDULE: "its schedule leaves them out",
+    GapCause.DISABLED: "its schedule was disabled",
+    GapCause.OVERLAP: "`overlap: skip` skipped its runs or their upstream runs",
+    GapCause.EARLIER: "these days predate the job's deployment and were never backfilled",
+    GapCause.CHANGED: "its schedule or window changed",
+    GapCause.SCHEDULE: "its schedule does not cover these periods",
 }
 
 
@@ -68,9 +68,9 @@ class Gaps:
     def why(self) -> str:
         """The cause in words."""
         if self.is_vacated:
-            return "reruns with its new window left out this time, which may still contain old rows"
+            return "reruns with the new window skipped this period, which may still contain old rows"
         if self.cause is GapCause.SCHEDULE and len(self.periods) == 1:
-            return "its schedule leaves it out"
+            return "its schedule does not cover this period"
         return _WHY[self.cause]
 
 

@@ -112,7 +112,7 @@ def read_airflow(reader: Reader) -> AirflowConfig:
     if image:
         requirements = reader.string("requirements", "")
     else:
-        requirements = reader.required("requirements", "the file that names Airflow's version")
+        requirements = reader.required("requirements", "the file that pins the Airflow version")
     config = AirflowConfig(
         dags=folder("dags", reader.required("dags", "the folder of the DAG files")),
         requirements=_place(reader, "requirements", requirements),
@@ -132,9 +132,9 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         upgraded_from=reader.string("upgraded_from", ""),
     )
     if config.workspace and "WORKSPACE" in config.env:
-        reader.problem("workspace", "it sets the variable WORKSPACE, which env has too; rename your variable")
+        reader.problem("workspace", "sets the variable WORKSPACE, which env also defines; rename your variable")
     if config.shared_home and not config.workspace:
-        reader.problem("shared_home", "needs `workspace: true`, because the home of a run is in its workspace")
+        reader.problem("shared_home", "needs `workspace: true`, because the shared home is in the run's workspace")
     _check_kept_code(reader, config)
     if reader.has("mounts"):
         _check_mounts(reader, config)
@@ -164,7 +164,7 @@ def _mounts(airflow: Reader) -> dict[str, str]:
     given = airflow.string_map("mounts")
     mounts = dict[str, str]()
     if len(given) > MOUNTS_MAX:
-        airflow.problem("mounts", f"expected at most {MOUNTS_MAX} mounts, got {len(given)}; mount a folder above them")
+        airflow.problem("mounts", f"expected at most {MOUNTS_MAX} mounts, got {len(given)}; mount a parent folder")
         given = dict([*given.items()][:MOUNTS_MAX])
     for key, source in given.items():
         reader = airflow.child("mounts")
@@ -189,7 +189,7 @@ def _secret_files(airflow: Reader) -> dict[str, str]:
         elif not _SECRET_NAME.fullmatch(name):  # the text is not quoted, because it may be the key itself
             reader.problem(path, f"expected the name of a secret, such as KEY_FILE or {BASE64}KEY_FILE")
         elif name.startswith((VARIABLE, CONNECTION)):
-            reader.problem(path, f"{name} is a Variable or a Connection; give the file a secret of its own")
+            reader.problem(path, f"{name} is a Variable or a Connection; use a separate secret for the file")
     return dict(sorted(given.items()))
 
 
@@ -198,18 +198,18 @@ def _check_secret_files(reader: Reader, config: AirflowConfig) -> None:
         others = (config.home, config.dags, config.plugins, *config.mounts, *config.secret_files.keys() - {path})
         if path in config.mounts:
             reader.problem(
-                "secret_files", f"{path} is a mount too; remove it from mounts, whose files viewers can read"
+                "secret_files", f"{path} is also a mount; remove it from mounts, because viewers can read mounted files"
             )
         elif inside := [other for other in others if is_within(other, path)]:
-            reader.problem("secret_files", f"expected the path of a file, got {path}, which has {inside[0]} in it")
+            reader.problem("secret_files", f"expected the path of a file, got {path}, which contains {inside[0]}")
 
 
 def _check_kept_code(reader: Reader, config: AirflowConfig) -> None:
     paths = (config.source_of(config.dags), config.source_of(config.plugins), config.requirements)
     for folder in config.keep or ():
         if code := [path for path in paths if is_within(path, folder)]:
-            why = f"{folder} would include {code[0]}, which each run gets as it was applied"
-            reader.problem("keep", f"{why}; name a folder for data, such as {folder}/data")
+            why = f"{folder} would include {code[0]}, which each run gets from the deployment"
+            reader.problem("keep", f"{why}; use a separate data folder, such as {folder}/data")
 
 
 def _check_mounts(reader: Reader, config: AirflowConfig) -> None:
@@ -220,9 +220,9 @@ def _check_mounts(reader: Reader, config: AirflowConfig) -> None:
             reader.problem(key, f"nothing is mounted at {path}; add it to mounts")
     for folder in config.keep or ():
         if not any(source == "." or is_within(folder, source) for source in config.mounts.values()):
-            reader.problem("keep", f"no mount shows {folder}; add `{config.home}/{folder}: {folder}` to mounts")
+            reader.problem("keep", f"{folder} is not mounted; add `{config.home}/{folder}: {folder}` to mounts")
     if config.is_kept(config.source_of(config.home)):
-        reader.problem("keep", f"{config.home} is Airflow's home, which cannot last; keep folders inside it")
+        reader.problem("keep", f"{config.home} is Airflow's home, which cannot persist; list folders inside it")
     for target, source in config.mounts.items():
         above = config.source_of(posixpath.dirname(target))
         if config.is_kept(above) and source != f"{above}/{posixpath.basename(target)}":

@@ -23,10 +23,10 @@ def read_approval(task: Reader) -> ApprovalSpec | UnsetType:
     by = reader.texts("by")
     names = tuple(dict.fromkeys(filter(None, map(str.strip, [by] if isinstance(by, str) else by))))
     if "by" in reader.names() and not 0 < len(names) <= CHOICES_MAX:
-        cure = "without the key, every operator may decide"
+        cure = "remove the key to let any operator decide"
         reader.problem("by", f"expected 1 to {CHOICES_MAX} names, got {len(names)}; {cure}")
     if any("{{" in name for name in names):
-        reader.problem("by", "is no template; write each name as `prime access show` prints it")
+        reader.problem("by", "cannot be a template; write each name as `prime access show` prints it")
     within_s = reader.duration("within", APPROVAL_WITHIN_S)
     approval = ApprovalSpec(text=reader.string("text", ""), by=names, within_s=within_s)
     reader.close({"timeout": "`within`"})
@@ -40,10 +40,10 @@ def check_approvals(job: JobSpec, reader: Reader) -> None:
     for name, approval in approvals.items():
         task = reader.child("steps").child(name) if job.steps else reader.child("task")
         if APPROVAL_OF + name in taken:
-            task.problem("approval", f"adds the instance {APPROVAL_OF}{name}; give the job's own one another name")
+            task.problem("approval", f"adds the instance {APPROVAL_OF}{name}; rename the existing one with that name")
         if len(APPROVAL_OF + name) > NAME_MAX:
             task.problem("approval", f"needs a step whose name has at most {NAME_MAX - len(APPROVAL_OF)} characters")
         if approval.within_s >= job.behavior.timeout_s:
             wait, limit = (duration.format(timedelta(seconds=s)) for s in (approval.within_s, job.behavior.timeout_s))
-            message = f"the approval waits for {wait}, but the run ends after {limit}"
+            message = f"the approval waits for {wait}, but the run times out after {limit}"
             task.child("approval").problem("within", f"{message}; set a shorter `within`, or a longer behavior.timeout")

@@ -43,7 +43,7 @@ _OPTIMUS: Final = {
 }
 """The parsers of Optimus: the dialect of each, and how its resources are called."""
 _LEFT_OUT: Final = "no upstreams are inferred by this parser"
-_STILL: Final = "no upstreams are inferred from it, and the job's `dependencies` still count"
+_STILL: Final = "no upstreams are inferred from it, but the job's `dependencies` still apply"
 _PARTS: Final = ("CATALOG", "SCHEMA", "TABLE")
 _WHOLE: Final = "NAME"
 _PART: Final = re.compile(r"<([A-Z]+)>")
@@ -118,12 +118,12 @@ def read_parser(reader: Reader, key: str) -> AssetParser:
         if (message := unknown_dialect(dialect)) is not None:
             reader.problem("", f"{message}; Optimus' parsers are bq and maxcompute")
     if not (parser.filepath or parser.env):
-        reader.missing("filepath", "the asset with the query, or `env` with the config value that has it")
+        reader.missing("filepath", "the asset with the query, or `env` with the config key that holds it")
     parts = _PART.findall(parser.resource)
     for part in parts:
         if part not in ((_WHOLE,) if _WHOLE in parts else _PARTS):
             possible = f"<{'>, <'.join(_PARTS)}>, or <{_WHOLE}> alone"
-            reader.problem("resource_urn_template", f"<{part}> is not possible here; use {possible}")
+            reader.problem("resource_urn_template", f"<{part}> is not allowed here; use {possible}")
     reader.close()
     return parser
 
@@ -192,9 +192,7 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
                 problems.add(Position(file, 1, 1), "", error)
     names = {name for name, _rules in found}
     if len(names) > SOURCES_MAX:
-        problems.add(
-            Position("", 1, 1), "", f"the task reads {len(names)} resources, and at most {SOURCES_MAX} are taken"
-        )
+        problems.add(Position("", 1, 1), "", f"the task reads {len(names)} resources, but the limit is {SOURCES_MAX}")
         names = set()
         found = set()
     warnings = (
@@ -254,8 +252,8 @@ def _has_unknown_table(text: str, dialect: str) -> bool:
 
 def _too_long(text: str) -> str:
     if len(text) > QUERY_CHARACTERS_MAX:
-        return f"the query has {len(text)} characters; tables are searched in at most {QUERY_CHARACTERS_MAX}"
-    return f"tables are searched in at most {QUERIES_CHARACTERS_MAX} characters of a task's queries; this one is beyond"
+        return f"the query has {len(text)} characters, but the limit for inferring tables is {QUERY_CHARACTERS_MAX}"
+    return f"this query is past the {QUERIES_CHARACTERS_MAX} characters per task that are searched for tables"
 
 
 def _resource(template: str, table: tuple[str, ...], config: Mapping[str, str]) -> str:

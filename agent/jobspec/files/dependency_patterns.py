@@ -54,7 +54,7 @@ class Patterns:
         if self.added and len(resolved) > MATCHES_MAX:
             reader = next(reader for reader, dependency in written if is_pattern(dependency.job))
             text = f"the job would have {len(resolved)} dependencies, and a run can wait for at most {MATCHES_MAX}"
-            reader.problem("job", f"{text}; let several jobs wait for a part each, and depend on these")
+            reader.problem("job", f"{text}; split them among intermediate jobs, and depend on those")
         return resolved
 
     def _matches(self, job: str, reader: Reader, pattern: str) -> list[str]:

@@ -149,7 +149,7 @@ def _parent(text: str, file: str) -> tuple[MappingNode | None, tuple[Problem, ..
         node = None
     if node is not None and NEVER_INHERITED in node.entries:
         position = node.entries[NEVER_INHERITED].position
-        problems.add(position, NEVER_INHERITED, "a name is not inherited; this has no effect", Severity.WARNING)
+        problems.add(position, NEVER_INHERITED, "has no effect, because names are not inherited", Severity.WARNING)
         node = _without(node, {NEVER_INHERITED})
     if node is not None and _text_at(node, "behavior.batch_size"):
         message = (

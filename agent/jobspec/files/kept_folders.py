@@ -22,7 +22,7 @@ def read_folders(reader: Reader, key: str) -> tuple[str, ...]:
     if not reader.check_items(key, _folder):
         return ()
     if len(texts) > FOLDERS_MAX:
-        reader.problem(key, f"expected at most {FOLDERS_MAX} folders, got {len(texts)}; name a folder above them")
+        reader.problem(key, f"expected at most {FOLDERS_MAX} folders, got {len(texts)}; use a parent folder")
     found = dict.fromkeys(map(_folder, texts))
     return tuple(path for path in found if not any(is_within(path, other) for other in found if other != path))
 
@@ -34,6 +34,6 @@ def _folder(text: str) -> str:
     except ValueError:
         place = ""
     if not place or place.startswith(".") or {*place} & {*"*?"}:
-        expected = "a folder below that of optimus.yaml, such as data, without a wildcard or a leading dot"
+        expected = "a subfolder of the project, such as data, without a wildcard or a leading dot"
         raise ValueError(f"expected {expected}, got {shorten(text)}")
     return place

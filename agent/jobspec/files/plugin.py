@@ -29,12 +29,12 @@ from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, 
 DEFAULT: Final = "default"
 """The version of a job that names none. Other versions inherit its values for missing keys."""
 
-_PROMPTS = "has no effect; prime asks no questions"
+_PROMPTS = "has no effect; prime does not prompt for input"
 _NOTES: Final = {
     "apiversion": "has no effect; every plugin is read the same way",
     "pluginmods": "has no effect; upstreams are inferred by the keys asset_parsers and destination_urn_template",
     "questions": _PROMPTS,
-    "secretpath": "has no effect; a secret is reached through .secret.NAME in a config value",
+    "secretpath": "has no effect; use .secret.NAME in a config value to read a secret",
 }
 _HOOK_TYPES = "pre, post or fail"
 _CONFIG_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -306,7 +306,7 @@ def _entrypoint(owner: Reader, base: Entrypoint) -> Entrypoint:
         reader.close()
     if node is not None:
         _check_interpreter(
-            owner, "entrypoint", entrypoint, "name the interpreter as in `entrypoint: {shell: /bin/bash, script: ...}`"
+            owner, "entrypoint", entrypoint, "set the interpreter, as in `entrypoint: {shell: /bin/bash, script: ...}`"
         )
     return entrypoint
 
@@ -325,7 +325,7 @@ def _command(reader: Reader) -> tuple[str, ...]:
     """Return the command of the process executor: a list of arguments, or one line for the shell."""
     node = reader.find("command")
     if isinstance(node, Scalar):
-        remedy = "name the interpreter as in `command: [/bin/bash, -c, ...]`"
+        remedy = "set the interpreter, as in `command: [/bin/bash, -c, ...]`"
         _check_interpreter(reader, "command", Entrypoint(script=node.text), remedy)
         return ("/bin/sh", "-c", node.text)
     return reader.strings("command")

@@ -40,7 +40,9 @@ def read_programs(reader: Reader, name: str, appended: str) -> dict[str, str]:
     try:
         contents = msgspec.json.decode(appended or "{}", type=dict[str, str])
     except (msgspec.DecodeError, UnicodeError) as error:
-        reader.problem(KEY, f"expected a JSON object of paths and texts after the line `{SEPARATOR.strip()}`: {error}")
+        reader.problem(
+            KEY, f"expected a JSON object of paths and content after the line `{SEPARATOR.strip()}`: {error}"
+        )
         return {}
     wrong = list(asset_problems(paths, noun="program"))
     missing = [f"there is no file plugins/{name}/{shorten(path)}" for path in paths if path not in contents]

@@ -56,7 +56,7 @@ def _retry_rules(retry: Reader) -> tuple[RetryRule, ...]:
         delay_s = reader.duration("delay", None, allow_zero=True)
         for key in ("exit_code", "action"):
             if not reader.has(key):
-                reader.missing(key, "a rule is an exit_code and an action")
+                reader.missing(key, "each rule needs an exit_code and an action")
         if action is RetryAction.WAIT and delay_s is not None and delay_s < WAIT_S_MIN:
             reader.problem("delay", f"expected at least {WAIT_S_MIN:g}s with action wait")
         if exit_code in rules:

@@ -86,7 +86,7 @@ def read_times(schedule: Reader, location: str, start: str) -> str:
     zone = load_location(location)
     if not schedule.has("times"):
         if final:
-            schedule.problem("final", "has no effect without `times`; end_date ends an interval", Severity.WARNING)
+            schedule.problem("final", "has no effect without `times`; use end_date with an interval", Severity.WARNING)
         return ""
     if not 0 < len(texts) <= TIMES_MAX:
         got = "more" if texts else "none"  # of a list in Python, only the beginning is read

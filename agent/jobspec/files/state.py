@@ -46,5 +46,5 @@ def with_state(job: JobSpec, reader: Reader) -> JobSpec:
             message = f"conflicts with `state`, where each run continues from the last successful one; set it to {cure}"
             reader.child("behavior").problem(key, message)
     for name in sorted(written_names(job) & {STATE_LOAD, STATE_SAVE}):
-        reader.problem("state", f"adds the instance {name}; give the job's own {name} another name")
+        reader.problem("state", f"adds the instance {name}; rename the job's existing {name}")
     return replace(job, state=first, behavior=replace(behavior, max_active_runs=1, needs_ticks=NeedsTicks.LATEST))

@@ -53,7 +53,7 @@ def _step(name: str, reader: Reader) -> StepSpec:
         writes=read_tables(reader, "writes"),
     )
     if step.trigger_rule is not None and not step.after:
-        reader.problem("trigger_rule", "it judges the steps in `after`, and there are none; name them")
+        reader.problem("trigger_rule", "applies to the steps in `after`, which is empty; list them there")
     reader.close({"window": "the top level of the job", "name": "`task`, which names the plugin"})
     return step
 
@@ -72,4 +72,4 @@ def _check_graph(job: Reader, steps: Sequence[StepSpec], readers: Sequence[Reade
         circle = error.args[1][::-1]
         by_name[circle[0]][1].problem("after", f"the steps form a dependency cycle: {' -> '.join(circle)}")
     if steps and not any(step.decides for step in steps):
-        job.problem("steps", "every step has `decides: false`, so no failure would show; remove it from the last one")
+        job.problem("steps", "every step has `decides: false`, so failures are hidden; remove it from the last one")

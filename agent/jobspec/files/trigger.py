@@ -72,7 +72,7 @@ def _check_readable(header: str, signature: SignatureSpec | None) -> None:
         raise ValueError(f"expected the name of a header, such as X-Shopify-Topic, got {shorten(header)}")
     is_proof = signature is not None and header.lower() == signature.header.lower()
     if is_proof or _CREDENTIAL.search(header):
-        raise ValueError(f"the header {header} can contain a credential, and each viewer reads events; remove it")
+        raise ValueError(f"the header {header} can contain a credential, and any viewer can read events; remove it")
 
 
 def _signature(reader: Reader) -> SignatureSpec:

@@ -10,14 +10,14 @@ from agent.jobspec.errors import Code, Severity
 from agent.jobspec.files.node_reader import Reader
 
 _NOT_EXPANDED: Final = "prime does not expand ${...} here"
-IN_PROJECT: Final = "give each environment its value in environments.yaml"
+IN_PROJECT: Final = "set a value for each environment in environments.yaml"
 IN_JOB: Final = "read a variable with {{ .proj.NAME }}, or a secret with {{ .secret.NAME }}"
 _REFERENCE: Final = re.compile(r"\$\{[A-Za-z_]\w*(:?[-?=+][^{}]*)?\}")
 
 
 def unexpanded(value: str, advice: str) -> str:
     """Return the warning about a value, "" if it needs none. It quotes nothing, as the value may be a secret."""
-    return f"{_NOT_EXPANDED}, so it stays as it is; {advice}" if _REFERENCE.search(value) else ""
+    return f"{_NOT_EXPANDED}, so it is used literally; {advice}" if _REFERENCE.search(value) else ""
 
 
 def warn_of_unexpanded(reader: Reader, values: Mapping[str, str], advice: str = IN_PROJECT) -> None:

@@ -62,7 +62,7 @@ def declared_tables(bundle: Bundle, at: datetime) -> Declared:
     for key, text, task in _texts(bundle.job):
         names.add(key, text, task)
         if len(names.tables) > NAMES_MAX:
-            names.report(key, f"a job names at most {NAMES_MAX} tables, with those of all steps and items; split it")
+            names.report(key, f"a job can list at most {NAMES_MAX} tables across all steps and items; split it")
         if len(names.tables) > NAMES_MAX or names.budget.used_up:
             return Declared({}, tuple(names.problems))
     return Declared(names.tables, tuple(names.problems))
@@ -103,12 +103,12 @@ class _Names:
         """Add the table of one text, or that of each item."""
         paths = paths_read(text) if "{{" in text else ()
         if any(path[0] in SECRET_ROOTS for path in paths):
-            self.report(key, "it reads a secret, and everybody who can see the job sees its tables; use a variable")
+            self.report(key, "it reads a secret, but any viewer of the job can see its tables; use a variable")
             return
         by_item = task.for_each is not None and any(path[0] == ITEM for path in paths)
         items = self._items_of(task) if by_item else ("",)
         if items is None or any(path[0] == "tasks" for path in paths) or reads_params(paths, self._bundle.open_params):
-            message = "the name is not known before a run, so it connects no jobs; use `dependencies` for that"
+            message = "the name is only known at run time, so no dependency is inferred; use `dependencies`"
             self.report(key, message, Severity.WARNING)
             return
         for number, item in enumerate(items):

@@ -245,12 +245,12 @@ def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
         yield from _unknown_event(key, notify.on)
         for at, channel in enumerate(notify.channels):
             if problem := _channel_problem(channel):
-                yield f"{key}.channels[{at}]", f"nothing is sent there: {problem}", warning
+                yield f"{key}.channels[{at}]", f"nothing is sent to this channel: {problem}", warning
         if not notify.channels:
             yield key, "has no effect: it has no channels", warning
         timed = "duration" in notify.config or any(_deadlines(notify))
         if notify.on == SLA_MISS and not timed and not any(_alerts(job)):
-            yield key, "is never missed: give config.duration, or an alert.sla_miss of the task or a hook", warning
+            yield key, "has no deadline; set config.duration, or alert.sla_miss on the task or a hook", warning
         if job.schedule.text:
             continue
         for name, _deadline in _deadlines(notify):
@@ -264,7 +264,7 @@ def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
     covered = {target.place.partition(" for ")[2] for target in found}
     for key, _instance, _alert in _alerts(job):
         if key not in covered:
-            yield key, "sends nothing: there is no behavior.notify or behavior.webhook `on: sla_miss` for it", warning
+            yield key, "sends nothing; add `on: sla_miss` to behavior.notify or behavior.webhook", warning
 
 
 def _channel_problem(channel: str) -> str:
@@ -273,7 +273,7 @@ def _channel_problem(channel: str) -> str:
     if scheme not in CHANNELS:
         return EXPECTED
     if scheme == MAIL and not MAIL_ADDRESS.fullmatch(name):
-        return "expected one mail address, such as mail://data@example.com"
+        return "expected one email address, such as mail://data@example.com"
     return ""
 
 
@@ -330,7 +330,7 @@ def resolve(
     context = fixed_context(bundle, secrets)
     for name, text in target.webhook.headers.items():
         if name.lower() in _NOT_OURS or not _HEADER.fullmatch(name):
-            raise NotificationError(f"the header {name} is not for a job to set")
+            raise NotificationError(f"the header {name} cannot be set by a job")
         value = _rendered(text, context, f"the header {name}", budget)
         if any(ord(character) < 32 or ord(character) == 127 for character in value):
             raise NotificationError(f"the value of the header {name} has a line break or another control character")

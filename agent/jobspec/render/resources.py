@@ -39,8 +39,8 @@ _LATER: Final = timedelta(days=403, hours=13)  # after it, year, month, day and 
 _DATE: Final = re.compile(r"\d{4}")  # a number that can be one
 _DIGITS: Final = re.compile(r"(\d+)")
 _BRANCH_BY_ITEM: Final = re.compile(r"\{\{(?=[^{}]*\.item\b)[^{}]*?(?<![.$])\b(if|with|range|eq|ne)\b")
-_NAME_THEM: Final = "name the jobs that write them under `dependencies`"
-_NAME_IT: Final = "the jobs that read it must name this job under `dependencies`"
+_NAME_THEM: Final = "list the jobs that write them under `dependencies`"
+_NAME_IT: Final = "add this job to the `dependencies` of its downstream jobs"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -318,7 +318,7 @@ def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
     task = next(iter(listed_tasks(bundle).values()))
     key = f"{task_path(task)}.config.{dbt_models.KEY}"
     if LISTING not in assets:
-        text = "the models are not listed; correct the job's errors, and use `prime job apply` of 0.22.0 or later"
+        text = "the models are not listed; fix the job's errors, and apply it with prime 0.22.0 or later"
         return Resources(problems=(_warning(bundle, key, text),) if task.config[dbt_models.KEY] == "true" else ())
     try:
         graph = dbt_models.decode(assets[LISTING])
@@ -384,8 +384,8 @@ def _with_all_values(first: Resources, trials: _Trials, items: Sequence[str], at
 
 
 def _left_out(trials: _Trials, counted: int, values: int) -> Problem:
-    why = "its texts are too long" if trials.budget.used_up else f"it reads more than {READS_MAX} tables"
-    text = f"the tables of only the first {counted} of {values} values count, because {why}; {_NAME_THEM}"
+    why = "its templates are too large" if trials.budget.used_up else f"it reads more than {READS_MAX} tables"
+    text = f"tables are inferred for only the first {counted} of {values} values, because {why}; {_NAME_THEM}"
     return _warning(trials.bundle, for_each.key_of(trials.spec), text)
 
 
@@ -403,23 +403,23 @@ def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, value
                 Problem(file, line, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
             )
     if trials.spec.for_each is not None and not values_known:
-        unknown = "the values are not known before a run"
+        unknown = "the values are only known at run time"
         if sources.unknown or trials.branches_by_item(sources):
             yield _warning(
                 bundle,
                 for_each.key_of(trials.spec),
-                f"{unknown}, so neither are the tables that it reads; {_NAME_THEM}",
+                f"{unknown}, so the tables it reads are unknown; {_NAME_THEM}",
             )
         if writes:
             yield _warning(
-                bundle, for_each.key_of(trials.spec), f"{unknown}, so neither is the table that it writes; {_NAME_IT}"
+                bundle, for_each.key_of(trials.spec), f"{unknown}, so the table it writes is unknown; {_NAME_IT}"
             )
         return
     for file in sources.unknown:
-        text = f"the query reads tables whose names are not known before a run; {_NAME_THEM}"
+        text = f"the query reads tables whose names are only known at run time; {_NAME_THEM}"
         yield Problem(file, 1, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
     if writes:
-        yield _warning(bundle, plugin_key(path), f"the table that it writes is not known before a run; {_NAME_IT}")
+        yield _warning(bundle, plugin_key(path), f"the table it writes is only known at run time; {_NAME_IT}")
 
 
 def _names_reads(bundle: Bundle, task: TaskSpec) -> bool:

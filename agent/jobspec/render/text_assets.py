@@ -72,20 +72,18 @@ def encoding_warnings(assets: Mapping[str, bytes]) -> Iterator[Problem]:
 
 def _warning(path: str, data: bytes) -> str:
     if _WIDE_ACTION.search(data) or (b"\0" not in data and not _is_utf8(data) and _ACTION.search(data)):
-        return "is not UTF-8, so its templates are not filled in; save the file as UTF-8"
+        return "is not UTF-8, so its templates are not rendered; save the file as UTF-8"
     if not _is_utf8(data) or b"\0" in data[:2]:  # UTF-16, a query in another encoding, or not a text
         other = path.lower().endswith(_QUERY) or (path.endswith(_SCRIPT) and _WIDE.match(data))
-        return "is not UTF-8, and tasks get it as it is; save the file as UTF-8" if other else ""
+        return "is not UTF-8, and tasks receive it unconverted; save the file as UTF-8" if other else ""
     text = data.decode()
     read = as_tasks_read(text, path)
     if read == text:
         return ""
     found = ["a byte order mark"] if text.startswith(BYTE_ORDER_MARK) else []
     if read != text.removeprefix(BYTE_ORDER_MARK):
-        found.append("CRLF line ends" if "\r\n" in text else "CR line ends")
-    return (
-        f"has {' and '.join(found)}, which a shell or a warehouse does not understand; prime corrects this for the task"
-    )
+        found.append("CRLF line endings" if "\r\n" in text else "CR line endings")
+    return f"has {' and '.join(found)}, which can break shells and warehouses, so prime converts the task's copy"
 
 
 def _is_utf8(data: bytes) -> bool:

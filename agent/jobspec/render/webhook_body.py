@@ -57,7 +57,7 @@ def rendered(body: object, context: Mapping[str, object], event: Mapping[str, ob
     value = _filled(body, {**context, "event": {**ABSENT, **present}}, "body", budget)
     data = json.dumps(value, ensure_ascii=False).encode(errors="replace")
     if len(data) > BYTES_MAX:
-        raise BodyError(f"the body has {len(data)} bytes, and the limit is {BYTES_MAX}; shorten texts with `trunc`")
+        raise BodyError(f"the body has {len(data)} bytes, and the limit is {BYTES_MAX}; shorten strings with `trunc`")
     return data
 
 
@@ -83,7 +83,7 @@ def _evaluated(text: str, context: Mapping[str, object], path: str, budget: Budg
     try:
         parse(text, path, budget)
     except TemplateError as error:
-        raise BodyError(f"{path} is no template: {error.message}{error.hint}") from None
+        raise BodyError(f"{path} is not a valid template: {error.message}{error.hint}") from None
     try:
         value = from_context(evaluate(text, context, name=path, budget=budget))
         return value if isinstance(value, str) else json.loads(to_json(budget.spend, value))
@@ -96,5 +96,5 @@ def _cause(key: str | None, text: str, budget: Budget) -> str:
     if budget.used_up:
         return "the webhooks' templates take too many steps"
     if key is None or key not in text:
-        return "a value has the wrong type; read a field that can be null inside `with`"
-    return f"{key} is unknown or has failed; read a field that can be null inside `with`"
+        return "a value has the wrong type; use `with` around fields that can be null"
+    return f"{key} is unknown or failed; use `with` around fields that can be null"

@@ -247,7 +247,7 @@ def decode(data: bytes) -> Graph:
     graph = msgspec.json.decode(data, type=Graph)
     for what, count in (("models", len(graph.models)), ("tables to read", len(graph.reads))):
         if count > MODELS_MAX:
-            raise ValueError(f"expected at most {MODELS_MAX} {what}, got {count}; select fewer, in several jobs")
+            raise ValueError(f"expected at most {MODELS_MAX} {what}, got {count}; split them across several jobs")
     return graph
 
 

@@ -34,9 +34,9 @@ def incremental_warnings(
                 yield f"{config}.{KEY}", f"`{EXEMPTION_KEY}` of the model {model.name} has no effect: {wrong}"
         microbatch = [model.name for model in graph.models if model.instance == name and model.kind == MICROBATCH]
         if microbatch and needs_all and not _has_event_times(task):
-            text = f"dbt builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)} for any tick"
-            cure = f"write `needs_ticks: latest` and `{MODE_KEY}: repair`, or add {_EVENT_TIMES}"
-            yield f"{config}.ARGS", f"{text}, so a repair or backfill does not build its days; {cure}"
+            text = f"dbt always builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)}"
+            cure = f"set `needs_ticks: latest` and `{MODE_KEY}: repair`, or add {_EVENT_TIMES}"
+            yield f"{config}.ARGS", f"{text}, so a repair or backfill does not build the requested days; {cure}"
 
 
 def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:
@@ -45,7 +45,7 @@ def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:
         return ""
     if mode_of(task) is Incremental.SHOW:
         matters = keeps_ledger(job) and any(model.is_incremental for model in graph.models)
-        return "its text is none of show, repair and refresh" if matters else ""
+        return "its value is not show, repair or refresh" if matters else ""
     if not graph.models:
         return 'it needs MODELS: "true"'
     if not keeps_ledger(job):

@@ -329,7 +329,7 @@ class _Scan:
 
     def _open(self, place: int, *, expected: bool) -> None:
         if len(self._levels) > DEPTH_MAX:
-            raise SqlError(f"the query has more than {DEPTH_MAX} brackets in each other")
+            raise SqlError(f"the query has more than {DEPTH_MAX} levels of nested brackets")
         self._levels.append(_Level(in_from=expected, derived=expected))
         if place and self._kind(place + 1) in _STRINGS and self._tokens[place - 1].text.upper() == "UNLOAD":
             self._note_inner(place + 1)
@@ -370,7 +370,7 @@ class _Scan:
 
     def _end_statement(self) -> None:
         if len(self._levels) > 1:
-            raise SqlError("a bracket of the query is not closed")
+            raise SqlError("the query has an unclosed bracket")
         self._levels = [_Level()]
 
     def _expects(self, place: int, level: _Level, *, first: bool) -> bool:

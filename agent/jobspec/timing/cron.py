@@ -170,7 +170,7 @@ def load_location(name: str) -> ZoneInfo:
     """
     expected = 'expected an IANA name such as "Asia/Jakarta"'
     if name.lower() in {"local", "localtime"}:
-        raise ValueError(f'location "{name[:_NAME_MAX]}" is another zone on another host: {expected}')
+        raise ValueError(f'location "{name[:_NAME_MAX]}" depends on the host: {expected}')
     try:
         return ZoneInfo(name or "UTC")
     except (ZoneInfoNotFoundError, ValueError, OSError) as error:  # OSError: the name of a folder, such as "America"
