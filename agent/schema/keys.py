@@ -112,11 +112,11 @@ class _Asked(Reader):
         """Report nothing."""
 
     def string(self, key: str, default: D, **_checks: Any) -> str | D:
-        self._note(key, "text", TEXT, default)
+        self._note(key, "string", TEXT, default)
         return default
 
     def required(self, key: str, _expected: str, **_checks: Any) -> str:  # type: ignore[override]
-        self._note(key, "text", TEXT)
+        self._note(key, "string", TEXT)
         self.found[self.where + key] = replace(self.found[self.where + key], needed=True)
         return ""
 
@@ -146,15 +146,15 @@ class _Asked(Reader):
         return default
 
     def strings(self, key: str) -> tuple[str, ...]:
-        self._note(key, "list of texts", TEXTS)
+        self._note(key, "list of strings", TEXTS)
         return ()
 
     def texts(self, key: str) -> str | tuple[str, ...]:
-        self._note(key, "text, or list of texts", TEXT_OR_TEXTS)
+        self._note(key, "string, or list of strings", TEXT_OR_TEXTS)
         return ""
 
     def string_map(self, key: str) -> dict[str, str]:
-        self._note(key, "texts by name", TEXTS_BY_NAME)
+        self._note(key, "mapping of strings", TEXTS_BY_NAME)
         return {}
 
     def nodes(self, key: str) -> list[Node]:
@@ -182,7 +182,7 @@ def _plugin(found: dict[str, Key]) -> None:
         plugin.read_plugin(_Asked(found, absent=absent))
     parser = f"{asset_parsers.KEY}.{NAME}[]."
     asset_parsers.read_parser(_Asked(found, parser), "bq")
-    found[f"{parser}resource_urn_template"] = Key("text", TEXT)  # its default depends on the dialect
+    found[f"{parser}resource_urn_template"] = Key("string", TEXT)  # its default depends on the dialect
 
 
 def _test(found: dict[str, Key]) -> None:
