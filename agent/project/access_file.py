@@ -73,9 +73,9 @@ def read_access(reader: Reader) -> tuple[Access, dict[str, str]]:
     users: dict[str, str] = {}
     namespaces = {scope: _policy(scope, one, users) for scope, one in reader.named("namespaces")}
     if "namespaces" in reader.names() and not namespaces:
-        reader.problem("namespaces", 'expected at least one PROJECT/NAMESPACE or "*"; without the key, none has limits')
+        reader.problem("namespaces", 'expected at least one PROJECT/NAMESPACE or "*"; remove the key to set no limits')
     elif not (issuers or bindings or namespaces):
-        reader.missing("namespaces", "the file has no entry; to remove the applied one, use `prime access delete`")
+        reader.missing("namespaces", "the file has no entries; to remove the applied file, use `prime access delete`")
     patterns = {pattern for policy in namespaces.values() for pattern in policy.writes or ()}
     for key, what, count, most in (
         ("issuers", "issuers", len(issuers), ISSUERS_MAX),
@@ -134,17 +134,17 @@ def _issuer(name: str, reader: Reader, secrets: dict[str, str]) -> Issuer:
     )
     reader.check_items("redirects", _check_redirect)
     if not (issuer.client_id or issuer.audience):
-        reader.missing("client_id", "people sign in with `client_id`, and CI with `audience`; give one of them")
+        reader.missing("client_id", "people sign in with `client_id`, and CI with `audience`; set one of them")
     elif issuer.client_id and issuer.audience:
-        text = "CI jobs would match the bindings of people; move `audience` to a second issuer with the same `url`"
+        text = "CI jobs would match the bindings for people; move `audience` to a second issuer with the same `url`"
         reader.problem("audience", text)
     elif not issuer.client_id and (secret or issuer.redirects):
-        reader.missing("client_id", "`client_secret` and `redirects` belong to it")
+        reader.missing("client_id", "`client_secret` and `redirects` require it")
     if "openid" not in issuer.scopes:
-        reader.problem("scopes", "expected `openid` among them, because the provider sends no ID token without it")
+        reader.problem("scopes", "must include `openid`, because the provider sends no ID token without it")
     if issuer.ca and not _is_pem(issuer.ca):
         reader.problem(
-            "ca", "expected certificates in PEM, from -----BEGIN CERTIFICATE----- on; paste them below `ca: |`"
+            "ca", "expected PEM certificates starting with -----BEGIN CERTIFICATE-----; put them under `ca: |`"
         )
     if len(secret.encode()) > SECRET_BYTES_MAX:
         reader.problem("client_secret", f"expected at most {SECRET_BYTES_MAX} bytes")
@@ -159,7 +159,7 @@ def _check_audiences(reader: Reader, issuers: Mapping[str, Issuer]) -> None:
     owners = {(one.url, one.client_id): name for name, one in issuers.items() if one.client_id}
     for name, one in issuers.items():
         if one.audience and not one.client_id and (other := owners.setdefault((one.url, one.audience), name)) != name:
-            text = f"{name} would accept the proofs of {other}, which have the same URL and audience"
+            text = f"{name} would accept tokens from {other}, which have the same URL and audience"
             reader.problem("issuers", f"{text}; give {name} another `audience`")
 
 
@@ -172,7 +172,7 @@ def _wrong_url(url: str) -> str:
     except ValueError:
         return "expected a URL with a valid host and port, such as https://id.example.com"
     if "@" in parts.netloc or "?" in url or "#" in url or not _WORD.fullmatch(url):
-        return "expected a URL of at most 300 characters, without user, query, fragment and spaces"
+        return "expected a URL of at most 300 characters, with no user, query, fragment or spaces"
     if not host or (parts.scheme != "https" and not (parts.scheme == "http" and is_loopback(host))):
         return f"expected an https URL (http only on loopback), got {shorten(url)}"
     return ""
@@ -182,7 +182,7 @@ def _check_redirect(url: str) -> None:
     if wrong := _wrong_url(url):
         raise ValueError(wrong)
     if not url.endswith(CONSOLE_LOGIN):
-        raise ValueError(f"expected the address of the console, ending in {CONSOLE_LOGIN}, got {shorten(url)}")
+        raise ValueError(f"expected the web UI's URL, ending in {CONSOLE_LOGIN}, got {shorten(url)}")
 
 
 def _is_pem(text: str) -> bool:
@@ -203,7 +203,7 @@ def _binding(reader: Reader, issuers: Mapping[str, Issuer]) -> Binding:
     elif len(claims) > ITEMS_MAX or not all(claims.values()):
         reader.problem("claims", f"expected at most {ITEMS_MAX} claims, each with one value")
     elif issuer in issuers and issuers[issuer].audience and fit_any_project(claims):
-        text = "a job of any project at the provider can have these claims; add `project_id` or `repository_id`"
+        text = "a CI job in any project at the provider could match these claims; add `project_id` or `repository_id`"
         reader.problem("claims", text)
     texts = _texts(reader, "grants", _WORD, "ROLE@SCOPE")
     valid = reader.check_items("grants", parse_grant)
@@ -222,10 +222,10 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
     if scope != OTHERS and named is None:
         reader.problem("", 'expected PROJECT/NAMESPACE, or "*" for all others')
     elif named is not None and tested_project(named[1]):
-        reader.problem("", f"a test has the policy of the project that it tests; name {tested_project(named[1])}")
+        reader.problem("", f"tests use the policy of the project under test; use {tested_project(named[1])}")
     policy = Policy(
         executors=_texts(reader, "executors", _WORD, "the name of an executor"),
-        run_as=reader.string("run_as", "", pattern=_USER, expected="the name or the number of a user other than root"),
+        run_as=reader.string("run_as", "", pattern=_USER, expected="the name or UID of a non-root user"),
         agents=tuple(sorted(reader.string_map("agents").items())),
         kubernetes=_kubernetes(reader.child("kubernetes")),
         slots=reader.integer("slots", None),
@@ -242,7 +242,7 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
     if len(policy.agents) > ITEMS_MAX or not all(value for _label, value in policy.agents):
         reader.problem("agents", f"expected at most {ITEMS_MAX} labels, each with one value")
     if policy.kubernetes != KubernetesPolicy() and KUBERNETES not in policy.executors and reader.has("executors"):
-        reader.problem("kubernetes", f"this has no effect unless `executors` has {KUBERNETES}; add it, or remove this")
+        reader.problem("kubernetes", f"has no effect unless `executors` lists {KUBERNETES}; add it or remove this key")
     _check_user(scope, policy, reader, users)
     reader.close()
     return policy
@@ -251,12 +251,12 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
 def _check_user(scope: str, policy: Policy, reader: Reader, users: dict[str, str]) -> None:
     """Report a namespace whose tasks would share their user with those of another."""
     if PROCESS in policy.executors and scope == OTHERS:
-        text = f'"*" cannot have {PROCESS}, because its namespaces would share a user; give each its own entry'
+        text = f'"*" cannot use {PROCESS}, because its namespaces would share a user; give each its own entry'
         reader.problem("executors", text)
     elif PROCESS in policy.executors and not reader.has("run_as"):
-        reader.missing("run_as", f"the executor {PROCESS} needs a separate user for each namespace")
+        reader.missing("run_as", f"the {PROCESS} executor needs a separate user for each namespace")
     if policy.run_as and users.setdefault(policy.run_as, scope) != scope:
-        text = f"{users[policy.run_as]} has the user {policy.run_as} too, and could read its files; choose another one"
+        text = f"{users[policy.run_as]} also runs as {policy.run_as} and could read its files; choose another user"
         reader.problem("run_as", text)
 
 

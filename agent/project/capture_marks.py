@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 MARK: Final = "prime-capture> "  # the script has its own copy, because it can import nothing of prime
-NEVER_SENT: Final = "is a capture of Airflow, which has passwords and is never sent; move it out of the project"
+NEVER_SENT: Final = "is an Airflow capture, which holds passwords and is never uploaded; move it out of the project"
 _UTF_16_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _OWN_LINE: Final = re.compile(rf'{MARK}(format \d| +")')  # it does not match the script
 

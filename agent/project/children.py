@@ -35,7 +35,7 @@ def interpreter(scratch: Path, config: Mapping[str, str]) -> list[str]:
     """Return the command of the interpreter that `--python` names, or else of `installed`. Raises ChildFailed."""
     if named := os.environ.get(INTERPRETER):
         if (found := shutil.which(named)) is None:
-            raise ChildFailed(f"--python: {named} is not found; expected the path of an interpreter")
+            raise ChildFailed(f"--python: {named} was not found; pass the path of a Python interpreter")
         return [str(Path(found).absolute())]
     return installed(scratch, config)
 
@@ -55,7 +55,7 @@ def installed(scratch: Path, config: Mapping[str, str]) -> list[str]:
     try:
         return [output_of("python_find", scratch, config)]
     except ChildFailed as error:
-        raise ChildFailed(f"its packages cannot be installed: {error}; correct that, or use --python") from None
+        raise ChildFailed(f"its packages cannot be installed: {error}; fix that, or use --python") from None
 
 
 def has_python(python: str) -> bool:
@@ -96,7 +96,7 @@ def _bare(scratch: Path) -> tuple[list[str], dict[str, str], PythonCache]:
         from agent.config.task_environment import shared_python_cache
         from executors.local.python_tools import PythonCache
     except ImportError:  # on Windows
-        raise ChildFailed("prime installs none on this system") from None
+        raise ChildFailed("prime cannot install packages on this system") from None
     cache = PythonCache(Path(shared_python_cache(os.environ) or scratch / "cache").absolute(), 0)
     tools = {name: value for name, value in cache.variables(None).items() if name != CACHE_BYTES}
     return [tools.get("PRIME_PYTHON", sys.executable), "-S"], tools, cache
@@ -136,14 +136,14 @@ def result_of(
     try:
         code = child.wait(limit_s)
     except subprocess.TimeoutExpired:
-        raise ChildFailed(f"{work} takes more than {limit_s:g} s; {cure}") from None
+        raise ChildFailed(f"{work} took more than {limit_s:g} s; {cure}") from None
     finally:
         if child.poll() is None:
             child.kill()
             child.wait()
     if not result.exists():
         last = output.read_text(errors="replace").strip().rpartition("\n")[2]
-        raise ChildFailed(f"{work} has ended the process with exit code {code}{last and f': {last}'}")
+        raise ChildFailed(f"{work} exited with code {code}{last and f': {last}'}")
     return json.loads(result.read_bytes())
 
 

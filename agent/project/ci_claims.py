@@ -33,8 +33,8 @@ def risks_of(binding: Binding, issuer_url: str) -> Iterator[str]:
     is_gitlab = any(map(_OF_GITLAB.fullmatch, claims))
     changes = any(grant.role is not Role.VIEWER for grant in binding.grants)
     if fit_any_project([name for name in claims if _OF_A_PROJECT.search(name)]):
-        yield "none of these claims is known to name the job's own project; add `project_id`, `repository_id` or `sub`"
+        yield "none of these claims is known to identify the job's project; add `project_id`, `repository_id` or `sub`"
     if is_github and "event_name" not in claims:
-        yield "a workflow that a stranger's pull request starts can have these claims; add `event_name: push`"
+        yield "a workflow started by anyone's pull request could match these claims; add `event_name: push`"
     if changes and (is_github or is_gitlab) and _OF_A_BRANCH.isdisjoint(claims):
-        yield "everyone who can push a branch gets these grants; add `ref` with a protected branch"
+        yield "anyone who can push a branch gets these grants; add `ref` with a protected branch"

@@ -71,7 +71,7 @@ def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[dict[st
         problem = Problem(file.path, 1, 1, key, f"the models cannot be listed: {error}")
         return {}, [relocate(problem, file.path, file.parsed.positions)]
     descriptions, left_out = dbt_models.encode_descriptions(graph)
-    text = f"the descriptions of {left_out} tables are left out, because all together are too large for an asset"
+    text = f"the descriptions of {left_out} tables are omitted, because the total exceeds the asset size limit"
     warning = relocate(Problem(file.path, 1, 1, key, text, Severity.WARNING), file.path, file.parsed.positions)
     return {LISTING: asset, DESCRIPTIONS: descriptions}, [warning] if left_out else []
 
@@ -82,7 +82,7 @@ def _graphs(
     """Yield the graph of a task or a step, or that of each of its items."""
     items = ("",) if task.for_each is None else items_of(bundle, name, scheduled_at=AT, started_at=AT)
     if items is None:
-        raise ChildFailed("the values of for_each are not known before a run; name the tables under `writes` instead")
+        raise ChildFailed("the for_each values are only known at run time; list the tables under `writes` instead")
     for item in items:
         made = render_instance(
             bundle,
@@ -185,7 +185,7 @@ def _listing(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str
     is_given = config.get("INSTALL", "").strip().lower() == "false"  # else `--python` is meant for other jobs
     python = children.interpreter(scratch, config) if is_given else children.installed(scratch, config)
     result = scratch / "result.json"
-    cure = "check that it can reach the hosts of its packages"
+    cure = "check that it can reach its package hosts"
     command = [*python, "-c", _START, str(children.PLUGINS), str(result)]
     found: dict[str, Any] = children.result_of(command, scratch, {**machine, **config}, result, LIST_S, cure, "dbt")
     if "error" in found:

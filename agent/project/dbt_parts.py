@@ -43,4 +43,4 @@ def unsent_parts(packer: Packer, job: str, packed: Mapping[str, Packed]) -> Iter
         for part in (entry.removesuffix(PROJECT_FILE) + one for one in parts):
             prefix = f"{part.removeprefix(OF_JOB)}/"
             if not any(path.startswith(prefix) for path in sent) and packer.has_files(job, part):
-                yield f"dbt runs without {part}, because the job does not send it; add it to `files`"
+                yield f"dbt runs without {part}, because it is not uploaded with the job; add it to `files`"

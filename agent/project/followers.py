@@ -108,7 +108,7 @@ class Followers:
             if upstream.version != spec["version"] and not window.preset:
                 return (
                     spec,
-                    f"the window of {name} follows the rules of version {upstream.version}; {_CURE}",
+                    f"the window of {name} uses version {upstream.version} rules; {_CURE}",
                     Severity.WARNING,
                 )
             keys = {key: value for key, value in asdict(window).items() if value}

@@ -101,7 +101,7 @@ class _Packages:
         may_name_source = "tool.uv" in declaration or "uv.toml" in self.texts
         if not may_name_source and (found := _OWN_PACKAGE.search(declaration)):
             remedy = "remove it, because tasks get `prime` from the agent"
-            yield f"the dependency {found[1]} is not published on PyPI, so a stranger could supply it; {remedy}"
+            yield f"the dependency {found[1]} is not published on PyPI, so anyone could claim that name; {remedy}"
 
 
 def imports_prime(text: str) -> bool:

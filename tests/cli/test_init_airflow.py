@@ -301,7 +301,7 @@ def test_no_login_reaches_the_files_of_the_project(init: Init) -> None:
         }
     )
     assert made.requirements[0] == "--extra-index-url http://127.0.0.1:1/simple"
-    assert (made.airflow.env["AIRFLOW__A__B"], "logins" in made.notes) == ("{{ .secret.AIRFLOW__A__B }}", True)
+    assert (made.airflow.env["AIRFLOW__A__B"], "credentials" in made.notes) == ("{{ .secret.AIRFLOW__A__B }}", True)
 
 
 def test_a_project_of_mwaa(init: Init) -> None:
@@ -359,7 +359,7 @@ def test_packages_are_those_of_the_last_commit(init: Init, airflow: str, committ
     made = init(
         {"requirements.txt": f"apache-airflow=={airflow}\ntiny", "dags/a.py": DAG}, kind=kind, committed=committed
     )
-    assert (made.requirements[1], "no dates" in made.notes) == (f"tiny=={tiny}", kind == "plain")
+    assert (made.requirements[1], "no release dates" in made.notes) == (f"tiny=={tiny}", kind == "plain")
 
 
 @pytest.mark.parametrize("kind", ["dated", pytest.param("plain", marks=pytest.mark.system)])
@@ -440,7 +440,7 @@ def test_broken_files_and_unknown_packages_still_give_a_project(init: Init) -> N
     }
     made = init({**broken, "requirements.txt": "nowhere\n", "dags/orders.py": "from airflow.sdk import dag\n"})
     assert made.requirements == ["apache-airflow==3.3.2", "nowhere"]
-    assert ("no version of Airflow was found" in made.notes, "cannot be resolved" in made.notes) == (True, True)
+    assert ("no Airflow version was found" in made.notes, "cannot be resolved" in made.notes) == (True, True)
 
 
 def test_a_folder_with_only_airflow_cfg_is_not_listed_and_an_old_image_decides_the_python(init: Init) -> None:

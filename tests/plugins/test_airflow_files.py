@@ -122,7 +122,7 @@ def test_changed_and_added_files_are_found_except_those_of_tools(tmp_path: Path)
         ("a.py", '"sqlite:////usr/local/airflow/db/a.db"', "list db in airflow.files, or in airflow.keep"),
         ("a.sh", "cd /home/airflow/gcs/data", "replace /home/airflow/gcs by $AIRFLOW_HOME"),
         ("profiles.yml", "path: /usr/local/airflow/data/a.duckdb", "by {{ env_var('AIRFLOW_HOME') }}"),
-        ("a.py", '"/usr/local/airflow/dbt_venv/bin/dbt"', "on the PATH"),
+        ("a.py", '"/usr/local/airflow/dbt_venv/bin/dbt"', "task's PATH"),
         ("a.py", "# /opt/airflow/dags", None),
         ("a.py", 'os.getenv("AIRFLOW_HOME", "/opt/airflow")', None),
         ("a.sh", "cd ${AIRFLOW_HOME:-/opt/airflow}", None),

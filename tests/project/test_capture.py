@@ -62,13 +62,13 @@ def test_a_capture_that_is_cut_off_anywhere_is_refused() -> None:
     ("text", "cause"),
     [
         ("", "is empty"),
-        ("Traceback (most recent call last)", "has no capture"),
+        ("Traceback (most recent call last)", "contains no capture"),
         (TEXT[:200], "last line is missing"),
         (TEXT.partition("\n")[2], "first line is missing"),
         (TEXT + TEXT, "2 captures"),
         (TEXT.replace("pw-of-shop", "***"), "checksum"),
         (TEXT.replace("format 1\n", "format 2\n"), "format 2"),
-        (captured(pools={"pw-of": "pw-of"}), "other content"),
+        (captured(pools={"pw-of": "pw-of"}), "not the output"),
     ],
 )
 def test_a_damaged_capture_creates_no_project_and_names_the_cause(tmp_path: Path, text: str, cause: str) -> None:
@@ -135,7 +135,7 @@ def test_no_job_sends_a_capture_under_any_name(tmp_path: Path, data: bytes) -> N
     project = b"version: 1\nproject: {name: shop}\nnamespaces: [{name: main, job: {path: jobs}}]"
     write(tmp_path, {"optimus.yaml": project, "lib/a.csv": data, "jobs/a/job.yaml": b"", "jobs/a/assets/b": data})
     packed, (message,) = Packer(tmp_path).pack("", ["lib"])
-    assert (packed, "lib/a.csv is a capture" in message) == ({}, True)
+    assert (packed, "lib/a.csv is an Airflow capture" in message) == ({}, True)
     folder = load_folder(tmp_path)
     assert [job.file.assets for job in folder.jobs()] == [{}]
     assert "jobs/a/assets/b" in [problem.file for problem in folder.problems]

@@ -75,7 +75,7 @@ def read_dags(order: DagImport, parents: Parents, importing: Importing | None) -
         try:
             result = _translated(order, imported, imported.facts, parents)
         except (LookupError, TypeError, OverflowError) as error:  # formulas and conditions can have any shape
-            raise ChildFailed(f"the import has given an invalid result: {error!r}") from error
+            raise ChildFailed(f"the import returned an invalid result: {error!r}") from error
     except (ChildFailed, OSError) as error:
         return DagFolder(problems=[Problem(folder, 1, 1, "", str(error))], unread=folder)
     result.problems += _unsent_mails(order, imported, result, has_secrets=importing is not None)
@@ -145,9 +145,9 @@ def _unshared_files(order: DagImport, facts: Facts, folder: DagFolder) -> Iterat
         if "behavior.workspace" in parse_job(job.text, job.path, parents).positions:
             continue
         text = (
-            "the tasks of a run can use different agents, so a task can miss a file that another has left in /tmp, "
-            "or read an old one. Add `workspace: true` below `airflow` in optimus.yaml to keep each run on one agent, "
-            "or `workspace: false` if tasks pass no files"
+            "a run's tasks may use different agents, so a task may not find a file that another task left in /tmp, "
+            "or read an old one. Add `workspace: true` under `airflow` in optimus.yaml to keep each run on one agent, "
+            "or `workspace: false` if tasks do not share files"
         )
         yield Problem(order.source.dag_sources[0], 1, 1, "", text, Severity.WARNING)
         return
@@ -172,7 +172,7 @@ def _unsent_mails(order: DagImport, imported: Imported, folder: DagFolder, *, ha
             unserved += [dag_id] if config.keys().isdisjoint((needed, *_OTHER_MAILERS)) else []
     if unserved:
         cure = f"use `prime secret set {needed}`" if is_connection else f"set {needed} in airflow.env"
-        text = f"email_on_failure sends no mail, because Airflow has no mail server; {cure}. DAGs: {listed(unserved)}"
+        text = f"email_on_failure sends nothing, because no mail server is configured; {cure}. DAGs: {listed(unserved)}"
         yield Problem(order.source.dag_sources[0], 1, 1, "", text, Severity.WARNING)
 
 
@@ -184,7 +184,7 @@ def _import_error(file: str, text: str, source: AirflowConfig, imported: Importe
     lacks_value = _NO_VARIABLE.search(cause) or _NO_CONNECTION.search(cause)
     for pattern, prefix in ((_NO_VARIABLE, VARIABLE), (_NO_CONNECTION, CONNECTION)):
         if key := pattern.search(cause):
-            cause = "it reads {}, which the import lacks; {}".format(
+            cause = "it reads {}, which is not set during import; {}".format(
                 *_lack(secret_name(prefix, key[1]), key[1], source, imported)
             )
     if cause.startswith("ModuleNotFoundError"):
@@ -203,12 +203,12 @@ def _lack(name: str, key: str, source: AirflowConfig, imported: Imported) -> tup
     if not source.mounts:
         return (
             what,
-            f"{plain}set the variable {name} for this command; with airflow.mounts an apply imports with secrets",
+            f"{plain}set {name} in your environment, or use airflow.mounts so that imports can read secrets",
         )
     if imported.knows_secrets:
         secret = min(secrets_read([source.env.get(name, "")]), default=name)
         return what, f"{plain}set it with `prime secret set {secret}`"
-    return what, f"an apply uses the cluster's secrets. Here, use `job validate --secrets FILE`, or set {name}"
+    return what, f"use `job validate --secrets FILE` or set {name} (`job apply` uses the cluster's secrets)"
 
 
 def _lacks(facts: Facts, source: AirflowConfig, imported: Imported, unsure: Collection[str]) -> Iterator[Problem]:
@@ -223,7 +223,7 @@ def _lacks(facts: Facts, source: AirflowConfig, imported: Imported, unsure: Coll
             continue
         key = facts.keys.get(name, name)
         what, cure = _lack(name, key, source, imported)
-        text = f"reads {what}, which the import lacks, so a default shapes the DAG; {cure}"
+        text = f"reads {what}, which is not set during import, so the DAG is built with a default; {cure}"
         for file, line in files.items():
             has_refusal = name in facts.keys and file in facts.errors
             if has_refusal or file in unsure:
@@ -239,7 +239,7 @@ def _lacks(facts: Facts, source: AirflowConfig, imported: Imported, unsure: Coll
     first = next(iter(unset.values()))
     cure = _lack(f"{VARIABLE}NAME", "NAME", source, imported)[1]
     names = listed(sorted(unset), VARIABLES_SHOWN)
-    text = f"the import lacks {len(unset)} Variables, so their defaults shape the DAGs: {names}; {cure}"
+    text = f"{len(unset)} Variables are not set during import, so the DAGs use their defaults: {names}; {cure}"
     yield Problem(first.file, first.line, 1, "", text, Severity.WARNING)
 
 

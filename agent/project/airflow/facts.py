@@ -202,7 +202,7 @@ def checked_facts(result: bytes, source: AirflowConfig, sent: Collection[str], r
     for dag in facts.dags:
         _check_graph(dag)
         if not own(posixpath.join(source.dags, dag.file)):
-            raise ValueError(f"the DAG {dag.dag_id} is from {dag.file!r}, which is no file of the project")
+            raise ValueError(f"the DAG {dag.dag_id} is from {dag.file!r}, which is not in the project")
     errors = {
         own(path) or source.dag_sources[0]: error.replace(f'File "{path}"', f'File "{own(path)}"')
         for path, error in facts.errors.items()
@@ -217,7 +217,7 @@ def _check_graph(dag: Dag) -> None:
     names = [(own, task.step == step_name(own)) for own, task in dag.tasks.items()]
     for own, has_its_name in ((dag.dag_id, dag.job == job_name(dag.dag_id)), *names):
         if not has_its_name or re.search(r"[{}\x00-\x1f]", own):
-            raise ValueError(f"{own!r} is no id of Airflow")
+            raise ValueError(f"{own!r} is not a valid Airflow ID")
     if unknown := {one for task in dag.tasks.values() for one in (*task.after, *task.setups)} - {*dag.tasks}:
         raise ValueError(f"the DAG {dag.dag_id} has no task {min(unknown)!r}")
     TopologicalSorter({own: task.after for own, task in dag.tasks.items()}).prepare()

@@ -29,17 +29,17 @@ _UPGRADE: Final = "apply the DAG again when all agents are upgraded"
 _CURES: Final = {
     "executor": "set executor in a this.yaml",
     "executor_config": "set executor and resources in a this.yaml",
-    "run_as_user": "a policy gives a namespace its user",
+    "run_as_user": "set run_as in the namespace's policy",
     "sla": "add a notification on sla_miss in a this.yaml",
     "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
     "deadline": "add a notification on sla_miss in a this.yaml",
     "max_active_tis_per_dag": _UPGRADE,
-    QUERY_IN_IMPORT: "it finds only Connections and Variables there, so move it into a task",
+    QUERY_IN_IMPORT: "move it into a task, because imports can read only Connections and Variables",
     "pool_slots": _UPGRADE,
-    "pool_slots in default_pool": "name another pool",
+    "pool_slots in default_pool": "use another pool",
     "queue": "give agents the label queue=NAME, and set airflow.queues to true",
-    "start_date": "a task runs in every run of its DAG",
-    "end_date": "a task runs in every run of its DAG",
+    "start_date": "the task runs in every DAG run",
+    "end_date": "the task runs in every DAG run",
     "retry_delay in retry_policy": "retries wait for the task's own retry_delay",
     "wait_for_past_depends_before_skipping": "the task is skipped without waiting for the previous run",
     "access_control": "grant roles on the DAG's namespace",
@@ -47,11 +47,11 @@ _CURES: Final = {
     "batch_asset_events": "each update of an asset starts its own run",
     "fail_stop": "the other tasks continue after a failure",
     "fail_fast": "the other tasks continue after a failure",
-    "ExternalTaskMarker": "a clear does not reach other DAGs; use `prime run clear` there too",
+    "ExternalTaskMarker": "clearing does not propagate to other DAGs; use `prime run clear` there too",
 }
 _IN_SOURCE: Final = {
     r"\bDagBag\(|\bDagModel\b|session\.query\((?!DagRun|TaskInstance)(Dag|Task|XCom)": (
-        "seems to use Airflow's database, of which prime has only runs, task instances, Connections, Variables and "
+        "seems to use Airflow's database; prime provides only runs, task instances, Connections, Variables and "
         "pools, and only with Airflow 2"
     ),
     r"\.set_state\(|\b(clear_task_instances|set_task_instance_state)\(": (
@@ -59,15 +59,15 @@ _IN_SOURCE: Final = {
     ),
     r"airflow_client|AirflowAPI|/api/v[12]/dags": (
         "seems to call Airflow's REST API; to start, follow or pause DAGs, use the URL AGENT/airflow/PROJECT with a "
-        "token of prime as the password. prime refuses its other routes"
+        "prime token as the password. Other routes are not supported"
     ),
     r"airflow\.api\.": "seems to use airflow.api, which needs Airflow's database; use TriggerDagRunOperator",
     r"Variable\.keys\(": "lists the Variables, which fails the task; keep the keys in one Variable",
-    r"\binlet_events\b": "reads the past events of assets, which prime does not keep; use the triggering events",
+    r"\binlet_events\b": "reads past asset events, which prime does not keep; use the triggering events",
 }
 _IN_AIRFLOW_3: Final = {
     r"session\.query\((Connection|Variable|Pool)\b": (
-        "seems to query Airflow's database, which a task of Airflow 3 cannot; use Connection.get or Variable.get"
+        "seems to query Airflow's database, which Airflow 3 tasks cannot do; use Connection.get or Variable.get"
     ),
 }
 
@@ -124,18 +124,18 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
         if tasks := [task_id for task_id, task in dag.tasks.items() if option in task.options]:
             yield f"{listed(tasks)}: {option} has no effect; {cure}"
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.retries > RETRIES_MAX]:
-        yield f"{listed(tasks)}: a task has at most {RETRIES_MAX} retries"
+        yield f"{listed(tasks)}: retries are limited to {RETRIES_MAX}"
     if (runs := dag.schedule.listed) is not None and not runs.runs:
-        yield "its timetable gives no run from the start_date on, so the DAG runs only on request"
+        yield "its timetable has no runs from the start_date onwards, so the DAG runs only on demand"
     elif runs is not None and runs.stray is not None:
-        yield "its runs count from the start_date; without catchup, Airflow counts from the day it finds the DAG"
+        yield "prime counts its runs from the start_date; without catchup, Airflow counts from when it finds the DAG"
     for asset in dag.schedule.assets:
         if asset not in producers:
-            yield f"no DAG of this namespace has the outlet {asset}, so nothing updates it; use `prime job run`"
+            yield f"no DAG in this namespace has the outlet {asset}, so nothing updates it; use `prime job run`"
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.group and "BranchMixIn" in task.classes]:
         yield f"{listed(tasks)}: each item of the mapped group follows its own branch; Airflow 3 runs all branches"
     if dag.job != dag.dag_id:
-        yield f"its job is called {dag.job}, because prime does not allow this name"
+        yield f"its job is named {dag.job}, because the DAG ID is not a valid job name"
 
 
 def hazards(dag: Dag, major: int = 3) -> Iterator[tuple[str, int, str]]:

@@ -71,7 +71,7 @@ def _sent_secret_files(packer: Packer, source: AirflowConfig) -> Iterator[Proble
     for path in source.secret_files:
         place = source.source_of(path)
         if any(place in archive.listing.files for archive in archives):
-            text = f"{place} is sent with the jobs, where every viewer can read it; list it in .primeignore"
+            text = f"{place} is uploaded with the jobs, so any viewer can read it; list it in .primeignore"
             yield Problem("optimus.yaml", 1, 1, "airflow.secret_files", text, Severity.WARNING)
 
 
@@ -127,8 +127,8 @@ def _about_unmounted(source: AirflowConfig, entry: str, *, is_folder: bool) -> s
     if folder != entry:
         cure = f"move it into {home}/{folder}, and {cure}"
     return (
-        f"no mount has {home}/{entry}, so each {user} starts without it; if {user}s share it, {cure}; "
-        "if it may vanish, list it in airflow.scratch"
+        f"{home}/{entry} is not mounted, so each {user} starts without it; if {user}s share it, {cure}; "
+        "if it is temporary, list it in airflow.scratch"
     )
 
 
@@ -146,7 +146,7 @@ def _in_file(name: str, code: str, source: AirflowConfig, image: _Image) -> Iter
             edits.setdefault(_edit(name, use, source), []).append(use)
     for edit, (use, *others) in islice(edits.items(), _EDITS_MAX):
         more = f"; the file has {len(others) + 1} such paths" if others else ""
-        message = f"{use.path} is a path of Airflow's image, which only airflow.mounts creates; {edit}{more}"
+        message = f"{use.path} is a path in the Airflow image, which only airflow.mounts creates; {edit}{more}"
         yield Problem(name, code.count("\n", 0, use.start) + 1, 1, "", message, Severity.WARNING)
 
 
@@ -167,7 +167,7 @@ def _is_known(path: str, source: AirflowConfig) -> bool:
 def _edit(name: str, use: _Use, source: AirflowConfig) -> str:
     """Return what to write instead of a path, and which key its folder needs."""
     if re.search(r"(\.local|env\w*)/bin(/|$)", use.relative):
-        return "add the package to the requirements, and find its program on the PATH of the task"
+        return "add the package to the requirements, and run its program from the task's PATH"
     below = "" if use.folder == "." else f"/{use.folder}"
     in_python = 'os.environ["AIRFLOW_HOME"]' + (below and f' + "{below}"')
     forms = {".py": in_python, **dict.fromkeys((".sh", ".bash"), f"$AIRFLOW_HOME{below}")}
@@ -183,7 +183,7 @@ def _edit(name: str, use: _Use, source: AirflowConfig) -> str:
 def _in_variables(variables: Mapping[str, str], image: _Image) -> Iterator[Problem]:
     for name, value in variables.items():
         if use := next(image.uses(value), None):
-            text = f"{use.path} is a path of Airflow's image; use a relative path, {use.relative}"
+            text = f"{use.path} is a path in the Airflow image; use a relative path, {use.relative}"
             yield Problem("optimus.yaml", 1, 1, f"airflow.env.{name}", text, Severity.WARNING)
 
 
@@ -195,7 +195,7 @@ def _not_sent(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
         files = (path for path in packer.paths("", [folder]) if path.is_file() and not path.name.startswith("."))
         if (file := next(files, None)) is not None:
             text = (
-                f"{folder} starts empty, because its files here are not sent, such as {file.name}; list it in "
-                "airflow.files if tasks read them, else in .primeignore"
+                f"{folder} starts empty, because files such as {file.name} are not uploaded; list it in "
+                "airflow.files if tasks read them, or otherwise in .primeignore"
             )
             yield Problem("optimus.yaml", 1, 1, "airflow.keep", text, Severity.WARNING)

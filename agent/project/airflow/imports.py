@@ -106,7 +106,7 @@ class DagImport:
     def run_here(self, secrets: Mapping[str, str]) -> Facts:
         """Run the reader in a child process. Raises ChildFailed, OSError."""
         if not self.has_packages_here:
-            raise ChildFailed("only an agent runs airflow.image; here, use --python, or add airflow.requirements")
+            raise ChildFailed("only agents can run airflow.image; use --python locally, or add airflow.requirements")
         env = self._rendered(secrets)
         with tempfile.TemporaryDirectory(prefix="prime-dags-", ignore_cleanup_errors=True) as name:
             scratch = Path(name).resolve()
@@ -199,7 +199,7 @@ class DagImport:
         try:
             facts = checked_facts(result, self.source, self.sent, self.packer.start("", ".")[0])
         except (ValueError, RecursionError) as error:
-            raise ChildFailed(f"the import has given an invalid result: {error}") from None
+            raise ChildFailed(f"the import returned an invalid result: {error}") from None
         if not facts.version:
             where = self.source.requirements or self.source.image
             raise ChildFailed(f"Airflow is not installed; add apache-airflow==VERSION to {where}")

@@ -25,7 +25,7 @@ def refusal(listed: Listed, *, is_own: bool) -> str:
         return f"has more than {TIMES_MAX:,} runs until next year; use cron, or a later start_date"
     if listed.stray is not None and is_own:
         at = timestamp(1000 * listed.stray)
-        return f"runs at {at} only without catchup; let it count from the start_date, and not from the present time"
+        return f"runs at {at} only without catchup; make it count from the start_date instead of the current time"
     return ""
 
 
@@ -76,7 +76,7 @@ def _sized(runs: Runs, zone: str) -> dict[str, str]:
     at, data = runs[most]
     raise ValueError(
         f"the run at {at.isoformat()} has the data interval {data.start.isoformat()} to {data.end.isoformat()}; "
-        "expected intervals from run to run, or of one size and one shift in whole hours, days or months"
+        "expected intervals from one run to the next, or with a fixed size and shift in whole hours, days or months"
     )
 
 

@@ -32,7 +32,7 @@ def refusal(timing: Timing) -> str:
         why = listed_runs.refusal(timing.listed, is_own=timing.is_own)
         return why and f"the timetable {name} {why}"
     if name.startswith("Delta") and not (timing.every_s or 0) >= 1:
-        return f"the timetable {name} is supported only with a distance of at least a second"
+        return f"the timetable {name} is supported only with an interval of at least one second"
     if timing.size_s is None or timing.size_s % 3600:
         return f"the timetable {name} is supported only with an interval of whole hours"
     return ""

@@ -21,7 +21,7 @@ class HasPools(PrimeError):
     """An export has pools instead of secrets. lines: those that define them in `project.config`."""
 
     def __init__(self, lines: list[str]) -> None:
-        super().__init__("has pools, which are not secrets; add the lines above to project.config in optimus.yaml")
+        super().__init__("contains pools, which are not secrets; add the lines above to project.config in optimus.yaml")
         self.lines = lines
 
 
@@ -66,7 +66,7 @@ def checked(given: Iterable[tuple[str, str, str]]) -> tuple[dict[str, str], list
         if keys.setdefault(name, key) != key:
             errors.append(f"{keys[name]} and {key} would both be the secret {name}; rename one")
         elif not SECRET_NAME.fullmatch(name):
-            errors.append(f"{key}: the name of its secret would have more than 100 characters; shorten it")
+            errors.append(f"{key}: its secret name would exceed 100 characters; shorten it")
         elif "\0" in value or len(value.encode(errors="replace")) > SECRET_BYTES_MAX:
             errors.append(f"{key}: expected at most {SECRET_BYTES_MAX} bytes, without a NUL character")
         else:
@@ -104,7 +104,7 @@ def _unread(entries: dict[Any, Any]) -> Iterator[str]:
     known = {f"conn_{field.removeprefix('conn_')}" for field in (*_FIELDS, "id", "uri", "description")}
     for entry in _having(mapping(entries.get("airflow")).get("connections"), "conn_id"):
         for key in sorted(entry.keys() - known):
-            yield f"line {getattr(entry['conn_id'], 'line', 1)}: the key {key} of {entry['conn_id']} is left out"
+            yield f"line {getattr(entry['conn_id'], 'line', 1)}: the key {key} of {entry['conn_id']} is ignored"
 
 
 def _having(entries: object, key: str) -> list[dict[str, Any]]:

@@ -86,7 +86,7 @@ _DEFAULTS: Final = {
 _TRUE_IN_AIRFLOW_2: Final = re.compile(r"scheduler\.\w+")  # and false in Airflow 3
 _MODULE: Final = "airflow_local_settings.py"
 _OF_THE_SCHEDULER: Final = {
-    r"@[\w.]*hookimpl.*\s+def (on_dag_run_\w+)": (2, "use the callbacks of the DAG, or a notification in a this.yaml"),
+    r"@[\w.]*hookimpl.*\s+def (on_dag_run_\w+)": (2, "use DAG callbacks, or a notification in a this.yaml"),
     r"(?m)^[ \t]*def (task_instance_mutation_hook)\(": (3, "change the task in a task_policy"),
 }
 """Each with the first major version of Airflow in which no task calls it, and what to do."""
@@ -155,7 +155,7 @@ def _text(file: Path) -> str:
 def _unpinned(root: Path, source: AirflowConfig, sent: Collection[str], version: str) -> Iterator[_Found]:
     files = {source.requirements, *(file for file in sent if file.endswith((".txt", ".in", "uv.lock")))}
     if not any(_PIN.search(_text(root / file)) for file in files):
-        why = f"each agent installs the newest that fits, here {version}, and Airflow 2 and 3 give a run other dates"
+        why = f"each agent installs the latest that fits (here {version}), and run dates differ in Airflow 2 and 3"
         yield source.requirements, 1, f"does not pin {AIRFLOW}, so {why}; add {AIRFLOW}==VERSION with your version"
 
 

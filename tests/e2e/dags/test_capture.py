@@ -276,6 +276,6 @@ def test_a_plan_warns_of_failure_mails_without_a_server(start_agent: Start, tmp_
         "own/this.yaml": json.dumps({"task": {"config": server}}),
     }
     write(project.root / "dags", {name: text.encode() for name, text in files.items()})
-    assert re.findall(r"email_on_failure sends no mail.*DAGs: (.*)", project.prime("job", "plan", code=5)) == [
+    assert re.findall(r"email_on_failure sends nothing.*DAGs: (.*)", project.prime("job", "plan", code=5)) == [
         "unserved"
     ]

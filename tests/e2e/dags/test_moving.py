@@ -44,8 +44,8 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert errors.pop("dags/missing.py:2").startswith(
         "cannot be imported: ModuleNotFoundError: No module named 'unsent'"
     )
-    assert "add my-setting to variables, or set the variable AIRFLOW_VAR_MY_SETTING" in errors.pop("dags/unset.py:3")
-    assert "set the variable AIRFLOW_CONN_MY_LAKE for this command" in errors.pop("dags/hook.py:2")
+    assert "add my-setting to variables, or set AIRFLOW_VAR_MY_SETTING" in errors.pop("dags/unset.py:3")
+    assert "set AIRFLOW_CONN_MY_LAKE in your environment" in errors.pop("dags/hook.py:2")
     assert ("SubDagOperator" if version[0] == "2" else "LoopGateOperator") in errors.pop("operator")
     assert errors == {
         "continuous": "the timetable ContinuousTimetable is not supported; use cron, a timedelta or assets",

@@ -76,4 +76,4 @@ def read_capture(data: bytes) -> Capture:
     try:
         return msgspec.convert(json.loads(text), Capture)
     except (ValueError, RecursionError, msgspec.ValidationError):
-        raise Damaged("has other content than the script of `prime capture` prints; capture again") from None
+        raise Damaged("is not the output of the `prime capture` script; capture again") from None

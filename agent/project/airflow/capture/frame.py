@@ -21,25 +21,25 @@ class Damaged(PrimeError):
 def unframed(data: bytes) -> str:
     """Return the JSON in the marked lines of a file. Raises Damaged."""
     if len(data) > BYTES_MAX:
-        raise Damaged(f"has more than {BYTES_MAX // 2**20} MiB; remove the lines without `{MARK.strip()}`")
+        raise Damaged(f"is larger than {BYTES_MAX // 2**20} MiB; remove the lines without `{MARK.strip()}`")
     lines = [line.partition(MARK)[2].rstrip() for line in text_of(data).split("\n") if MARK in line]
     if not is_capture(data):
-        what = "has no capture" if data.strip() else "is empty"
-        cure = "check that the command has passed stdin on, as `kubectl exec -i` does, and read its errors"
+        what = "contains no capture" if data.strip() else "is empty"
+        cure = "check that the command forwards stdin, as `kubectl exec -i` does, and read its errors"
         raise Damaged(f"{what}; {cure}. `prime capture --help` shows the command")
     starts = [at for at, line in enumerate(lines) if re.fullmatch(r"format \d{1,9}", line)]
     if not starts:
-        raise Damaged(f"is cut off: its first line is missing; {_AGAIN}")
+        raise Damaged(f"is truncated: its first line is missing; {_AGAIN}")
     if len(starts) > 1:
-        raise Damaged(f"has {len(starts)} captures; {_AGAIN}, and replace the file instead of adding to it")
+        raise Damaged(f"contains {len(starts)} captures; {_AGAIN}, and replace the file instead of appending to it")
     first, *lines = lines[starts[0] :]
     if first != f"format {FORMAT}":
-        raise Damaged(f"has the {first}, and this prime reads format {FORMAT}; {_AGAIN} with the script of this prime")
+        raise Damaged(f"uses {first}, but this prime reads format {FORMAT}; {_AGAIN} with this version's script")
     end = next((at for at, line in enumerate(lines) if re.match(r"end [0-9a-f]{64}", line)), None)
     if end is None:
-        raise Damaged(f"is cut off: its last line is missing; {_AGAIN}")
+        raise Damaged(f"is truncated: its last line is missing; {_AGAIN}")
     text = "\n".join(lines[:end])
     if not lines[end].startswith(f"end {hashlib.sha256(text.encode()).hexdigest()}"):
-        causes = "An editor, a terminal or a log that masks passwords can do that"
-        raise Damaged(f"was changed, because its checksum is wrong. {causes}; {_AGAIN}, without a terminal (-t)")
+        causes = "An editor, a terminal or a log that masks passwords may have changed it"
+        raise Damaged(f"does not match its checksum. {causes}; {_AGAIN}, without a terminal (-t)")
     return text

@@ -50,7 +50,7 @@ def read_setup(repository: Repository, dags: str, compose_file: str = "", captur
     for file in setup.nearest(r"\.env.*|.*\.env"):
         names = re.findall(r"(?m)^(?:export )?(AIRFLOW__\w+)=", repository.text(file))
         if unset := [name for name in names if is_for_tasks(name) and name not in setup.env]:
-            setup.note(f"if Airflow gets the settings of {file}, add them to airflow.env: {', '.join(unset)}")
+            setup.note(f"if Airflow uses the settings in {file}, add them to airflow.env: {', '.join(unset)}")
     return setup
 
 
@@ -70,7 +70,7 @@ def compose_secrets(root: Path, file: str) -> tuple[dict[str, str], list[str], l
         return {}, [str(error).replace(f"{file}:", "line ", 1)], []
     values, errors = checked((name, name, one.full) for name, one in secrets.items() if one.full)
     notes = [f"{name} has no known value; use `prime secret set`" for name, one in secrets.items() if not one.full]
-    return values, errors or ([] if values else ["expected a service of Airflow with secrets"]), notes
+    return values, errors or ([] if values else ["expected an Airflow service with secrets"]), notes
 
 
 def mounts_of(root: Path, dags: str) -> list[Mount]:
@@ -99,7 +99,7 @@ def _service(setup: Setup) -> compose.Compose | None:
             _note_other_files(setup, found, files)
             return found
         if file in chosen:
-            setup.note(f"{CHOICE} names {file}, which has no service of Airflow, so it is left out")
+            setup.note(f"{CHOICE} names {file}, which has no Airflow service, so it is ignored")
     return None
 
 
@@ -121,7 +121,7 @@ def _note_other_files(setup: Setup, taken: compose.Compose, files: list[str]) ->
             what = "settings" if setup.capture is None else "mounts"
             again = f"run `{variable} prime init`" if setup.capture is None else f"repeat this command with {variable}"
             setup.note(
-                f"the {what} are those of {' and '.join(taken.merged)}, and {file} is left out. To take it, delete "
+                f"the {what} come from {' and '.join(taken.merged)}, and {file} is ignored. To use it, delete "
                 f"the created files and {again}"
             )
     setup.compose_parts |= seen

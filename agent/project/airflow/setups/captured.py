@@ -37,7 +37,7 @@ def take_capture(setup: Setup, capture: Capture) -> None:
     setup.replaced_env = setup.env
     _take_variables(setup, capture)
     if problem := target_problem(capture.home):
-        setup.note(f"tasks get the home {guessed_home}, because nothing can be mounted at Airflow's: {problem}")
+        setup.note(f"tasks use {guessed_home} as their home, because Airflow's cannot be mounted: {problem}")
         setup.usual_home = guessed_home
     else:
         setup.usual_home = capture.home
@@ -49,7 +49,7 @@ def take_capture(setup: Setup, capture: Capture) -> None:
             setup.env[f"AIRFLOW__CORE__{name}_FOLDER"] = literal(path, SOURCE)
     _place_dags(setup, capture)
     if capture.settings.get("secrets.backend"):
-        setup.note("the capture lacks the values in Airflow's secrets backend; tasks ask it, so agents must reach it")
+        setup.note("Airflow's secrets backend was not captured; tasks query it, so agents need access to it")
 
 
 def _take_variables(setup: Setup, capture: Capture) -> None:
@@ -66,7 +66,7 @@ def _take_variables(setup: Setup, capture: Capture) -> None:
     dropped = [name for name in guessed if is_passed_on(name) and name not in (*setup.env, *capture.left_out)]
     if dropped:
         names = listed(sorted(dropped), NAMES_SHOWN)
-        setup.note(f"these variables of the repository are left out, because your Airflow does not have them: {names}")
+        setup.note(f"these repository variables are omitted, because your Airflow does not set them: {names}")
     if withheld := withheld_settings(capture):
         setup.note(
             "these changed settings are omitted, because prime replaces them or they configure logging, telemetry, "
@@ -74,8 +74,8 @@ def _take_variables(setup: Setup, capture: Capture) -> None:
         )
     if names_of_identity := identity_variables(capture):
         setup.note(
-            f"Airflow has an identity from its cloud ({', '.join(names_of_identity)}); give the agents or the pods of "
-            "tasks one with the same rights"
+            f"Airflow uses a cloud identity ({', '.join(names_of_identity)}); give the agents or task pods "
+            "an identity with the same permissions"
         )
     if names_of_authorities := ", ".join(authority_variables(capture)):
         setup.note(f"tasks do not get {names_of_authorities}; if they need private CAs, install those on the agents")

@@ -213,7 +213,7 @@ class Compose:
             guide = "to provide it, see docs/from-airflow.md#files-in-the-home-directory"
             setup.note(f"{place} mounts {source}, which is outside the project, so tasks do not get it; {guide}")
         elif "$" in target:
-            setup.note(f"{place} is left out, because the path {target} is not known")
+            setup.note(f"{place} is ignored, because the path {target} cannot be resolved")
         else:
             setup.volumes.append(Mount(path, joined("/", target), is_writable))
 

@@ -46,7 +46,7 @@ def existing_choice(repository: Repository, files: list[str]) -> list[str]:
         if repository.has(file):
             existing.append(file)
         else:
-            repository.notes.append(f"{CHOICE} names {file}, which is not in the project, so it is left out")
+            repository.notes.append(f"{CHOICE} names {file}, which is not in the project, so it is ignored")
     return existing
 
 
@@ -91,7 +91,7 @@ class Services:
             return
         self._merged.add(file)
         if len(self._merged) > FILES_MAX:
-            raise Unreadable(f"{file}: expected at most {FILES_MAX} compose files; name that of Airflow in {CHOICE}")
+            raise Unreadable(f"{file}: expected at most {FILES_MAX} compose files; set the Airflow one in {CHOICE}")
         document = self._document(file)
         for entry in sequence(document.get("include")):
             self._include(mapping(entry) or {"path": entry}, file, folder)
@@ -118,7 +118,7 @@ class Services:
 
         files = paths("path")
         if not files or not all(map(self._repository.has, files)):
-            self._repository.notes.append(f"{file}: an `include` is left out, because its file is not in the project")
+            self._repository.notes.append(f"{file}: an `include` is ignored, because its file is not in the project")
             return
         own_folder = next(iter(paths("project_directory")), joined(files[0], ".."))
         for defaults in reversed(paths("env_file") or [joined(own_folder, ".env")]):

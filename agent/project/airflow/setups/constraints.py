@@ -22,26 +22,26 @@ def published_constraints(setup: Setup, release: str, python: str) -> dict[str, 
     base = os.environ.get(SETTING) or _PUBLISHED
     file = f"constraints-{python or f'3.{sys.version_info.minor}'}.txt"
     if base == "off":
-        setup.note(f"the constraints of Airflow {release} are not used, because {SETTING} is off")
+        setup.note(f"the Airflow {release} constraints are not used, because {SETTING} is off")
         return {}
     url = f"{base.rstrip('/')}/constraints-{release}/{file}"
     try:
         pins = _download(url)
     except (OSError, HTTPException, ValueError) as error:
         setup.note(
-            f"the constraints of Airflow {release} cannot be read from {url} ({getattr(error, 'reason', error)}), so "
-            f"packages can differ from its image's. To use them, save {file} in this folder or set {SETTING} to a "
+            f"the Airflow {release} constraints cannot be read from {url} ({getattr(error, 'reason', error)}), so "
+            f"packages may differ from its image. To use them, save {file} in this folder or set {SETTING} to a "
             "mirror, delete the new files, and run `prime init` again"
         )
         return {}
-    setup.note(f"packages without a pin follow the constraints of Airflow {release} where these fit")
+    setup.note(f"unpinned packages follow the Airflow {release} constraints where possible")
     return {name: version for name, version in pins.items() if not is_airflow(name)}
 
 
 def _download(url: str) -> dict[str, str]:
     """Return the pins in a file. Its options have no effect. Raises OSError, HTTPException, ValueError."""
     if not url.startswith(("https://", "http://")) or "@" in url.split("/")[2]:
-        raise ValueError("expected an HTTP or HTTPS URL without a login")
+        raise ValueError("expected an HTTP or HTTPS URL without credentials")
     with urlopen(url, timeout=_TIMEOUT_S) as response:  # noqa: S310  the scheme is checked
         data = response.read(_BYTES_MAX)
         if response.read(1) or response.length:

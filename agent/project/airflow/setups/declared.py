@@ -65,7 +65,7 @@ def read_declared(setup: Setup) -> Declared:
     found = Declared()
     for file in filter(None, (*map(setup.beside, ("constraints.txt", *LOCKS)), *setup.nearest(r"constraints-3.*txt"))):
         found.add_lock(read_lock(setup, file))
-    pip.read_command(setup, ["install", *index_options(setup.env), *_configured(setup)], "the settings of pip", ".")
+    pip.read_command(setup, ["install", *index_options(setup.env), *_configured(setup)], "pip's settings", ".")
     installs = list(setup.installs)
     names_file = any(line.option == "--requirement" for lines in installs for line in lines)
     must_guess_file = not (names_file or setup.has_unread_install)
@@ -155,7 +155,7 @@ def _add_file(setup: Setup, file: str, found: Declared) -> None:
     if setup.repository.has(lock := joined(file, "../uv.lock")):
         found.files.insert(-1, lock)
     if setup.repository.has(script := joined(file, "../setup.py")):
-        setup.note(f"{script} does not run; add the packages that it names to the requirements")
+        setup.note(f"{script} is not executed; add the packages it lists to the requirements")
     _add_project(setup, file, tables, found)
 
 
@@ -182,7 +182,7 @@ def _add_project(setup: Setup, file: str, tables: Mapping[str, Any], found: Decl
         elif requirement_of(line):
             found.requirements.append(line)
         else:
-            setup.note(f"{file}: {line!r} is left out, because it is no requirement")
+            setup.note(f"{file}: {line!r} is ignored, because it is not a valid requirement")
 
 
 def _of_groups(setup: Setup, tables: Mapping[str, Any], main: list[str], locked: Mapping[str, str]) -> list[str]:

@@ -58,7 +58,7 @@ def read_dockerfile(setup: Setup, arguments: Known, target: str = "") -> None:
         elif one.name == "ARG":
             defaults |= _assigned(one, {**defaults, **arguments}, file)
         else:
-            setup.note(f"{file}:{one.line} is left out; expected FROM IMAGE")
+            setup.note(f"{file}:{one.line} is ignored; expected FROM IMAGE")
     image, instructions = stages.get(target.lower(), ("", []))
     if IMAGE.search(image):
         setup.start_from(literal(image, file))
@@ -104,7 +104,7 @@ def _read(setup: Setup, one: _Instruction, known: Known) -> None:
             for source in words[:-1]:
                 _copy(setup, source, words[-1], f"{file}:{one.line}")
         case name if not _WITHOUT_EFFECT.fullmatch(name):
-            setup.note(f"{file}:{one.line} is left out, because it is no instruction that prime knows")
+            setup.note(f"{file}:{one.line} is ignored, because prime does not recognize the instruction")
 
 
 def _json(text: str) -> list[str]:
@@ -133,7 +133,7 @@ def _copy(setup: Setup, pattern: str, target: str, place: str) -> None:
     matches = glob.glob(joined(setup.context, pattern.lstrip("/")), root_dir=root)  # noqa: PTH207  takes any pattern
     sources = sorted(filter(setup.repository.has, matches))
     if not sources or "$" in target:
-        setup.note(f"{place} is left out, because {target if sources else posixpath.basename(pattern)} is not found")
+        setup.note(f"{place} is ignored, because {target if sources else posixpath.basename(pattern)} is not found")
         return
     folders = (setup.home, setup.workdir, f"{setup.home}/dags", "/tmp", "/opt")  # noqa: S108  of the image
     is_folder = target.endswith(("/", ".")) or len(sources) > 1 or path in folders

@@ -76,5 +76,5 @@ def used_services(setup: Setup, texts: Iterable[str]) -> Iterator[str]:
         name = re.escape(host)
         if host in text and re.search(rf"""(?:{before}){name}(?![\w.-]|:\D|:\S*@)|["'=]{name}:\d""", text):
             where = f"it publishes {', '.join(ports)}" if ports else "it publishes no port"
-            cure = "let the agents resolve that name, or use an address that they reach"
-            yield f"the host {host} is a service of {setup.compose_file}, and {where}; {cure}"
+            cure = "make that name resolvable from the agents, or use an address they can reach"
+            yield f"the host {host} is a service in {setup.compose_file}, and {where}; {cure}"

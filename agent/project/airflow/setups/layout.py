@@ -196,15 +196,15 @@ class Layout:
         target = one.target
         source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
         if target == self._logs and self.is_named(target):
-            setup.note(f"files in {target} end with each task; if they must last, add that folder to mounts and keep")
+            setup.note(f"files in {target} are lost after each task; to persist them, add it to mounts and keep")
         if self._is_unused(one, source):
             return
         if problem := target_problem(target) or self._inside_kept(source, target):
-            setup.note(f"the mount of {one.source or 'a volume'} at {target} is left out: {problem}")
+            setup.note(f"the mount of {one.source or 'a volume'} at {target} is ignored: {problem}")
         elif self._is_kept(one, source):
             self._keep(one, source)
         elif one not in self._given and self._is_large_data(source):
-            setup.note(f"{source} is not sent, because it is large; if tasks read it, add it to mounts and to keep")
+            setup.note(f"{source} is too large to upload; if tasks read it, add it to mounts and to keep")
         elif one.source and sent.below(source):
             self.mounts[target] = source
         elif posixpath.splitext(source)[1] and not setup.repository.has(source):
@@ -212,7 +212,7 @@ class Layout:
 
     def _keep(self, one: Mount, source: str) -> None:
         if len(self.keep) == FOLDERS_MAX:
-            self._setup.note(f"{source} is not kept, because airflow.keep has at most {FOLDERS_MAX} folders")
+            self._setup.note(f"{source} is not kept, because airflow.keep is limited to {FOLDERS_MAX} folders")
             if self._sent.below(source):
                 self.mounts[one.target] = source
             return
@@ -263,6 +263,6 @@ class Layout:
 
     def _is_seed(self, path: str) -> bool:
         if self._is_large_data(path):
-            self._setup.note(f"the files in {path} are not sent, because they are large; tasks begin without them")
+            self._setup.note(f"the files in {path} are too large to upload, so tasks start without them")
             return False
         return bool(self._sent.below(path))

@@ -81,7 +81,7 @@ def _lines_of_pipenv(setup: Setup, file: str) -> list[str]:
     try:
         sections = mapping(json.loads(setup.repository.text(file)))
     except (ValueError, RecursionError) as error:
-        setup.note(f"{file} is left out, because it is not JSON: {error}")
+        setup.note(f"{file} is ignored, because it is not valid JSON: {error}")
         return []
     entries = mapping(sections.get("default"))
     return [f"{name}{mapping(entry).get('version', '')}" for name, entry in entries.items()]

@@ -45,7 +45,7 @@ def read_managed(setup: Setup) -> None:
         exported = Script(setup, known, file, posixpath.dirname(file)).read(repository.text(file))
         setup.env |= exported
         setup.exported.update(exported)
-        setup.note(f"{file} does not run; only its exports and its Python packages were taken")
+        setup.note(f"{file} is not executed; only its exports and Python packages were copied")
     for file in setup.nearest(r".*\.tf"):
         if re.search(r'resource "(google_composer|aws_mwaa)_environment"', repository.text(file)):
             _read_terraform(setup, file)
@@ -60,7 +60,7 @@ def _read_terraform(setup: Setup, file: str) -> None:
             entry = re.fullmatch(r'\s*"?([\w.-]+)"?\s*[=:]\s*(?:"([^"\\$]*)"|(\w+)|\S.*?),?\s*(#.*|//.*)?', line)
             if entry is None:
                 if line.strip()[:1] not in ("", "#", "/"):
-                    setup.note(f'{file}:{number} is left out; expected lines such as NAME = "VALUE"')
+                    setup.note(f'{file}:{number} is ignored; expected lines such as NAME = "VALUE"')
                 continue
             name = entry[1]
             value = entry[3] or entry[2]

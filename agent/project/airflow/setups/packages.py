@@ -56,7 +56,7 @@ def read_freeze(setup: Setup, file: Path) -> list[str]:
     """Return the requirements in the output of `pip freeze`, without a vendor's `+composer`. Raises Unreadable."""
     text = setup.repository.text(str(file.absolute()))
     if is_capture(text.encode()):
-        raise Unreadable(f"{file} is a capture; give it with --capture")
+        raise Unreadable(f"{file} is a capture; pass it with --capture")
     lines = _frozen(setup, text, str(file.absolute()))
     if AIRFLOW not in pins_in(lines):
         raise Unreadable(f"{file} has no line {AIRFLOW}==VERSION; expected the output of `pip freeze` in your Airflow")
@@ -66,9 +66,9 @@ def read_freeze(setup: Setup, file: Path) -> list[str]:
 def captured_packages(setup: Setup, capture: Capture) -> list[str]:
     """Return the requirements in a capture, as `read_freeze` does; none if it lacks its packages."""
     if signed := [line.partition(" ")[0] for line in capture.packages if _QUERY.search(line)]:
-        cure = "if they need one, write it as ${NAME}, and set NAME to a secret in airflow.env"
-        setup.note(f"the URLs of {listed(signed)} lack their queries, which can have a password; {cure}")
-    lines = _frozen(setup, _QUERY.sub("", "\n".join(capture.packages)), "packages of the capture")
+        cure = "if one is required, write it as ${NAME}, and set NAME to a secret in airflow.env"
+        setup.note(f"removed query strings, which may hold passwords, from the URLs of {listed(signed)}; {cure}")
+    lines = _frozen(setup, _QUERY.sub("", "\n".join(capture.packages)), "captured packages")
     if lines and AIRFLOW not in pins_in(lines):  # Airflow 3 can be installed without its meta package
         lines.append(f"{AIRFLOW}=={capture.airflow.partition('+')[0]}")
     return lines
@@ -86,7 +86,7 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
     has_image = setup.image is not None or setup.home != OFFICIAL_HOME or not own
     added = _missing(declared, code, needed_packages(code, types, has_image=has_image), version)
     if declared.left_out:
-        setup.note(f"these requirements files were left out: {', '.join(declared.left_out)}")
+        setup.note(f"these requirements files were ignored: {', '.join(declared.left_out)}")
     has_one_file = declared.is_one_file and bool(declared.files)
     is_whole = has_one_file and own == version and any(map(is_airflow, declared.requirements))
     is_complete = is_whole and not (added or frozen)
@@ -178,9 +178,9 @@ def _lines(setup: Setup, declared: Declared, added: Mapping[str, str], frozen: l
         unasked = sorted(filter(versions.ONLY_IN_IMAGES.fullmatch, names - asked))
         lines += (line for line in frozen if package_name(line) not in unasked)
         if not declared.options:
-            setup.note(f"the packages name no index; if a package is private, add --extra-index-url URL to {OWN_FILE}")
+            setup.note(f"no package index is configured; for private packages, add --extra-index-url URL to {OWN_FILE}")
         if unasked:
-            setup.note(f"left out packages of the image that the code does not seem to need: {', '.join(unasked)}")
+            setup.note(f"omitted image packages that the code does not seem to need: {', '.join(unasked)}")
     elif added:
         lines = [*lines, *map(without_version, added.values())]
         setup.note(f"added packages that the code or its Connections need: {', '.join(added)}")
@@ -215,10 +215,10 @@ def _text(setup: Setup, declared: Declared, lines: list[str], pins: Mapping[str,
     options = (line for line in declared.options if not line.startswith("--constraint"))
     others = [f"{name}=={pins[name]}" for name in sorted(pins.keys() - map(package_name, lines))]
     origin = f"{declared.files[0]} and " if declared.files else ""
-    heading = f"# The packages of the DAGs on prime. It replaces {origin}those of Airflow's image."
-    parts = dict.fromkeys((heading, *options, *named, *(["# What these need.", *others] if others else ())))
+    heading = f"# Packages for the DAGs on prime. Replaces {origin}the Airflow image's packages."
+    parts = dict.fromkeys((heading, *options, *named, *(["# Transitive dependencies.", *others] if others else ())))
     text = "".join(f"{line}\n" for line in parts)
     if LOGIN.search(text) or "${" in text:
         cure = "write them as ${NAME}, and set NAME to a secret in airflow.env"
-        setup.note(f"{OWN_FILE} lacks the logins of its URLs, because viewers can read it; {cure}")
+        setup.note(f"credentials were removed from the URLs in {OWN_FILE}, because viewers can read it; {cure}")
     return LOGIN.sub("", text)

@@ -70,22 +70,22 @@ def find_versions(setup: Setup, wanted: Wanted) -> dict[str, str]:
     if attempt[1] is not None:
         setup.note(_about_date(attempt[1], setup.repository.last_commit, wanted.airflow))
     elif date is not None:
-        setup.note(f"no versions of {date:%Y-%m-%d} fit, or an index has no dates; some packages are today's")
+        setup.note(f"cannot resolve versions as of {date:%Y-%m-%d}, so some packages use the latest version")
     if not {*uv.constraints} <= {*attempt[0]}:
-        setup.note("the constraints cannot be read or met, and were left out")
+        setup.note("the constraints cannot be read or satisfied, and were ignored")
     changed = [name for name in own if name in versions and Version(versions[name]) != Version(own[name])]
     if texts := [f"{name} {own[name]} to {versions[name]}" for name in changed if not is_airflow(name)]:
-        setup.note(f"changed versions that do not fit {wanted.airflow} or each other: {listed(texts)}")
+        setup.note(f"changed versions that conflict with {wanted.airflow} or each other: {listed(texts)}")
     return versions
 
 
 def _about_date(date: datetime, commit: datetime | None, airflow: str) -> str:
     """Return the note on the age of the versions. Their date is that of Airflow's release if the commit is older."""
     if commit is None or commit >= date:
-        return f"packages without a pin have versions of {date:%Y-%m-%d} or before, the day of the last commit"
+        return f"unpinned packages use versions released by {date:%Y-%m-%d}, the day of the last commit"
     return (
-        f"the last commit is of {commit:%Y-%m-%d}, and {airflow} is newer, "
-        f"so packages without a pin can have versions up to {date:%Y-%m-%d}"
+        f"the last commit is from {commit:%Y-%m-%d}, and {airflow} is newer, "
+        f"so unpinned packages may use versions released up to {date:%Y-%m-%d}"
     )
 
 
@@ -102,7 +102,7 @@ def _history(setup: Setup, wanted: Wanted, uv: _Uv, own: Mapping[str, str]) -> t
     commit = setup.repository.last_commit
     if (released := uv.release_date(wanted.airflow)) is None:
         which = "packages without a pin or constraint"
-        setup.note(f"the package index has no dates, so {which} are today's; prefer `init --freeze`")
+        setup.note(f"the index has no release dates, so {which} use the latest versions; try `init --freeze`")
         return dict(wanted.constrained), None
     versions = dict(wanted.constrained)
     built = released
@@ -115,9 +115,9 @@ def _history(setup: Setup, wanted: Wanted, uv: _Uv, own: Mapping[str, str]) -> t
             lines = [old, *map(without_version, wanted.requirements), uv.BOUNDED]
             versions |= _versions(uv.resolve(lines, {**versions, **own}, max(commit, built)), only_wheels=True)
     except ChildFailed as error:
-        setup.note(f"some packages are later than those of Airflow {wanted.had}, which were not found: {error}")
+        setup.note(f"cannot resolve the package versions of Airflow {wanted.had}, so some are newer: {error}")
     if commit is None:
-        setup.note("the project has no commit, so its own packages without a pin are today's")
+        setup.note("the project has no commits, so its unpinned packages use the latest versions")
     return versions, commit and max(commit, released)
 
 

@@ -80,7 +80,7 @@ def read_command(setup: Setup, words: Sequence[str], place: str, folder: str) ->
         lines = [line for option in options for line in _located(setup, option, place, folder)]
     except ValueError as error:
         setup.has_unread_install = True
-        setup.note_unread(place, f"no package of this `pip install` was taken, because {error}")
+        setup.note_unread(place, f"this `pip install` is ignored, because {error}")
         return
     if lines := [
         line for line in lines if getattr(requirement_of(line.value), "name", "") not in _TOOLS or line.option
@@ -107,7 +107,7 @@ def read_lines(setup: Setup, content: str, file: str) -> list[Line]:
             for line in (*options, *(Line("", word) for word in (requirement, *words) if word)):
                 found += _located(setup, line, place, posixpath.dirname(file), is_in_file=True)
         except ValueError as error:
-            setup.note_unread(place, f"the {'line' if requirement else 'whole file'} is left out, because {error}")
+            setup.note_unread(place, f"the {'line' if requirement else 'whole file'} is ignored, because {error}")
             if not requirement:
                 return []
     return found
@@ -136,7 +136,7 @@ def _located(setup: Setup, line: Line, place: str, folder: str, *, is_in_file: b
         if source := next(filter(setup.repository.has, filter(None, places)), ""):
             yield Line(option, source if is_file else f"./{source}{bracket}{extras}")
         elif is_file:
-            setup.note_unread(place, f"{posixpath.basename(path)} is left out, because it is not in the repository")
+            setup.note_unread(place, f"{posixpath.basename(path)} is ignored, because it is not in the repository")
         elif project := take_own_wheel(setup, path):
             setup.extras.update(re.findall(r"[\w.-]+", extras))
             yield Line("--requirement", project)

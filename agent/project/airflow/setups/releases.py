@@ -29,8 +29,8 @@ def choose_airflow(setup: Setup, declared: Declared, code: Code, frozen: str) ->
     is_third = had[0] == "3" if had else code.imports("airflow.sdk") or code.imports("airflow.providers.standard")
     fallback = RELEASES[FALLBACKS["3" if is_third else "2"]]
     if not had:
-        why = "the major version decides the logical date of each run"
-        setup.note(f"no version of Airflow was found; assumed {fallback} from the imports. Check that: {why}")
+        why = "the major version determines the logical date of each run"
+        setup.note(f"no Airflow version was found; assumed {fallback} from the imports. Check this, because {why}")
         return fallback, fallback
     minor = ".".join(had.split(".")[:2])
     if minor not in RELEASES:
@@ -100,5 +100,5 @@ def choose_python(setup: Setup, declared: Declared, airflow: str) -> str:
         minor = present
     if not why and minor == sys.version_info.minor:
         return ""
-    setup.note(f"{why or 'no version of Python was found'}; tasks get 3.{minor}")
+    setup.note(f"{why or 'no Python version was found'}; tasks use 3.{minor}")
     return f"3.{minor}"

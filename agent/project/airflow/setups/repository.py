@@ -83,7 +83,7 @@ class Repository:
         try:
             return tomllib.loads(self.text(file))
         except (ValueError, RecursionError) as error:
-            self.notes.append(f"{file} is left out, because it is not TOML: {error}")
+            self.notes.append(f"{file} is ignored, because it is not valid TOML: {error}")
             return {}
 
     def git(self, *arguments: str) -> str | None:

@@ -95,7 +95,7 @@ class Script:
         if self._setup.image is not None and (has_own_python or self._in_other_environment):
             self._setup.system.append(f"the virtual environment of {place}")
         elif "xargs" in words[:at]:
-            self._setup.note_unread(place, "no package of this `pip install` was taken, because xargs names them")
+            self._setup.note_unread(place, "this `pip install` is ignored, because its packages come from xargs")
         else:
             pip.read_command(self._setup, [*words[at + 1 :], *index_options(self._known)], place, self._folder)
 
@@ -130,7 +130,7 @@ def read_start(setup: Setup) -> None:
                 setup.env[name] = value
                 setup.exported.add(name)
             elif is_for_tasks(name) and not (setup.capture and name in setup.capture.environment):
-                setup.note(f"{value.file} sets {name}, which was not taken; if tasks need it, add it to optimus.yaml")
+                setup.note(f"{value.file} sets {name}, which was not copied; if tasks need it, add it to optimus.yaml")
 
 
 def index_options(known: Known) -> list[str]:

@@ -113,7 +113,7 @@ def _note_other_paths(setup: Setup, layout: Layout, chosen: dict[str, str]) -> N
 def _problem(setup: Setup, file: _File, chosen: int) -> str:
     """Return why a file cannot come from a secret; "" = it can."""
     if chosen == SECRET_FILES_MAX:
-        return f"airflow.secret_files has at most {SECRET_FILES_MAX} files"
+        return f"airflow.secret_files is limited to {SECRET_FILES_MAX} files"
     if problem := target_problem(file.target):
         return f"{problem}, and add it to airflow.secret_files"
     path = setup.repository.root / file.source

@@ -120,7 +120,7 @@ class Sent:
                 self._rules[file] = GitIgnoreSpec.from_lines(text.splitlines())
             except (ValueError, re.error):
                 self._rules[file] = GitIgnoreSpec([])
-                self._setup.note(f"{file} has an invalid pattern, so it keeps no file from being sent")
+                self._setup.note(f"{file} has an invalid pattern, so it excludes no files from the upload")
         return self._rules[file]
 
     def _is_private(self, file: str) -> bool:
@@ -169,8 +169,8 @@ class Sent:
         for path in sorted(path for path in paths if any(is_below(path, source) for source in sources)):
             files = (joined(str(folder), IGNORE_FILE) for folder in reversed(PurePosixPath(path).parents))
             if not (file := next((one for one in files if not self._repository.has(one)), "")):
-                raise Unreadable(f"{path} must not be sent with the jobs; list it in {IGNORE_FILE}")
+                raise Unreadable(f"{path} must not be uploaded with the jobs; list it in {IGNORE_FILE}")
             pattern = re.sub(r"[*?\[\\]", r"\\\g<0>", posixpath.relpath(path, joined(file, "..")))
-            texts.setdefault(file, "# Never sent, because viewers can read the files of a job.\n")
+            texts.setdefault(file, "# Never uploaded, because viewers can read a job's files.\n")
             texts[file] += f"/{pattern}\n"
         return texts

@@ -125,7 +125,7 @@ def read_variables(repository: Repository, file: str, known: Known | None = None
         source = line.original.string
         if line.error:
             number = line.original.line + len(source) - len(source.lstrip("\n"))
-            repository.notes.append(f"{file}:{number} is left out; expected NAME=VALUE, with closed quotes")
+            repository.notes.append(f"{file}:{number} is ignored; expected NAME=VALUE, with matching quotes")
         elif line.key and line.value is not None:
             if known is None or source.partition("=")[2].lstrip().startswith("'"):
                 found[line.key] = literal(line.value, file)
