@@ -130,8 +130,8 @@ class RemoteLogs:
                 raise
             row = self._replica.table.rows.agents.get(agent.id)
             is_lost = row is None or row.lost
-            state = "is lost" if is_lost else "does not respond"
-            text = f"the output is on agent {agent.id}, which {state}; it is available again when the agent returns"
+            state = "is lost" if is_lost else "is not responding"
+            text = f"the output is on agent {agent.id}, which {state}; try again when the agent is back"
             if is_lost:  # that may take days, so clients that follow the run must not retry
                 raise Refusal("output_away", text, 409) from refusal
             raise Refusal("unreachable", text, 503, retry_after_s=1) from refusal

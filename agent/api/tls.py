@@ -59,7 +59,7 @@ class Certificate:
         try:
             if self._key.stat().st_mode & OTHERS:
                 raise ConfigError(
-                    f"--tls-key {self._key}: all users of this host can access it. Run: chmod o= {self._key}"
+                    f"--tls-key {self._key}: every user on this host can access it. Run: chmod o= {self._key}"
                 )
             context.load_cert_chain(self._certificate, self._key, password=_no_password)
             until = x509.load_pem_x509_certificate(self._certificate.read_bytes()).not_valid_after_utc

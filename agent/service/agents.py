@@ -66,7 +66,7 @@ class Agents:
         if agent.lost:
             return Accepted(context.replica.applied_index, names=(agent.id,))
         if not caller.assume_stopped:
-            text = f"work may still run on {agent.id}; if it has ended, confirm it with `--assume-stopped`"
+            text = f"tasks may still be running on {agent.id}; if they have stopped, pass `--assume-stopped`"
             raise Refusal("not_proven_stopped", text, 409)
         why = one_line(caller.why)
         command = c.AssumeStopped(context.now_ms(), agent.id, agent.epoch, caller.by(context.agent), why)
@@ -97,7 +97,7 @@ class Agents:
         times_s[self._context.agent] = replica.election_s
         agent, election_s = max(times_s.items(), key=lambda item: item[1])
         if terms.ttl_ms / 1000 < (least_s := shortest_lease_s(election_s)):
-            text = f"a lease of {terms.ttl_ms / 1000:g} s could end during an election: agent {agent} has"
+            text = f"a lease of {terms.ttl_ms / 1000:g} s could expire during an election: agent {agent} has"
             remedy = f"Choose {least_s:g} s or more, or lower that setting first"
             raise Refusal("lease_too_short", f"{text} --election-time {election_s:g}s. {remedy}", 409)
         command = c.SetLeaseTerms(self._context.now_ms(), terms, caller.by(self._context.agent))
@@ -113,10 +113,10 @@ class Agents:
         if not assume_stopped:
             why = await asyncio.to_thread(why_not_stopped, rows.pause.saved, list(rows.agents.values()))
             if why is not None:
-                raise Refusal("saved_cluster_runs", f"the saved cluster may still work: {why}", 409)
+                raise Refusal("saved_cluster_runs", f"the original cluster may still be running: {why}", 409)
         applied = await context.propose(c.ResumeCluster(context.now_ms(), assume_stopped, caller.by(context.agent)))
         hold_ms = context.replica.table.rows.hold_ms
-        waits = f"work is assigned in {hold_ms / 1000:g} s, when the leases of the earlier agents have ended"
+        waits = f"tasks will be assigned in {hold_ms / 1000:g} s, once the previous agents' leases have expired"
         return Accepted(applied.index, notes=(waits,) if hold_ms else ())
 
     async def accept_clock(self, caller: Caller) -> Accepted:

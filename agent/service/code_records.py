@@ -159,22 +159,22 @@ class CodeRecords:
         codes = Codes.unpacked(record_of(self._catalog.table, key).codes)
         if number == EARLIER or number > codes.highest:
             known = ", ".join(map(str, sorted(code.number for code in codes.known)))
-            what = "code 0 stands for several earlier codes" if number == EARLIER else f"{name} has no code {number}"
+            what = "version 0 covers several older versions" if number == EARLIER else f"{name} has no version {number}"
             raise Refusal("unknown_code", f"{what}; choose one of {known}", 404)
         if number == codes.present:
             return CodeDiffView(path_of(key), number, codes.present, [], {}, 0)
         variables = variables_in(self._catalog.project(project), row.namespace)
         bundle = await bundle_of_code(self._context, key, number)
         if bundle is None:
-            raise Refusal("gone", f"the history has no run of {name} with code {number}, so its files are unknown", 410)
+            raise Refusal("gone", f"no recorded run of {name} used version {number}, so its files are unknown", 410)
         if not reach.has(project, bundle.namespace):
-            text = f"{name} had code {number} in another namespace; a diff needs the role viewer there too"
+            text = f"version {number} of {name} was in another namespace; a diff needs the viewer role there too"
             raise Refusal("forbidden", text, 403)
         try:
             new = Version.of_blob(await self._catalog.job_blob(row), variables, self._catalog.plugins(project))
             parts, sides = await self._sides(Version.of_bundle(bundle), new)
         except BlobError as error:
-            raise Refusal("gone", f"the files of code {number} of {name} are not available: {error}", 410) from error
+            raise Refusal("gone", f"the files of {name} version {number} are not available: {error}", 410) from error
         texts = await asyncio.to_thread(_diffs, sides, f"code {number}", f"code {codes.present}")
         labels = [printable(part.label) for part in parts[:PARTS_MAX]]
         return CodeDiffView(

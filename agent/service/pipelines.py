@@ -153,7 +153,7 @@ class Pipelines:
             one_line(request.why),
             audited(context, caller, what, own.job, request),
         )
-        refuse_large(command, "run a part of the pipeline")
+        refuse_large(command, "run a smaller part of the pipeline")
         assets = {digest for run in prepared for digest in run.bundle.blobs}
         await context.store([bundles.encode(run.bundle) for run in prepared], also=assets)
         applied = await context.propose(command)
@@ -192,8 +192,8 @@ class Pipelines:
                     rights.require(Role.OPERATOR, key[0], row.namespace)
         if len(keys) > PIPELINE_RUNS_MAX:
             text = (
-                f"a pipeline can have at most {PIPELINE_RUNS_MAX} jobs, and this one would have more; limit how far "
-                "the jobs are away from this one with --depth (`depth`)"
+                f"a pipeline can have at most {PIPELINE_RUNS_MAX} jobs, and this one would have more; use --depth "
+                "(`depth`) to limit how many levels of dependencies it includes"
             )
             raise Refusal("too_large", text, 413)
         for project, name in keys:
@@ -202,7 +202,7 @@ class Pipelines:
                 dependent = next(key for key in keys if missing in above(key))
                 names = [relative_name(requested[0], key) for key in (dependent, missing, requested)]
                 text = (
-                    f"the job {names[0]} depends on {names[1]}, which is not applied: apply it, or run {names[2]} "
+                    f"the job {names[0]} depends on {names[1]}, which is not applied; apply it, or run {names[2]} "
                     "alone or with its downstream jobs"
                 )
                 raise Refusal("missing_dependency", text, 409)
@@ -261,7 +261,7 @@ class Pipelines:
             await self._queries.catch_up(f"pipeline {pipeline!r}")  # this agent may not have it yet (P6)
             matches = await self._ids_with_prefix(pipeline, reach)
         if len(matches) > 1:
-            text = f"several pipelines begin with {pipeline!r}: {', '.join(matches[:10])}; give more characters"
+            text = f"several pipeline IDs start with {pipeline!r}: {', '.join(matches[:10])}; use a longer prefix"
             raise Refusal("ambiguous_pipeline", text, 409)
         if not matches:
             raise self._unknown(pipeline)
@@ -384,7 +384,7 @@ class Pipelines:
         found = (for_retry(self._context, run, only_failed=only_failed) for run in runs if run.final)
         chosen = [each for each in found if each.names]
         if not chosen:
-            raise nothing_to_retry(f"pipeline {pipeline} that has ended")
+            raise nothing_to_retry(f"pipeline {pipeline} that has finished")
         index = await run_again(self._context, self._queries, chosen, caller)
         return AcceptedPipeline(index, await self._accepted(pipeline, caller), notes=retry_warnings(chosen))
 

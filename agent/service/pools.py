@@ -83,7 +83,7 @@ class Pools:
         """Set the slots of a pool until they are reset. Running attempts continue. Raises Refusal."""
         known = self._project(project).slots
         if not pool.strip() or len(pool) > NAME_CHARACTERS_MAX:
-            raise Refusal("invalid_name", f"a pool needs a name of 1 to {NAME_CHARACTERS_MAX} characters", 422)
+            raise Refusal("invalid_name", f"a pool name must be 1 to {NAME_CHARACTERS_MAX} characters long", 422)
         index = await self._propose(project, pool, slots, caller, why)
         notes = () if pool in known else (f"the project {project} had no pool {pool!r}{nearest(pool, tuple(known))}",)
         return Accepted(index, names=(pool,), notes=notes)
@@ -94,7 +94,7 @@ class Pools:
         if pool not in row.slots:
             raise not_found("unknown_pool", "pool", pool, row.slots)
         if pool not in row.sizes:
-            return Accepted(self._context.replica.applied_index, notes=(f"the pool {pool} has no slots set",))
+            return Accepted(self._context.replica.applied_index, notes=(f"the pool {pool} has no slot override",))
         return Accepted(await self._propose(project, pool, None, caller), names=(pool,))
 
     async def _propose(self, project: str, pool: str, slots: int | None, caller: Caller, why: str = "") -> int:
@@ -106,7 +106,7 @@ class Pools:
 def size_notes(row: Project) -> tuple[str, ...]:
     """Return notes about pools whose slots in the config do not apply."""
     return tuple(
-        f"pool.{name} does not apply: {size.who} has set the pool to {size.slots}; `prime pool reset {name}` ends that"
+        f"pool.{name} is overridden: {size.who} set the pool to {size.slots}; run `prime pool reset {name}` to undo it"
         for name, size in sorted(row.sizes.items())
         if name in row.pools
     )

@@ -22,7 +22,7 @@ DIFF_LINES_MAX: Final = 2000
 TEXT_CHARACTERS_MAX: Final = 512 * 1024  # longer texts are not compared line by line, which could take too long (P12)
 TEXT_LINES_MAX: Final = 10_000
 SPEC: Final = "spec"
-NO_TEXT: Final = "(not a text)"
+NO_TEXT: Final = "(binary)"
 
 
 def rendered_of(instance: str) -> str:
@@ -179,5 +179,5 @@ def unified(before: str, after: str, name_before: str, name_after: str) -> str:
     lines = difflib.unified_diff(before.splitlines(), after.splitlines(), name_before, name_after, lineterm="")
     limited = list(islice(lines, DIFF_LINES_MAX))
     if next(lines, None) is not None:
-        limited.append(f"(cut after {DIFF_LINES_MAX} lines)")
+        limited.append(f"(truncated after {DIFF_LINES_MAX} lines)")
     return "\n".join(limited) or "(only the line endings differ)"

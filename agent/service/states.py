@@ -56,7 +56,7 @@ class States:
         why = one_line(caller.why)
         _check(state.present(await self._job(project, name), {}), value)
         if not why:
-            raise Refusal("invalid", "reason: expected some text for the audit log", 422)
+            raise Refusal("invalid", "reason: required for the audit log", 422)
         by = caller.by(context.agent)
         key = f"{project}/{name}"
         await context.propose(c.PutState(context.now_ms(), key, version, state.encoded(value), None, by, why))

@@ -65,13 +65,13 @@ class Tests:
         """
         context = self._context
         if context.tests is None:
-            text = "this cluster runs no tests; allow them with the setting `tests = true` of the agents"
+            text = "tests are disabled on this cluster; set `tests = true` on the agents to allow them"
             raise Refusal("tests_not_allowed", text, 403)
         rights = caller.rights
         team = ""
         if not rights.everywhere(Role.USER):
             if tested := tested_project(project):
-                raise Refusal("invalid", f"project: {project} is the project of a test; name {tested}", 422)
+                raise Refusal("invalid", f"project: {project} is a test project; use {tested}", 422)
             team = Grant(Role.USER, project, min(rights.namespaces(Role.USER, project), default="")).scope
         name = f"{project}.t-{new_id()[:8]}"
         check_name(name)

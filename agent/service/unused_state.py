@@ -40,10 +40,10 @@ def of_change(table: Table, project: str, old: JobSpec, new: JobSpec) -> list[Un
     if dropped:
         note = f"{new.name} no longer uses its stored state {_shown(dropped)}"
         if after:
-            note += f"; to continue from there under another key, run {command} after the apply"
+            note += f"; to continue from there under another key, run {command} after applying"
         found.append(UnusedStateView(new.name, list(dropped), note))
     if hiding:
-        note = f"{new.name} continues from its stored state {_shown(hiding)}; to use the new first value, run {command}"
+        note = f"{new.name} resumes from its stored state {_shown(hiding)}; to use the new initial value, run {command}"
         found.append(UnusedStateView(new.name, list(hiding), note))
     return found
 
@@ -54,7 +54,7 @@ def of_deletion(table: Table, project: str, name: str) -> list[UnusedStateView]:
     if not stored:
         return []
     remedy = "to continue from there in another job, run `prime job state JOB --set JSON --reason TEXT`"
-    return [UnusedStateView(name, list(stored), f"the state {_shown(stored)} is deleted with {name}; {remedy}")]
+    return [UnusedStateView(name, list(stored), f"the state {_shown(stored)} is deleted along with {name}; {remedy}")]
 
 
 def _stored(table: Table, project: str, name: str) -> state.State:

@@ -79,9 +79,7 @@ def test_texts_are_compared_line_by_line_under_the_ids_of_the_runs() -> None:
     assert texts["sql/query.sql"].splitlines() == ["--- r1", "+++ r2", "@@ -1 +1 @@", "-select 1", "+select 2"]
     assert "+description: another" in texts[SPEC]
     assert "-one\n+two" in texts["sql/log"]
-    assert (
-        "+(not a text)" in compare(BEFORE, replace(BEFORE, rendered=rendered(None, TABLE="a"))).texts["sql/query.sql"]
-    )
+    assert "+(binary)" in compare(BEFORE, replace(BEFORE, rendered=rendered(None, TABLE="a"))).texts["sql/query.sql"]
 
 
 def test_what_is_gone_on_one_side_is_told_and_not_compared() -> None:

@@ -67,8 +67,8 @@ def _translate(request: web.Request, response: web.Response) -> None:
 
 def _way(request: web.Request) -> str:
     if not request.path.startswith(AIRFLOW):
-        return f"prime serves Airflow's API below {AIRFLOW}PROJECT; add that to the URL"
+        return f"prime serves Airflow's API under {AIRFLOW}PROJECT; add that to the URL"
     path = "/" + request.path.removeprefix(AIRFLOW).partition("/")[2]
     way = next((way for part, way in _WAYS.items() if part in path), "the command line")
-    lacks = "prime serves only the routes of Airflow that list and pause DAGs, and start and follow the runs of one"
+    lacks = "prime supports only the Airflow endpoints that list and pause DAGs, and start and monitor a DAG's runs"
     return f"{lacks}; instead use {way}, or prime's own API (GET /openapi.json)"

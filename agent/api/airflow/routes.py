@@ -137,7 +137,7 @@ async def _list_runs(request: web.Request, asked: inputs.DagRunsQuery) -> Item:
         runs, is_all = await context_of(request).service.dag_runs.listed(dag, reach(request), first, last)
     since = (at for _key, how, at in bounds if how.startswith("g"))
     if bounds and not is_all and max(since, default=moment(0)) < moment(runs[-1].summary.created_at_ms):
-        text = f"a list looks at {LISTED_MAX} runs, and this period can have older ones; limit it by the logical date"
+        text = f"a list is limited to {LISTED_MAX} runs, and this period may have older ones; filter by logical date"
         raise Refusal("too_many_runs", text, 400)
     types = [*asked.run_type, *(["dataset_triggered"] if "asset_triggered" in asked.run_type else [])]
     items = await _passing(

@@ -183,7 +183,7 @@ async def _archived(request: web.Request) -> c.ArchivedView:
     name = request.match_info["agent"]
     row = context.service.agents.agent(name)
     if row.lost or name in await silent_ms(context):
-        raise Refusal("agent_away", f"agent {name} does not respond, so the state of its archive is unknown", 409)
+        raise Refusal("agent_away", f"agent {name} is not responding, so its archive status is unknown", 409)
     state = await (context.archiver.state() if name == context.agent_id else context.archiver.ask(row.node))
     return c.ArchivedView(
         agent=name,

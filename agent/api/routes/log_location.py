@@ -116,7 +116,7 @@ async def _of_agent_or_heir(
             if refusal.code == "output_removed":
                 refusals.insert(0, refusal)
             elif refusal.code != "output_lost":
-                text = f"agent {attempt.agent} may have handed the output over to {heir.id}, which does not respond"
+                text = f"agent {attempt.agent} may have handed the output over to {heir.id}, which is not responding"
                 refusals.append(Refusal(refusal.code, text, refusal.status, retry_after_s=refusal.retry_after_s))
     raise next((refusal for refusal in refusals if refusal.code != "output_lost"), refusals[0])
 
@@ -139,10 +139,10 @@ async def _of_agent(context: ApiContext, run: Run, name: str, attempt: Attempt, 
             raise Refusal("logs", str(error), 500) from error
     row = context.service.context.replica.table.rows.agents.get(attempt.agent)
     if row is None:
-        text = f"the output is lost with agent {attempt.agent}, which has left the cluster"
+        text = f"the output was lost with agent {attempt.agent}, which has left the cluster"
         raise Refusal("output_lost", text, 410)
     if not attempt.open and context.archived_logs.configured and row.id in await silent_ms(context):
-        text = f"the output is on agent {row.id}, which does not respond"  # the archive is tried at once instead
+        text = f"the output is on agent {row.id}, which is not responding"  # the archive is tried at once instead
         raise Refusal("unreachable", text, 503, retry_after_s=1)
     return Source(agent=row, first=await context.remote_logs.part(row, selection))
 

@@ -143,7 +143,7 @@ def _members_or_job(request: web.Request, project: str, name: str) -> list[str]:
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
     """Dismiss missing or stale ticks, gaps or failed events."""
     service = context_of(request).service
-    await service.queries.catch_up("list of missing ticks that is certainly the newest")
+    await service.queries.catch_up("up-to-date list of missing ticks")
     wanted = DismissRequest(
         problems=sent.problems,
         project=sent.project,

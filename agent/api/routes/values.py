@@ -126,7 +126,7 @@ async def _outputs(request: web.Request, asked: OutputsQuery) -> OutputsAnswer:
             described[len(found)] = header, size_of(header, blob)
         size += 0 if asked.brief else len(blob) if header is None else header.tree
         if size > SHOWN_BYTES_MAX:
-            text = f"these outputs have more than {SHOWN_BYTES_MAX} bytes; ask for one instance or item"
+            text = f"these outputs exceed {SHOWN_BYTES_MAX} bytes; ask for one instance or item"
             raise Refusal("too_large", text, 413)
         outputs = {} if asked.brief else await asyncio.to_thread(decode_outputs, blob)
         found.append(OutputsView(instance=one.instance, attempt=one.attempt, outputs=outputs, note=one.note))

@@ -65,7 +65,7 @@ async def _admit(request: web.Request, delivery: Delivery) -> Sender:
     webhooks = context.service.webhooks
     replica = context.service.context.replica
     if isinstance(found := await webhooks.sender_of(delivery), str):
-        _pace(request, context.access.wrong_proofs, host_of(delivery.address), "wrong proofs from this address")
+        _pace(request, context.access.wrong_proofs, host_of(delivery.address), "invalid credentials from this address")
     else:
         _pace(request, context.access.events, f"{delivery.project}/{delivery.job}", "events for this job")
     if not replica.leads:  # another agent may have changed the job or its secret a moment ago (P6)
@@ -76,7 +76,7 @@ async def _admit(request: web.Request, delivery: Delivery) -> Sender:
         log.warning("webhook refused", extra={"job": job, "why": found, "address": delivery.address})
         text = (
             f"expected a job with a webhook, and its secret of at least {SECRET_CHARACTERS_MIN} characters as "
-            "`Authorization: Bearer SECRET` or in the proof of a known sender; the agent's log has the reason"
+            "`Authorization: Bearer SECRET` or as a supported sender's signature; see the agent's log for the reason"
         )
         raise Refusal("bad_proof", text, 401)
     return found

@@ -44,7 +44,7 @@ class ConnectionLimiter:
             return ""
         if len(self._shares) >= self._shares.places_max:
             return f"this agent has reached its limit of {len(self._shares)} connections"
-        return "your address has too many connections to this agent; the rest is reserved for others"
+        return "your address has too many connections to this agent; the rest are reserved for others"
 
     def leave(self, host: str) -> None:
         """Count a closed connection."""

@@ -124,7 +124,7 @@ class _Connection(web.RequestHandler):
                 "bad_request", f"this is not a valid HTTP request: {_description(exc or message)}", status
             )
         else:
-            refusal = Refusal("internal", "internal error; the agent's log has the cause", status)
+            refusal = Refusal("internal", "internal error; see the agent's log for the cause", status)
         response = problems.response(refusal)
         response.headers[request_id.HEADER] = request_id.current()
         response.force_close()

@@ -62,7 +62,7 @@ class Listener:
         try:
             listening = listen(host, port, BACKLOG)
         except OSError as error:
-            in_use = "the address is in use. Is another agent running on this host? Choose another port"
+            in_use = "the address is in use, possibly by another agent; choose another port"
             reason = in_use if error.errno == errno.EADDRINUSE else error.strerror or error
             raise ConfigError(f"{flag} {address}: cannot listen: {reason}") from error
         return cls(listening, certificate, connections_max)

@@ -105,9 +105,7 @@ async def middleware(request: web.Request, handler: Handler) -> web.StreamRespon
         raise  # the client has disconnected
     except Exception:
         log.exception("a request failed", extra={"route": route_of(request)})
-        return response(
-            Refusal("internal", f"internal error; the agent's log has the cause under request id {current_id}", 500)
-        )
+        return response(Refusal("internal", f"internal error; see the agent's log for request ID {current_id}", 500))
 
 
 def _of_store(error: StoreError) -> Refusal:

@@ -285,7 +285,7 @@ async def _await_freshness(replica: Replica, parameters: ReadQuery) -> None:
     if parameters.consistent:
         await catch_up(replica)
     if not await replica.wait_applied(parameters.min_index, replica.patience_s(MIN_INDEX_WAIT_S)):
-        message = f"this agent has applied the log up to index {replica.applied_index}, not {parameters.min_index} yet"
+        message = f"this agent is at log index {replica.applied_index}, and has not reached {parameters.min_index} yet"
         raise Refusal("not_applied_yet", message, 504, retry_after_s=1)
 
 

@@ -102,7 +102,7 @@ class StreamLimiter:
         if not self._shares.take(principal):
             request.app[CONTEXT].metrics.limited(self._limit)
             message = (
-                f"too many open {self._limit}: you already have your share of the {self._shares.places_max} for all; "
+                f"too many open {self._limit}: you have used your share of the {self._shares.places_max} available; "
                 "close some, or send the request without following"
             )
             raise Refusal("too_many_followers", message, 429, retry_after_s=10)

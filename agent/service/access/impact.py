@@ -118,7 +118,7 @@ def _lacking(table: Table, access: Access) -> Iterator[tuple[str, str]]:
     for scope, policy in (access.namespaces or {}).items():
         found = {}
         if unknown := [name for name in policy.executors if name not in executors]:
-            found["executors"] = f"no agent knows the executor {unknown[0]!r}{nearest(unknown[0], executors)}"
+            found["executors"] = f"no agent supports the executor {unknown[0]!r}{nearest(unknown[0], executors)}"
         if not any(agent.labels.items() >= set(policy.agents) for agent in agents):
-            found["agents"] = "no agent has all these labels, so the work of the namespace waits until one has"
+            found["agents"] = "no agent has all these labels, so the namespace's tasks will wait until one does"
         yield from ((f"namespaces.{scope}.{key}", text) for key, text in found.items())

@@ -66,7 +66,7 @@ class Dismissals:
     async def dismiss_gaps(self, periods: dict[str, Periods], caller: Caller) -> int:
         """Accept some periods of jobs (`project/job`), all or none, and return the log index. Raises Refusal."""
         context = self._context
-        remedy = "dismiss fewer jobs or days at a time, or write `behavior.expect_gaps: true` for gaps that recur"
+        remedy = "dismiss fewer jobs or days at a time, or set `behavior.expect_gaps: true` for recurring gaps"
         count = sum(map(len, periods.values()))
         if count > SPANS_MAX:
             raise Refusal("too_large", f"expected at most {SPANS_MAX} gaps, got {count}; {remedy}", 413)
@@ -75,14 +75,14 @@ class Dismissals:
         with SuppressRefusal("too_many_dismissals"):
             return (await context.propose(command)).index
         limit = f"a job can have at most {DISMISSED_MAX // 2} dismissed gaps"
-        raise Refusal("too_many_dismissals", f"{limit}; write `behavior.expect_gaps: true` for gaps that recur", 409)
+        raise Refusal("too_many_dismissals", f"{limit}; set `behavior.expect_gaps: true` for recurring gaps", 409)
 
     async def dismiss_doubts(self, ticks: Sequence[tuple[str, int]], caller: Caller, seen_index: int) -> int:
         """Dismiss doubtful ticks (`project/job`, time), all or none, and return the log index. Raises as `dismiss`."""
         context = self._context
         remedy = "dismiss fewer jobs or a shorter period at a time"
         if len(ticks) > SPANS_MAX:
-            raise Refusal("too_large", f"expected at most {SPANS_MAX} doubtful ticks, got {len(ticks)}; {remedy}", 413)
+            raise Refusal("too_large", f"expected at most {SPANS_MAX} low row counts, got {len(ticks)}; {remedy}", 413)
         why = one_line(caller.why)
         command = c.DismissDoubts(context.now_ms(), tuple(ticks), seen_index, why, caller.by(context.agent))
         refuse_large(command, remedy)

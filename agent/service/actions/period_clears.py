@@ -87,7 +87,7 @@ class PeriodClears:
         if not found and row is None:
             self._catalog.job(request.project, request.job)  # raises a Refusal that suggests a name
         if len(found) > RUNS_MAX:
-            text = f"expected a period with at most {RUNS_MAX} runs, got {len(found)}; clear a part of it at a time"
+            text = f"expected a period with at most {RUNS_MAX} runs, got {len(found)}; choose a shorter period"
             raise Refusal("too_large", f"{text}, or use `prime repair` for missing ticks", 413)
         return [await self._of_tick(request, TickClear(*each), rights) for each in found]
 
@@ -106,7 +106,7 @@ class PeriodClears:
             raise Refusal("nothing_to_clear", text, 409)
         unproven = [run.id for run, _names in chosen if any(instance.unproven for instance in run.instances)]
         if unproven and not caller.assume_stopped:
-            text = "their work may still run on a lost agent; if it has ended, confirm it with `--assume-stopped`"
+            text = "their tasks may still be running on a lost agent; if they have stopped, pass `--assume-stopped`"
             raise Refusal("not_proven_stopped", f"{listed(unproven, NAMED_MAX)}: {text}", 409)
         return await run_again(self._context, self._queries, chosen, caller, "clear"), planned
 
@@ -118,7 +118,7 @@ class PeriodClears:
             return replace(found, left="it ran in another namespace; a repair or a backfill creates a new run")
         found = replace(found, run=run, state=run.state)
         if not run.final:
-            return replace(found, left="it has not ended")
+            return replace(found, left="it has not finished")
         if run.origin is Origin.EXTERNAL:
             return replace(found, left="another scheduler ran it")
         task = [instance.plan.name for instance in run.instances if instance.plan.kind is InstanceKind.TASK]
@@ -130,5 +130,5 @@ class PeriodClears:
         except Refusal as refusal:
             if refusal.code != "workspace_lost":
                 raise
-            return replace(found, left="its workspace is gone, so its task would have to run again too")
+            return replace(found, left="its workspace is gone, so its task would have to rerun too")
         return replace(found, names=chosen.names, left="" if chosen.names else "nothing failed")

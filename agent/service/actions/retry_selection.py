@@ -62,7 +62,7 @@ def for_clear(context: Context, run: Run, names: Collection[str], *, downstream:
     added = set(chosen.names) - set(choose(run, selected).names)
     done = (i.plan.name for i in run.instances if i.plan.kind is InstanceKind.TASK and i.state is InstanceState.SUCCESS)
     if repeated := [name for name in done if name in added]:
-        text = f"the workspace of run {run.id} is gone, so {listed(repeated, NAMES_SHOWN)} would have to run again too"
+        text = f"the workspace of run {run.id} is gone, so {listed(repeated, NAMES_SHOWN)} would have to rerun too"
         raise Refusal("workspace_lost", f"{text}; clear the whole run, or use `prime repair` for missing ticks", 409)
     return chosen
 
@@ -282,5 +282,5 @@ def held_up_by(table: Table, run: Run) -> list[str]:
 
 def nothing_to_retry(subject: str) -> Refusal:
     """Return the refusal of a retry without anything to do. what: the run or pipeline."""
-    text = f"everything in {subject} has succeeded; use --all to run it again, or `prime repair` for missing ticks"
+    text = f"everything in {subject} has succeeded; use --all to rerun it, or `prime repair` for missing ticks"
     return Refusal("nothing_to_retry", text, 409)

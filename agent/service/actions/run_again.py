@@ -77,7 +77,7 @@ def _refuse_two_of_a_tick(runs: Sequence[Run]) -> None:
     newest: dict[tuple[str, str, int], str] = {}
     for run in sorted(runs, key=lambda run: run.created_at_ms, reverse=True):
         if (other := newest.setdefault((run.project, run.job, run.scheduled_at_ms), run.id)) != run.id:
-            text = f"run {other} has replaced run {run.id}: leave the older one out"
+            text = f"run {other} has replaced run {run.id}; omit the older run"
             raise Refusal("run_replaced", f"{text}, or run what is missing with {repair_command(run)}", 409)
 
 
@@ -150,12 +150,12 @@ async def refuse_batched(context: Context, run: Run) -> None:
 async def refuse_unfinished(context: Context, run: Run) -> None:
     """Raise Refusal("run_not_final") for a run that has not ended."""
     if not run.final:
-        text = f"run {run.id} has not ended: {run.state}; cancel it first, or wait"
+        text = f"run {run.id} has not finished: {run.state}; cancel it first, or wait"
         if run.only_waits and run.origin in TICK_ORIGINS:
             key = f"{run.project}/{run.job}"
             windows = await _windows(context, key)
             option = tick_option(key, windows.known.get(key), run.scheduled_at_ms)
-            text += f", or give it the applied job with `prime repair {option}`"
+            text += f", or update it to the applied job with `prime repair {option}`"
         else:
             text += f"; {repair_command(run)} runs what is missing"
         raise Refusal("run_not_final", text, 409)
@@ -165,24 +165,24 @@ async def refuse_unchangeable(context: Context, run: Run) -> None:
     """Raise Refusal("external", "run_replaced") for a run that no operator may change."""
     run = as_named_now(context, run)
     if run.origin is Origin.EXTERNAL:
-        text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
+        text = f"run {run.id} was imported from another scheduler; run it again there and import the new result"
         key = f"{run.project}/{run.job}"
         windows = await _windows(context, key)
         command = command_for_ticks(context.replica.table, windows, key, run.scheduled_at_ms, run.scheduled_at_ms)
         raise Refusal("external", f"{text}, or run it here with `{command}`", 409)
     newest = successor(context.replica.table, run)
     if newest is not None:
-        text = f"run {newest} has replaced run {run.id}, whose spec may be older: use that run"
+        text = f"run {newest} has replaced run {run.id}, whose spec may be outdated; use the newer run"
         raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for what is still missing", 409)
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
-        text = f"the tick of run {run.id} has succeeded since, in a run that is no longer known"
-        advice = "`prime backfill --again` runs it again, and `prime repair` runs what is missing"
+        text = f"the tick of run {run.id} has since succeeded, in a run that is no longer on record"
+        advice = "use `prime backfill --again` to rerun it, or `prime repair` to run what is missing"
         raise Refusal("run_replaced", f"{text}; {advice}", 409)
 
 
 def refuse_unproven(run: Run, caller: Caller) -> None:
     """Raise Refusal("not_proven_stopped") if work of a run may continue, unless the caller says that it has ended."""
     if not caller.assume_stopped and any(instance.unproven for instance in run.instances):
-        text = f"the work of run {run.id} may still run on a lost agent; if it has ended, confirm it"
+        text = f"run {run.id} may still be running on a lost agent; if it has stopped, confirm that"
         raise Refusal("not_proven_stopped", f"{text} with `--assume-stopped`", 409)

@@ -43,7 +43,7 @@ def _filled(form: Mapping[str, FormParam], given: Mapping[str, object]) -> bytes
     """Return the given values in their types, with the defaults of the others. Raises ValueError."""
     for name in given:
         if name not in form:
-            raise ValueError(f"params: the question has no param {shorten(name)}{nearest(name, form)}")
+            raise ValueError(f"params: the approval request has no param {shorten(name)}{nearest(name, form)}")
     values = {name: given.get(name, param["value"]) for name, param in form.items()}
     _encoded(values)  # the limits come first, because they bound the time of the checks
     for name, param in form.items():

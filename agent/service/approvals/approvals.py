@@ -96,7 +96,7 @@ class Approvals:
     ) -> Accepted:
         """Answer the open question of an instance. attempt: the one whose question the caller has seen."""
         context = self._context
-        await self._queries.catch_up("proof that the question is open")  # this agent may be behind (P6)
+        await self._queries.catch_up("confirmation that the approval is pending")  # this agent may be behind (P6)
         run = await self._queries.run(run_id, caller.rights)
         if (instance := run.instance(name)) is None:
             raise not_found("unknown_instance", "instance", name, [one.plan.name for one in run.instances])
@@ -104,7 +104,7 @@ class Approvals:
             raise Refusal("not_asking", f"{name} of run {run.id} {_why_closed(instance)}", 409)
         _require_decider(caller, run, question)
         if attempt not in (None, number := instance.number):
-            text = f"the open question of {name} is that of attempt {number}, not {attempt}; read it again"
+            text = f"the approval request for {name} is now from attempt {number}, not {attempt}; check it again"
             raise Refusal("not_asking", text, 409)
         answer = checked_options(question, options), await asyncio.to_thread(checked_params, question, params, options)
         by = caller.by(context.agent)
@@ -116,8 +116,8 @@ class Approvals:
     def _of_new_input(self, run: Run, instance: Instance) -> tuple[str, ...]:
         """Return a note if the step of an approval will not start, whatever the decision."""
         job = instance.plan.kind is InstanceKind.APPROVAL and new_input(self._context.replica.table, run, instance)
-        text = f"the step does not start, because the data of {job} has changed since the question"
-        return (f"{text}; `prime problems` has the repair, which asks again",) if job else ()
+        text = f"the step will not start, because the data from {job} changed after approval was requested"
+        return (f"{text}; see `prime problems` for the repair, which requests approval again",) if job else ()
 
 
 def _may_decide(caller: Caller, run: Run, question: Question) -> bool:
@@ -139,8 +139,8 @@ def _require_decider(caller: Caller, run: Run, question: Question) -> None:
 
 def _why_closed(instance: Instance) -> str:
     if instance.question is not None and (answer := instance.question.answer) is not None:
-        return f"is already decided: {listed(answer.options)}, by {answer.by}"
-    return f"is not waiting for approval, but is {instance.state}; `prime approval list` has the open questions"
+        return f"was already decided: {listed(answer.options)}, by {answer.by}"
+    return f"is not waiting for approval, but is {instance.state}; see `prime approval list` for pending requests"
 
 
 def _view(caller: Caller, run: Run, instance: Instance, question: Question, data: DataDays | None) -> ApprovalView:

@@ -34,7 +34,7 @@ _FORMATS: Final[dict[str, tuple[Callable[[str], object], str]]] = {
     "date": (lambda text: msgspec.convert(text, date), "a date as YYYY-MM-DD"),
     "date-time": (lambda text: datetime.fromisoformat(text.upper()), "a time such as 2026-03-01T06:00:00Z"),
     "time": (lambda text: time.fromisoformat(text.upper()), "a time of day such as 06:00:00"),
-    **dict.fromkeys(("email", "idn-email"), (lambda text: text.index("@"), "a mail address")),
+    **dict.fromkeys(("email", "idn-email"), (lambda text: text.index("@"), "an email address")),
 }
 _LIMITS: Final = (  # the field, the type that it limits, the comparison, and its words
     ("minimum", "number", operator.ge, "at least {}"),
@@ -136,7 +136,7 @@ def _check_text(text: str, schema: Schema, path: str) -> None:
 
 def _check_list(items: list[Any], schema: Schema, path: str) -> None:
     if schema.unique_items and len({*map(_key, items)}) < len(items):
-        _refuse(path, "each item once", items)
+        _refuse(path, "unique items", items)
     for at in range(len(schema.prefix_items), len(items)):
         _check_part(items[at], schema.items, f"{path}[{at}]")
 

@@ -159,5 +159,5 @@ def ask_owner(table: Table, job: JobKey) -> str:
 def stopped_at(table: Table, jobs: Iterable[JobKey]) -> tuple[str, ...]:
     """Return a note about the jobs that a request does not run, because the caller is not their operator."""
     names = [f"{'/'.join(job)} ({Grant(Role.OPERATOR, job[0], namespace_of(table, job))})" for job in jobs]
-    text = f"these jobs are left to their owners, because you lack the grant: {listed(names, NAMED_MAX)}"
+    text = f"these jobs are left to their owners, because you lack the required grant: {listed(names, NAMED_MAX)}"
     return (text,) if names else ()

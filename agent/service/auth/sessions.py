@@ -30,7 +30,7 @@ CI_MS: Final = 3_600_000
 ID_CHARACTERS: Final = 12  # of the digest
 SUBJECT_MAX: Final = 1000  # characters; OIDC allows 255, and CI systems exceed that
 SHOWN_MAX: Final = 20  # values of claims in a refusal
-AGAIN: Final = "sign in again, in the console or with `prime login`"
+AGAIN: Final = "sign in again in the web UI or with `prime login`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,10 +76,10 @@ class Sessions:
         if session is None:
             return None
         if session.expires_at_ms <= self._context.now_ms():
-            raise Refusal("token_expired", f"the sign-in of {session.name} has expired; {AGAIN}", 401)
+            raise Refusal("token_expired", f"the session for {session.name} has expired; {AGAIN}", 401)
         rights = self._rights_of(session)
         if not rights.grants:
-            text = f"no binding gives {session.name} a grant any more; ask an admin, or {AGAIN}"
+            text = f"{session.name} no longer matches any access binding; ask an admin, or {AGAIN}"
             raise Refusal("no_grants", text, 401)
         return Caller(_principal(session.issuer, session.subject), session.name, rights)
 
@@ -106,7 +106,7 @@ class Sessions:
         rights = bindings.rights_of(access, issuer, kept)
         if not rights.grants:
             why = _what_was_sent(kept, bindings.withheld(access, issuer, pairs))
-            text = f"no binding gives {name} a grant; ask an admin. {why}"
+            text = f"{name} does not match any access binding; ask an admin. {why}"
             raise Refusal("no_grants", text, 403)
         holder = ci_holder(issuer, rights) if ci else digest_of(f"{issuer}:{subject}")
         token = SESSION_PREFIX + secrets.token_urlsafe(RANDOM_BYTES)
@@ -139,7 +139,7 @@ class Sessions:
             if digest[:ID_CHARACTERS] == who or (session.issuer, session.subject) in persons
         }
         if not found:
-            raise not_found("unknown_session", "session of", who, {session.name for session in valid.values()})
+            raise not_found("unknown_session", "session for", who, {session.name for session in valid.values()})
         what = f"delete sessions of {who}" if persons else f"delete session/{who} of {next(iter(found.values())).name}"
         command = c.EndSessions(self._context.now_ms(), tuple(found), what, caller.by(self._context.agent))
         applied = await self._context.propose(command)
@@ -181,7 +181,7 @@ def _what_was_sent(kept: Claims, withheld: list[str]) -> str:
             "send only the groups that are assigned to the application, or bind `roles`"
         )
     sent = ", ".join(bindings.printable(f"{claim}={value}") for claim, value in kept[:SHOWN_MAX]) or "none"
-    return f"The provider sent for the bindings' claims: {sent}"
+    return f"Relevant claims from the provider: {sent}"
 
 
 def ci_holder(issuer: str, rights: Rights) -> str:

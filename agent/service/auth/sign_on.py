@@ -90,7 +90,7 @@ class SignOn:
             if not same:
                 raise ProofError(f"the access file has no issuer with an `audience` and the URL {shown(url)}")
             if any(one.url == url and one.client_id and one.client_id in audiences for one in access.issuers.values()):
-                raise ProofError("it is addressed to the client with which people sign in; use `prime login` for those")
+                raise ProofError("it was issued for the interactive sign-in client; use `prime login` instead")
         name = next((name for name, issuer in same.items() if issuer.audience in audiences), next(iter(same)))
         with _refusing(name):
             return name, await self._provider(same[name]).check(proof, same[name].audience)
@@ -98,10 +98,10 @@ class SignOn:
     def _issuer(self, name: str, redirect: str) -> Issuer:
         issuer = self.for_people().get(name)
         if issuer is None:
-            raise not_found("unknown_issuer", "issuer for people", name, self.for_people())
+            raise not_found("unknown_issuer", "sign-in provider", name, self.for_people())
         if redirect not in issuer.redirects and not LOOPBACK.fullmatch(redirect):
             known = " or ".join(one.removesuffix("login") for one in issuer.redirects)
-            advice = f"open the console at {known}, or have an admin add it" if known else "have an admin add it"
+            advice = f"open the web UI at {known}, or have an admin add it" if known else "have an admin add it"
             raise Refusal("invalid", f"{shown(redirect)} is not among the `redirects` of {name}; {advice}", 422)
         return issuer
 
@@ -122,7 +122,7 @@ class SignOn:
             return "" if row is None else self._context.keyring.decrypt(row.ciphertext, context=key)
         except SecretError as error:
             log.warning("a client secret cannot be decrypted", extra={"issuer": name, "error": str(error)})
-            text = f"this agent cannot decrypt the client secret of {name}; an admin finds the reason in its log"
+            text = f"this agent cannot decrypt the client secret of {name}; ask an admin to check the agent's log"
             raise Refusal("unavailable", text, 503, retry_after_s=5) from error
 
 
@@ -132,7 +132,7 @@ def _refusing(issuer: str) -> Iterator[None]:
     try:
         yield
     except ProofError as error:
-        raise Refusal("bad_proof", f"the proof is not valid: {error}", 403) from error
+        raise Refusal("bad_proof", f"the credential is not valid: {error}", 403) from error
     except ProviderError as error:
         text = f"the provider {issuer} is not available: {error}. Existing sign-ins and tokens still work"
         raise Refusal("provider_unavailable", text, 503, retry_after_s=5) from error

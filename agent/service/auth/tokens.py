@@ -105,7 +105,7 @@ class Tokens:
     ) -> NewToken:
         """Create a token. Raises Refusal: "invalid", "exists", "too_many_tokens", "feature_level"."""
         if not NAME.fullmatch(name) or name in RESERVED:
-            text = f"invalid token name {name!r}: expected at most 63 letters, digits and '._-', and no reserved name"
+            text = f"invalid token name {name!r}: use up to 63 letters, digits and '._-', and avoid reserved names"
             raise Refusal("invalid", text, 422)
         token = new_token()
         now_ms = self._context.now_ms()

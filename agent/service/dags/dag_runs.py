@@ -285,10 +285,10 @@ def _check(asked: Trigger, now: datetime) -> None:
     if asked.run_id and not RUN_ID.fullmatch(asked.run_id):
         raise Refusal("invalid", f"dag_run_id: expected {RUN_ID.pattern}, got {asked.run_id[:250]!r}", 400)
     if asked.run_id and asked.run_id.startswith(tuple(f"{kind}__" for kind in RESERVED)):
-        raise Refusal("invalid", f"dag_run_id: {asked.run_id!r} is reserved for runs that are not manual", 400)
+        raise Refusal("invalid", f"dag_run_id: {asked.run_id!r} is reserved for non-manual runs", 400)
     for name, at in (("logical_date", asked.logical_date), ("run_after", asked.run_after)):
         if at is not None and not moment(0) <= at <= now + AHEAD_MAX:
-            text = f"{name}: expected a time from 1970 until now, got {at.isoformat()}; prime starts a run at once"
+            text = f"{name}: expected a time from 1970 until now, got {at.isoformat()}; prime starts runs immediately"
             raise Refusal("invalid", text, 400)
 
 

@@ -31,7 +31,7 @@ async def batched_value_problems(catalog: Catalog, project: str, blobs: Sequence
         for name in blob.job.inputs or ():
             if name in jobs and jobs[name].job.behavior.batch_size:
                 message = (
-                    f"{consumer} consumes the return value of {name}, but a batch has no value for each tick; "
+                    f"{consumer} consumes the return value of {name}, but a batch does not return a value per tick; "
                     f"pass the data through a table, or remove batch_size from {name}"
                 )
                 problems.append(Problem(new.get(name, blob).path, 1, 1, KEY if name in new else "inputs", message))

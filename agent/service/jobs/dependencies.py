@@ -32,7 +32,7 @@ ENTANGLED: Final = (
 BY_WILDCARD: Final = "a table that matches a wildcard"
 CROWDED: Final = (
     f"it depends on more than {GATES_MAX} jobs, so its scheduled runs cannot start; "
-    "put /* @ignoreupstream */ before some tables, and name the jobs that matter under `dependencies`"
+    "put /* @ignoreupstream */ before some tables, and list the jobs that matter under `dependencies`"
 )
 
 

@@ -22,7 +22,7 @@ def environment_of(context: Context, project: str) -> str:
 async def store_settings(context: Context, command: c.PutProject) -> Applied:
     """Propose the settings of a project. Raises Refusal("other_environment") with the names of both environments."""
     if command.environment and one_line(command.environment, "environment") != command.environment:
-        raise Refusal("invalid", f"environment: expected a name on one line, got {command.environment!r}", 422)
+        raise Refusal("invalid", f"environment: expected a single-line name, got {command.environment!r}", 422)
     with SuppressRefusal(OTHER):
         return await context.propose(command)
     theirs = environment_of(context, command.project)

@@ -111,11 +111,11 @@ def _definitions_called(table: Table, readable: Reach, project: str | None, text
             names = [name] if families.definition(table.rows, each, name) else []
         found += ((each, job) for job in names if readable.has_job(table, (each, job)))
     if not found and is_pattern(name):
-        raise Refusal("unknown_job", f"no applied job matches {text!r}; `prime job list` shows the names", 404)
+        raise Refusal("unknown_job", f"no applied job matches {text!r}; see `prime job list`", 404)
     if not found:
         raise not_found("unknown_job", "job", name, (job for each in projects for job in readable.jobs_of(table, each)))
     if found[0][0] != found[-1][0]:
-        text = f"several projects have a job {name!r}; name one of them, as in {found[0][0]}/{name}"
+        text = f"several projects have a job named {name!r}; add the project, as in {found[0][0]}/{name}"
         raise Refusal("ambiguous_job", text, 409)
     return found
 

@@ -297,7 +297,7 @@ class JobPlans:
                 if diff := await self._context.renderer.in_thread(project, _asset_diff, path, was, now):
                     texts[f"assets/{path}"] = diff
                 elif old.files == blob.files:
-                    texts[f"assets/{path}"] = "(the checksums or the descriptions of the models differ)"
+                    texts[f"assets/{path}"] = "(the models' checksums or descriptions differ)"
         return Effect.CHANGED if changes or texts else Effect.UNCHANGED, changes, texts
 
     async def _model_lines(
@@ -390,7 +390,7 @@ async def _changed_files(comparison: Comparison, applied: JobBlob, planned: JobB
     try:
         changes = await comparison.changes(applied.files or {}, planned.files or {})
     except BlobError:
-        return [PlannedValueView("files", "(not available)", "(those of the folder)")]
+        return [PlannedValueView("files", "(not available)", "(local files)")]
     return [PlannedValueView(*value) for value in values_of(changes, FILES_NAMED_MAX)]
 
 

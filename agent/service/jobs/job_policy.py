@@ -54,7 +54,7 @@ def objections(scope: Scope, job: JobSpec, planned: Iterable[Planned]) -> Iterat
     for key, one in {"metadata.scheduler": scheduler, **own}.items():
         for label, value in labels_of(one):
             if demanded.get(label, value) != value:
-                yield key, f"the policy of {team} demands agents with {label}={demanded[label]}, got {label}={value}"
+                yield key, f"the policy of {team} requires agents with {label}={demanded[label]}, got {label}={value}"
 
 
 def _key_of(job: JobSpec, instance: str) -> str:

@@ -150,7 +150,7 @@ class Schedules:
         """
         reason = one_line(reason)
         if not reason:
-            raise Refusal("invalid", "reason: expected some text", 422)
+            raise Refusal("invalid", "reason: must not be empty", 422)
         offs = {name: self._off(project, name) for name in await self._switchable(project, names)}
         elsewhere = [name for name, off in offs.items() if is_elsewhere(off)]
         here = {name: off for name, off in offs.items() if not is_elsewhere(off)}
@@ -166,7 +166,7 @@ class Schedules:
             follower_notes(self._context.replica.table, project, changed, self._ticks, Reach.of(caller.rights))
         )
         if elsewhere and not external:
-            text = "disabled already, because another scheduler runs them"
+            text = "already disabled, because another scheduler runs them"
             notes.append(f"{text}: {listed(elsewhere, NAMED_MAX)}")
         return Accepted(index, names=tuple(changed), notes=tuple(notes))
 
@@ -203,14 +203,14 @@ class Schedules:
         context = self._context
         table = self._context.replica.table
         if self._catalog.defined(project, new_name) is not None:
-            raise Refusal("exists", f"the project {project} has a job {new_name!r} already", 409)
+            raise Refusal("exists", f"the project {project} already has a job named {new_name!r}", 409)
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
         for changed in (name, new_name):
             family_hints.refuse_member(table.rows, project, changed)
         blob = await self._catalog.job_blob(row)
         if blob.job.partitions:
             if len(new_name) > FAMILY_NAME_MAX:
-                raise Refusal("invalid_name", f"a partitioned job's name can have {FAMILY_NAME_MAX} characters", 422)
+                raise Refusal("invalid_name", f"partitioned job names are limited to {FAMILY_NAME_MAX} characters", 422)
             refuse_collisions(new_name, families.definitions(table.rows, project))
         blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
         (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
@@ -219,20 +219,20 @@ class Schedules:
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.defined(project, name) is not row:
-            raise Refusal("stale", f"the job {name} was changed meanwhile; try again", 409)
+            raise Refusal("stale", f"the job {name} changed during the request; try again", 409)
         terms = terms_of(project, blob.job)
         holders = caller.rights.namespaces(Role.USER, project)
         command = c.RenameJob(
             now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders
         )
         applied = await context.propose(command)
-        notes = [f"change the name in its file too ({blob.path}), or `job apply` creates the job {name} again"]
+        notes = [f"rename it in its file too ({blob.path}), or `job apply` will recreate the job {name}"]
         await paced(table.graph_steps())
         awaited = families.sample(table.rows, project, new_name) if blob.job.partitions else name
         below = dict.fromkeys(partitions.family_key(table, key) for key in table.graph.downstreams((project, awaited)))
         if dependents := [relative_name(project, key) for key in below]:
             known = key_of(project, new_name) in table.rows.records
-            text = f"change these jobs too, because {'they have' if known else 'their runs wait for'} the old name"
+            text = f"update these jobs too, because {'they use' if known else 'their runs wait for'} the old name"
             notes.append(f"{text}: {listed(dependents, NAMED_MAX)}")
         return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
 

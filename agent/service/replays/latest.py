@@ -127,7 +127,7 @@ def _check_same_plan(changed: ChangedJob, applied: Bundle) -> None:
     plain = changed.replay.plan.repair is None
     old, new = (_planned_by(bundle, plain=plain) for bundle in (changed.bundle, applied))
     if differing := [what for what in old if old[what] != new[what]]:
-        text = f"its {differing[0]} has changed, and with it the plan; start a new {changed.replay.kind} instead"
+        text = f"its {differing[0]} has changed, which changes the plan; start a new {changed.replay.kind} instead"
         raise Refusal("plan_changed", text, 409)
 
 

@@ -92,7 +92,7 @@ class ReplayParts:
             )
 
         parts = parts_of(self._table, replay)
-        others = "it also has jobs of other namespaces"
+        others = "it also includes jobs in other namespaces"
         runs = [run for part in parts for run in self.unfinished(part, reach)]
         asking = [run for run in runs if run.id in self._table.asking]
         if asking and self._table.rows.pause is None:

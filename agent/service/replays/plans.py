@@ -128,7 +128,7 @@ class ReplayPlans:
         if at is None:
             first, last = (text_of(moment(at_ms)) for at_ms in job.stretches[0])
             text = f"the schedule {time_lists.shown(job.interval)!r} has no tick from {first} to {last}"
-            raise Refusal("no_ticks", f"{text}; `job next` shows when it is due", 422)
+            raise Refusal("no_ticks", f"{text}; run `prime job next` to see when it is due", 422)
         prepared = await self._runs.prepare(request.project, row.namespace, blob, request.run, at, scope, again=True)
         _check_order(plan, prepared)
         gated = request.check_dependencies and (request.downstream or bool(prepared.bundle.dependencies))
@@ -152,7 +152,7 @@ class ReplayPlans:
             run = f"run {before.run_id}" if before.run_id else "the run"
             when = text_of(moment(before.tick_ms))
             state = ENDED_AS[before.state]
-            yield f"its first run waits for {run} of {when}, which ended as {state}; begin with that tick"
+            yield f"its first run waits for {run} of {when}, which finished as {state}; start from that tick"
 
     async def _check_gates(self, draft: ReplayDraft, at: datetime) -> None:
         """Check that the gates of the last job's runs are within their limits. Raises Refusal."""
@@ -220,7 +220,7 @@ class ReplayPlans:
         except Refusal as refusal:
             if blob.job.schedule.interval or refusal.status >= 500:
                 raise
-            return _left_out(draft, key, f"it has no schedule any more, and {refusal.message}")
+            return _left_out(draft, key, f"it no longer has a schedule, and {refusal.message}")
         return added
 
     async def dry_run(self, request: ReplayRequest, rights: Rights) -> DryRun:
@@ -238,7 +238,7 @@ class ReplayPlans:
 
 def _left_out(draft: ReplayDraft, key: JobKey, why: str) -> ReplayDraft:
     """Return a draft with a note about a downstream job that it does not include."""
-    note = f"{relative_name(draft.plan.jobs[0].project, key)} is not run again: {why}"
+    note = f"{relative_name(draft.plan.jobs[0].project, key)} will not be rerun: {why}"
     return ReplayDraft(draft.plan, draft.prepared, (*draft.notes, note))
 
 
@@ -300,8 +300,8 @@ def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tup
     first, last = period_of(request, job, now)
     present = replay_job(dataclasses.replace(bundle, timetables=()), ((milliseconds(first), milliseconds(last)),))
     note = (
-        f"{job.name} had no tick in this period, so the replay runs those of its present schedule; they do not count "
-        f"for the ticks that it had, which `prime job ticks {job.name}` lists"
+        f"{job.name} had no tick in this period, so the replay uses its current schedule; these runs do not count "
+        f"toward its original ticks, which `prime job ticks {job.name}` lists"
     )
     return present, (note,) if bundle.timetables else ()
 
@@ -313,7 +313,7 @@ def _add_job(plan: ReplayPlan, added: ReplayJob) -> tuple[ReplayPlan, datetime |
     plan = replace(plan, jobs=(*plan.jobs, added))
     ticks = list(islice(ticks_after(plan, position, None), ticks_left + 1))
     if len(ticks) > ticks_left:
-        text = f"a replay can have at most {TICKS_MAX} ticks in all its jobs together; choose a shorter period"
+        text = f"a replay can have at most {TICKS_MAX} ticks across all its jobs; choose a shorter period"
         raise Refusal("too_many_ticks", text, 422)
     plan = replace(plan, jobs=(*plan.jobs[:-1], replace(added, total=len(ticks))))
     return plan, moment(ticks[0]) if ticks else None
@@ -336,10 +336,8 @@ def _depends_on_past(prepared: Prepared) -> bool:
 def _check_order(plan: ReplayPlan, prepared: Prepared) -> None:
     """Raise Refusal if the runs of a job would wait for ticks that come later in the replay."""
     if plan.reverse and _depends_on_past(prepared):
-        text = (
-            "each of its runs waits for that of the tick before (behavior.depends_on_past), so it cannot go backwards"
-        )
-        raise Refusal("invalid", f"{text}; leave out --reverse", 422)
+        text = "each run waits for the previous one (behavior.depends_on_past), so the job cannot run in reverse order"
+        raise Refusal("invalid", f"{text}; omit --reverse", 422)
 
 
 def _dependent_periods(plan: ReplayPlan, reader: Reader, now: datetime) -> Stretches:
@@ -419,6 +417,6 @@ class _TickJudge:
     def notes(self) -> list[str]:
         """Return hints about dependencies that the user may have overlooked."""
         return [
-            f"{job} would wait for ticks of {upstream} that have not succeeded and are not run again: {len(ticks)}"
+            f"{job} would wait for ticks of {upstream} that have not succeeded and will not be rerun: {len(ticks)}"
             for (job, upstream), ticks in self._missing.items()
         ]

@@ -85,7 +85,7 @@ class Replays:
         plan = replace(draft.plan, jobs=jobs)
         size = sum(len(job.run) + len(msgpack.encode(job.timetables)) for job in jobs)
         if size > JOBS_BYTES_MAX:
-            text = f"the replay's jobs have {size} bytes, and the limit is {JOBS_BYTES_MAX}; replay fewer jobs at once"
+            text = f"the replay's jobs total {size} bytes, but the limit is {JOBS_BYTES_MAX}; select fewer jobs"
             raise Refusal("too_large", text, 413)
         key, keep_ms = request_key(context, request.run, request.project, caller)
         if key not in context.replica.table.rows.requests:  # a repeated request would conflict with its own replay
@@ -199,7 +199,7 @@ class Replays:
         if len(matches) > 1:
             candidates = ", ".join(sorted(matches)[:10])
             raise Refusal(
-                "ambiguous_replay", f"several replays begin with {replay_id!r}: {candidates}; give more characters", 409
+                "ambiguous_replay", f"several IDs start with {replay_id!r}: {candidates}; use a longer prefix", 409
             )
         if not matches:
             text = f"there is no backfill, repair or replay {replay_id!r}"
@@ -281,12 +281,12 @@ class Replays:
         return await self._latest.renewed(await self._latest.changed(parts, UNLIMITED), caller)
 
     async def _notes(self, replay: Replay, caller: Caller) -> tuple[str, ...]:
-        cure = f"to use the applied ones, cancel it and run `{replay.command} resume {replay.id} --latest`"
+        cure = f"to use the current versions, cancel it and run `{replay.command} resume {replay.id} --latest`"
         try:
             names = await self.changed(replay, Reach.of(caller.rights))
         except Refusal as refusal:
-            return (f"its jobs run as they were when it began, and may have changed since: {refusal.message}",)
-        return (f"these jobs have changed since, and run as they were: {listed(names)}; {cure}",) if names else ()
+            return (f"it uses the job versions it started with, which may be outdated: {refusal.message}",)
+        return (f"these jobs have changed, but will run their old versions: {listed(names)}; {cure}",) if names else ()
 
 
 def _conflict_text(code: str, name: str) -> str:

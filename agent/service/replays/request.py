@@ -111,7 +111,7 @@ def _checked_range(
         text = f"the start {text_of(first)} is before the job's start_date, {text_of(start)}"
         raise Refusal("before_start", text, 422)
     if last_from > now:
-        raise Refusal("in_future", f"the end {text_of(last)} is in the future; a replay can only have past ticks", 422)
+        raise Refusal("in_future", f"the end {text_of(last)} is in the future; choose an end in the past", 422)
     if end is not None and last_tick is not None and last_from > max(end, last_tick):
         raise Refusal("after_end", f"the end {text_of(last)} is after the job's end_date, {text_of(end)}", 422)
     return first, last

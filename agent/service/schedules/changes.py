@@ -200,12 +200,12 @@ def _view(
     last, first = (None if at_ms is None else moment(at_ms) for at_ms in (last_ms, first_ms))
     last_data, first_data = (None if at_ms is None else data_of(windows, at_ms) for at_ms in (last_ms, first_ms))
     old_tick = (
-        "the old schedule had no run" if last_ms is None else f"the last old run is at {run_words(windows, last_ms)}"
+        "the old schedule never ran" if last_ms is None else f"the last old run is at {run_words(windows, last_ms)}"
     )
     new_tick = "and no run follows" if first_ms is None else f"the first new one at {run_words(windows, first_ms)}"
     if later is not None and time_lists.is_list(later.spec.interval):
         passed = Timeline.of(later.spec).count(new.latest_ms(now_ms) or BEGINNING_MS, now_ms)
-        seam += f"; listed times between them that have passed, and get no run: {passed}" if passed else ""
+        seam += f"; listed times in between that have passed and will not run: {passed}" if passed else ""
     replays = [_by_days(f"{project}/{change.job.name}", one, windows) for one in replays]
     notes = [f"{old_tick}, {new_tick}{_of_window(window)}{seam}", *(_of_replay(one, windows) for one in replays)]
     return ScheduleChangeView(last, first, window, replays, notes, last_data, first_data)
@@ -275,9 +275,9 @@ def _of_window(window: FirstWindowView | None) -> str:
 def _of_replay(ticks: TicksToReplayView, windows: DataWindows | None) -> str:
     number = "1 past run" if ticks.count == 1 else f"{ticks.count} past runs"
     if data := data_of(windows, milliseconds(ticks.first), milliseconds(ticks.last)):
-        number += f" with the data of {data.label}"
-    why = "the earlier start_date adds" if ticks.reason == "added" else "the job that it ran after has not ended"
-    return f"{why} {number}, which the schedule does not start; use `{ticks.command}`"
+        number += f" covering {data.label}"
+    why = "the earlier start_date adds" if ticks.reason == "added" else "its former upstream job has not finished"
+    return f"{why} {number}, which the schedule will not start; use `{ticks.command}`"
 
 
 def ticks_with_data(table: Table, project: str, name: str, terms: ScheduleTerms) -> int:

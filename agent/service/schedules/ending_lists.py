@@ -18,7 +18,7 @@ from agent.util.timestamps import milliseconds, moment, timestamp
 
 NOTICE_MS: Final = 60 * 86_400_000
 _OF_A_LIST: Final = "add later times and apply the job, or set schedule.final to true"
-_OF_A_DAG: Final = "apply the DAG again, which lists the next years of its timetable"
+_OF_A_DAG: Final = "apply the DAG again to extend its timetable"
 
 
 class EndingScheduleView(msgspec.Struct, frozen=True, kw_only=True):

@@ -44,5 +44,5 @@ def _newest_in_table(table: Table, project: str, name: str, now_ms: int) -> int 
 def take_over_notes(names: Sequence[str], after_ms: Mapping[str, int]) -> tuple[str, ...]:
     """Return a note about the jobs with `catch_up` that were taken over without a reported run."""
     unreported = listed([name for name in names if name not in after_ms], NAMED_MAX)
-    text = "past ticks get no runs, because the other scheduler has reported none; `prime backfill` runs them"
+    text = "past ticks will not run, because the other scheduler reported no runs; use `prime backfill` for them"
     return (f"{text}: {unreported}",) if unreported else ()

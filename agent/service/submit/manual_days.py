@@ -23,8 +23,8 @@ def notes_on_day(table: Table, key: JobKey, windows: DataWindows | None, at_ms: 
     command = _command_for_tick(table, key, windows, at_ms)
     if not job_links.downstreams(table, key):
         return (f"{uncounted}; `{command}` creates one that does",)
-    kept = f"after this manual run, the jobs that read {key[1]} keep their data of {day}"
-    return (f"{kept}; `{command} --downstream` loads it again for all of them",)
+    kept = f"after this manual run, the jobs downstream of {key[1]} keep their old data for {day}"
+    return (f"{kept}; `{command} --downstream` reloads it for all of them",)
 
 
 def _command_for_tick(table: Table, key: JobKey, windows: DataWindows, tick_ms: int) -> str:

@@ -50,7 +50,7 @@ class ManualState:
         """
         job = bundle.job.name
         if is_manual and _has_time_of_data(bundle) and await self._is_in_the_past(bundle, at_ms):
-            return Saving(f"a run with later data has saved it; to go back, use `prime job state {job} --set JSON`")
+            return Saving(f"a run for later data already saved it; to go back, use `prime job state {job} --set JSON`")
         followers = await self._followers_with_value(bundle)
         missing = [name for name in followers if (bundle.project, name) not in pipeline]
         if not missing:
@@ -60,10 +60,10 @@ class ManualState:
         is_stored = reaches_a_follower or self._writes_tables(bundle)
         if is_manual and not is_stored:
             return Saving(
-                why_not=f"{names} would miss its value; `prime job run {job} --downstream` passes it on and saves",
-                cure="name its tables in `writes`, and such a run saves the state",
+                why_not=f"{names} would miss its return value; use `prime job run {job} --downstream` to save it",
+                cure="list its tables in `writes` so that manual runs save the state",
             )
-        return Saving(notes=(f"this run saves the state of {job}, and {names} will never get its value",))
+        return Saving(notes=(f"this run saves the state of {job}, so {names} will never get its return value",))
 
     async def _is_in_the_past(self, bundle: Bundle, at_ms: int) -> bool:
         """Return whether a run's data ends before that of the run that last saved the state.

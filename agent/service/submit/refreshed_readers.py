@@ -49,7 +49,7 @@ class RefreshedReaders:
         try:
             return await self._notes(frozenset(json.loads(config[REFRESH])), config)
         except (BlobError, Refusal, ValueError) as error:
-            return [f"the readers of these models keep their data, and cannot be listed now: {error}"]
+            return [f"downstream jobs keep their existing data, and cannot be listed now: {error}"]
 
     async def _notes(self, ids: Collection[str], config: Mapping[str, str]) -> list[str]:
         """Return the notes for a refresh of some models."""
@@ -64,13 +64,13 @@ class RefreshedReaders:
         if not keeping:
             return []
         names = listed([self._name(key) for key in keeping], READERS_MAX)
-        notes = [f"these readers keep their data, except for days on which a model was out of date: {names}"]
+        notes = [f"these downstream jobs keep their data, except for days when a model was out of date: {names}"]
         for key in keeping[:READERS_MAX]:
             command = await self._refresh_below(key, refreshed)
             if command:
                 notes.append(f"to rebuild the incremental models of {self._name(key)} afterwards: {command}")
         if command := await self._backfill(keeping[:READERS_MAX]):
-            notes.append(f"to run them again afterwards: {command}")
+            notes.append(f"to rerun them afterwards: {command}")
         return notes
 
     async def _restated_by_refresh(self, config: Mapping[str, str]) -> set[str]:

@@ -49,7 +49,7 @@ async def selection_of(context: Context, project: str, blob: JobBlob, request: R
         return Selection({})
     if not (assets := dbt_models.assets_of(blob.job, blob.assets)):
         verb = "select" if request.select else "refresh"
-        text = f'the job {blob.job.name} has no models to {verb}; that needs the task dbt with MODELS: "true"'
+        text = f'the job {blob.job.name} has no models to {verb}; use the dbt task with MODELS: "true"'
         raise Refusal("no_models", text, 422)
     graph = await asyncio.to_thread(dbt_models.decode, await context.load(assets[LISTING]))
     if request.full_refresh:
@@ -60,7 +60,7 @@ async def selection_of(context: Context, project: str, blob: JobBlob, request: R
 def _with_refresh(project: str, graph: dbt_models.Graph, select: Sequence[str]) -> Selection:
     """Return the selection that refreshes some models with their children; without names, all."""
     if not all(model.kind for model in graph.models):
-        raise Refusal("no_models", "an earlier release has listed the job's models; apply the job again", 422)
+        raise Refusal("no_models", "the job's models were listed by an earlier release; apply the job again", 422)
     listing = Listing(project, graph)
     flow = listing.flow
     with_children = [f"{entry.removesuffix('+')}+" for entry in select]
@@ -76,7 +76,7 @@ def _with_refresh(project: str, graph: dbt_models.Graph, select: Sequence[str]) 
         config[SELECT] = _as_config(_resolved(project, graph, with_children))
     notes = [f"full refresh of {listed([model.name for model in refreshed], _NAMED_MAX) or 'no model'}"]
     if kept:
-        notes.append(f"models that prime never refreshes, and that keep their rows: {listed(kept, _NAMED_MAX)}")
+        notes.append(f"these models are never refreshed, and keep their rows: {listed(kept, _NAMED_MAX)}")
     notes += refresh_warnings(graph.models, (model.id for model in refreshed))
     return Selection(config, tuple(notes))
 
@@ -96,7 +96,7 @@ def refresh_config(ids: Iterable[str]) -> dict[str, str]:
     text = _as_config(sorted(set(ids)))
     if len(text) > CONFIG_BYTES_MAX:
         cure = "refresh them in parts, with `prime job run JOB --select MODEL --full-refresh`"
-        raise Refusal("too_large", f"the ids of the models to refresh exceed {CONFIG_BYTES_MAX} bytes; {cure}", 413)
+        raise Refusal("too_large", f"the IDs of the models to refresh exceed {CONFIG_BYTES_MAX} bytes; {cure}", 413)
     return {REFRESH: text}
 
 
@@ -138,7 +138,7 @@ def _resolved(project: str, graph: dbt_models.Graph, select: Sequence[str]) -> l
         name = entry.removeprefix("+").removesuffix("+")
         if name.lower() not in ids:
             unknown = not_found("unknown_model", "model", name, sorted(names)).message
-            other = f"expected [+]NAME[+], got {entry!r}; for other selectors of dbt, use --config 'ARGS=build -s ...'"
+            other = f"expected [+]NAME[+], got {entry!r}; for other dbt selectors, use --config 'ARGS=build -s ...'"
             raise Refusal("unknown_model", other if {*name} & {*":@*,+/"} else unknown, 422)
         chosen.update(f"{'+' * entry.startswith('+')}{one}{'+' * entry.endswith('+')}" for one in ids[name.lower()])
     return sorted(chosen)

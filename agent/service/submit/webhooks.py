@@ -74,8 +74,8 @@ class Webhooks:
         senders = (*SENDERS, signing(own)) if (own := trigger.webhook.signature) else SENDERS
         sender = next((sender for sender in senders if sender.proves(delivery, secret.encode())), None)
         if sender is not None and not sender.is_recent(delivery, self._context.now_ms() / 1000):
-            return f"the time that {sender.name} has signed is more than {SIGNED_AGE_MAX_S} s from the cluster's"
-        return sender or "the proof is wrong"
+            return f"the timestamp signed by {sender.name} is more than {SIGNED_AGE_MAX_S} s from cluster time"
+        return sender or "the secret or signature is wrong"
 
     async def _secret(self, project: str, namespace: str, name: str) -> str:
         """Return a secret, "" if there is none. It takes no thread of the renderer, which runs are waiting for."""

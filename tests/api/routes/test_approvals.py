@@ -233,7 +233,7 @@ async def test_p13_the_approver_is_told_of_a_load_that_was_repaired_behind_a_bui
         asked = await question(agent)
         await act(house, (await house.run("load"))["id"], "mark", **BAD)
         await house.repair(project="p", stale=True)
-        assert "has changed" in str((await agent.ok("POST", decision(asked), {"options": ["Approve"]}))["notes"])
+        assert "changed after" in str((await agent.ok("POST", decision(asked), {"options": ["Approve"]}))["notes"])
         await house.rest()
         assert not any("publish" in line for line in house.written)
         await agent.ok("POST", REPAIRS, {"project": "p", "stale": True})

@@ -37,7 +37,7 @@ async def test_a_plan_tells_what_the_action_then_does(tmp_path: Path) -> None:
         assert cancel["stops"] == [{"instance": "container", "agent": "agent-1"}]
         assert cancel["ends"] == {"after": "cancelled"}
         assert cancel["keeps"] == ["before"]
-        assert "has not ended" in (await plan(agent, run["id"], action="retry"))["refused"]
+        assert "has not finished" in (await plan(agent, run["id"], action="retry"))["refused"]
         mark = await plan(agent, run["id"], action="mark", state="failed")
         assert (mark["ends"], len(mark["stops"])) == ({"after": "failed"}, 1)
         assert (await agent.ok("GET", f"/api/v1/runs/{run['id']}"))["run"]["state"] == "running", "nothing was done"
@@ -49,7 +49,7 @@ async def test_a_plan_tells_what_the_action_then_does(tmp_path: Path) -> None:
         clear = await plan(agent, run["id"], action="clear", instances=["before"], downstream=True)
         assert clear["runs"] == ["before", "container", "after"]
         assert (await plan(agent, run["id"], action="mark"))["ends"] == {"container": "success", "after": "success"}
-        assert "has ended" in (await plan(agent, run["id"], action="cancel"))["refused"]
+        assert "already finished" in (await plan(agent, run["id"], action="cancel"))["refused"]
         done = await agent.ok("POST", f"/api/v1/runs/{run['id']}/retry")
         assert [one["name"] for one in done["run"]["instances"] if one["state"] in ("pending", "scheduled")] == retry[
             "runs"

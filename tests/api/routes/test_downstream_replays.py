@@ -104,8 +104,8 @@ async def test_a_plan_tells_what_would_be_waited_for_in_vain_and_what_is_left_ou
         plan, expected = await planned(agent, asked())
         assert len(expected) == 6
         by_hand, yearly, items = plan["notes"]
-        assert by_hand.startswith("by-hand is not run again")
-        assert yearly.startswith("yearly is not run again")
+        assert by_hand.startswith("by-hand will not be rerun")
+        assert yearly.startswith("yearly will not be rerun")
         assert re.match(r"items .*\brates\b.* 3$", items)
         plan, _expected = await planned(agent, asked(check_dependencies=False))
         assert len(plan["notes"]) == 2

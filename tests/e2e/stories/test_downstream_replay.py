@@ -49,7 +49,7 @@ def test_what_depends_on_a_job_runs_again_with_it(three: Cluster, tmp_path: Path
         plan = shop.json(*asked, "--dry-run")
         assert Counter(tick["job"] for tick in plan["ticks"] if tick["run"]) == dict.fromkeys(("orders", *BELOW), 4)
         assert plan["notes"] == [
-            "revenue would wait for ticks of rates that have not succeeded and are not run again: 1"
+            "revenue would wait for ticks of rates that have not succeeded and will not be rerun: 1"
         ]
         replay_id = shop.json(*asked)["replay"]["id"]
         until(lambda: "revenue" in done(DAYS[2]), "the third day comes to its revenue")

@@ -280,7 +280,7 @@ class CodeChanges:
         changed = [name for name, edit in others.items() if edit.difference and edit.change]
         if len(changed) <= 1:
             return await self.notes(others, reach)
-        return (f"the code of {listed(changed)} changed without a new revision; `prime job code` lists their old days",)
+        return (f"the code of {listed(changed)} changed without a new revision; see `prime job code` for old days",)
 
     def _readers(self, key: JobKey, reach: Reach) -> list[str]:
         table = self._table

@@ -222,4 +222,4 @@ def _bytes_of(files: Sequence[Source]) -> int:
 
 
 def _no_text(size: int, digest: str) -> str:
-    return f"(no text, or too large: {size} bytes, {digest[:8]})"
+    return f"(binary or too large: {size} bytes, {digest[:8]})"
