@@ -142,7 +142,7 @@ class Codec:
             raise FrameMalformed(f"{len(data)} bytes are too few: a header has {HEADER_BYTES}")
         magic, version, kind, lane, zero, cluster, generation, sender, epoch = _HEADER.unpack_from(data)
         if magic != MAGIC:
-            raise FrameMalformed("it is not a frame of prime")
+            raise FrameMalformed("it is not a prime frame")
         if version != VERSION:
             raise VersionUnknown(f"version {version}; this program uses version {VERSION}")
         alone = self._cluster == _NO_CLUSTER

@@ -33,7 +33,7 @@ def generations_in(store: SnapshotStore) -> list[Generation]:
         if complete:
             found.append(Generation(StoredFile(store, folder), complete))
     if not found:
-        expected = "expected a snapshot's file, or the value of the setting backup-to"
+        expected = "pass a snapshot file, or the location in the backup-to setting"
         raise RecoveryError(f"{store.url}: has no snapshots; {expected}")
     return found
 
@@ -56,9 +56,9 @@ def newest_sound(store: SnapshotStore, skipped: Callable[[str], None]) -> tuple[
         except SnapshotError as error:
             if _is_as_saved(file):
                 advice = "use the release that saved it, or name an older snapshot"
-                raise SnapshotError(f"{file}: is as it was saved, but cannot be read: {error}; {advice}") from error
+                raise SnapshotError(f"{file}: is intact, but cannot be read: {error}; {advice}") from error
             skipped(f"{file} is skipped: {error}")
-    raise SnapshotError(f"{generation.folder}: none of its snapshots is sound")
+    raise SnapshotError(f"{generation.folder}: has no valid snapshot")
 
 
 def _is_as_saved(file: StoredFile) -> bool:

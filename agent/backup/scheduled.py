@@ -191,7 +191,7 @@ class Backups:
         if reported.plan is None and self._plan is None:
             self.state = BackupState()
         elif reported.plan is None:
-            text = f"the leader, {self._replica.name_of(leader)}, makes no backups: give it --backup-to, or upgrade it"
+            text = f"the leader, {self._replica.name_of(leader)}, takes no backups; set its --backup-to, or upgrade it"
             self.state = BackupState(self._plan, self.state.last, Failure(Cause.SETTINGS, text))
         elif reported.is_from_store:
             self.state = reported
@@ -333,7 +333,7 @@ def _failure_of(error: Exception) -> Failure:
         return Failure(Cause.SNAPSHOT, f"the leader cannot create a snapshot: {error}")
     log.error("a snapshot cannot be created", exc_info=error)
     return Failure(
-        Cause.SNAPSHOT, f"the leader cannot create a snapshot: {type(error).__name__}; its log has the cause"
+        Cause.SNAPSHOT, f"the leader cannot create a snapshot: {type(error).__name__}; see its log for details"
     )
 
 

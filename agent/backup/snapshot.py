@@ -236,7 +236,7 @@ def _named_by_part(part: HistoryBatch) -> list[Root]:
     named: list[Root] = []
     for row in part.rows:
         if not row.sound:
-            raise HistoryError(f"the record of run {row.run_id} at {row.position} is damaged: check the disk")
+            raise HistoryError(f"the record of run {row.run_id} at {row.position} is damaged; check the disk")
         named += named_by_run(run_of(row.unpack()))
     return named
 
@@ -307,7 +307,7 @@ def read(pieces: Iterable[bytes]) -> Contents:
         else:
             end = form.decode(body, form.End)
             if end != form.End(blobs, len(lacking), runs):
-                raise SnapshotError("its content does not match the numbers at its end")
+                raise SnapshotError("its content does not match the counts in its trailer")
     assert header is not None, "records come with their header"
     table = _table(loader, header)
     absent = {digest for _kind, digest in named_by_rows(table.rows)} - named - set(lacking)

@@ -154,7 +154,7 @@ class Reader:
     def _begin(self) -> bool:
         head = bytes(self._buffer[: len(MAGIC)])
         if not MAGIC.startswith(head):
-            raise SnapshotError("it is not a snapshot of a cluster; create one with `prime cluster snapshot save FILE`")
+            raise SnapshotError("it is not a cluster snapshot; create one with `prime cluster snapshot save FILE`")
         self._begun = len(head) == len(MAGIC)
         if self._begun:
             self._drop(len(MAGIC))
@@ -223,5 +223,5 @@ def blob_of(body: bytes) -> tuple[str, bytes]:
     digest = body[:DIGEST_BYTES]
     data = body[DIGEST_BYTES:]
     if hashlib.sha256(data).digest() != digest:
-        raise SnapshotError(f"blob {digest.hex()}: its bytes do not match its name")
+        raise SnapshotError(f"blob {digest.hex()}: its content does not match its hash")
     return digest.hex(), data

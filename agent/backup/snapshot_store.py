@@ -69,7 +69,7 @@ class Tally:
     def must_equal(self, sent: Tally, url: str) -> None:
         """Raise SnapshotError unless the bytes that were read back are those that were sent."""
         if self.sha256 != sent.sha256:
-            sizes = f"{sent.size} bytes were written, and {self.size} other bytes were read back"
+            sizes = f"{sent.size} bytes were written, but {self.size} different bytes were read back"
             raise SnapshotError(f"{url}: {sizes}; check the store and the network")
 
 
@@ -287,7 +287,7 @@ class Upload:
 
     def _opened(self) -> Any:
         if self._ended:
-            raise BackupStoreAway(f"{self._store.url_of(self._path)}: its upload was given up")
+            raise BackupStoreAway(f"{self._store.url_of(self._path)}: its upload was abandoned")
         if self._file is None:
             self._file = self._store.begin_file(self._path)
         return self._file

@@ -275,9 +275,9 @@ class DivergenceMonitor:
         if sender.node != self._replica.leader or own in (None, request.digest):
             raise Refusal("not_so", "this agent's table is not known to differ at that index", 409)
         text = (
-            f"this agent's table differs from that of a majority at entry {request.index}: it has stopped, and does "
-            "not start with it again. The others have all that was accepted. Start an agent with an empty directory in "
-            "its place, and take this one out with `prime cluster leave`; keep its directory to look for the cause, "
+            f"this agent's table differs from the majority's at entry {request.index}, so it has stopped and will "
+            "not restart with it. The other agents have all accepted data. Start an agent with an empty directory in "
+            "its place, and remove this one with `prime cluster leave`; keep its directory for investigation, "
             "and move keep/ from there to the new one"
         )
         log.error("this agent's table differs from that of a majority", extra={"index": request.index})

@@ -61,7 +61,7 @@ def renewed(data_dir: Path) -> Iterator[int]:
             check(data_dir, ephemeral=True)
             epoch = _renew(data_dir)
         except BlockingIOError as error:
-            raise ConfigError(f"{data_dir}: another agent uses it; give each agent its own --data-dir") from error
+            raise ConfigError(f"{data_dir}: is in use by another agent; give each agent its own --data-dir") from error
         except (OSError, ValueError) as error:
             raise ConfigError(f"{data_dir}: cannot be prepared: {error}; use an empty directory") from error
         yield epoch

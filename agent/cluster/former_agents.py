@@ -30,8 +30,8 @@ def why_not_stopped(saved: SavedCluster, current: Iterable[Agent] = ()) -> str |
     """
     if saved.alone and saved.runs:
         return (
-            f"the agent {saved.agents[0].id} was the only one when this was saved, so no lease ends its work. That "
-            f"work may still run, and {saved.runs} unfinished runs would run twice. Stop the agent and its work, then "
+            f"the agent {saved.agents[0].id} was the only agent in the snapshot, so no lease stops its tasks. They "
+            f"may still be running, and {saved.runs} unfinished runs would run twice. Stop it and its tasks, then "
             "confirm that with --assume-stopped"
         )
     with ThreadPoolExecutor(THREADS, thread_name_prefix="former-agents") as threads:
@@ -42,8 +42,8 @@ def why_not_stopped(saved: SavedCluster, current: Iterable[Agent] = ()) -> str |
     if not live:
         return None
     return (
-        f"saved agents still respond: {listed([f'{name} at {address}' for name, address in live.items()])}. "
-        "Both clusters would run every schedule. Stop its agents for good. If other programs have these addresses "
+        f"original agents still respond: {listed([f'{name} at {address}' for name, address in live.items()])}. "
+        "Both clusters would run every schedule. Stop those agents for good. If other programs use these addresses "
         "now, confirm that with --assume-stopped"
     )
 

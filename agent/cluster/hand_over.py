@@ -24,7 +24,7 @@ AGAIN_MAX_S: Final = 16.0
 QUICK_S: Final = 0.5  # a response waits so long for the end of a copy
 ASK_S: Final = 3.0
 FULL: Final = "{} has a full disk or no slots, so it may lack data that the other voters have"
-OLDER: Final = "{} has an older release, so it is unknown whether the remaining agents have all data"
+OLDER: Final = "{} runs an older release, so prime cannot check that the remaining agents have all data"
 
 
 class AskHandOver(Request, frozen=True):
@@ -95,13 +95,13 @@ class HandOver:
         except Refusal as refusal:
             if refusal.code == "unknown_question":
                 return Progress(warnings=(OLDER.format(name),))
-            return Progress((f"a response of {name}",))
+            return Progress((f"a response from {name}",))
 
     async def _lead(self, _sender: Sender, request: AskHandOver) -> Progress:
         replica = self._replica
         node = request.node
         if not replica.leads:
-            return Progress(("a response of a leader",))
+            return Progress(("a response from the leader",))
         notice, view = self._membership.give_notice(node)
         lost = {row.node for row in replica.table.rows.agents.values() if row.lost}
         live = {one: agent for one, agent in view.agents.items() if agent.reachable and one not in lost}
@@ -109,9 +109,9 @@ class HandOver:
             return Progress()
         if node in view.voters and (new := [one for one in replacements(view) if one.node in live and one.has_room]):
             names = [replica.name_of(one.node) + ("" if one.complete else " (still fetching data)") for one in new]
-            return Progress((f"a vote for {listed(names)}",))
+            return Progress((f"{listed(names)} to be promoted to voter",))
         if view.joint or next_step(view) is not None:
-            return Progress(("the end of a change of the leader or the voters",))
+            return Progress(("a leader or voter change to finish",))
         notice.index = notice.index or replica.applied_index  # later data does not rely on a replaced voter
         remaining = tuple(sorted(one for one in view.voters & live.keys() if not live[one].leaving))
         able = [one for one in remaining if live[one].has_room] or remaining
@@ -167,7 +167,7 @@ class HandOver:
             await asyncio.wait((replica.changed(),), timeout=AGAIN_S)
         index = replica.applied_index
         if len(replica.table.rows.agents) > 1:
-            self._fetching = "the outputs and files of runs"
+            self._fetching = "run outputs and files"
             await self._fetch_blobs()
             self._fetching = "large values"
             await self._values.fetch_all()

@@ -217,7 +217,7 @@ class LogReceiver:
             if found is not None and held == request.segments:
                 return LogHeld()
             if held != ():  # of a pod before its adoption, or of the same attempt's number after a restore
-                raise Refusal("not_held", "it has other output of this attempt", 409)
+                raise Refusal("not_held", "it has different output for this attempt", 409)
             folder = await asyncio.to_thread(self._new_folder)
             try:
                 for number, size in request.segments:

@@ -165,13 +165,13 @@ class MembershipController:
         while driver.node.leader != to:
             leader_changed = self._replica.leader_changed()
             if loop_time() > until_s:
-                text = "it has not become the leader: it is unreachable, or has not kept up with the log"
+                text = "it did not become the leader, because it is unreachable or behind on the log"
                 raise Refusal("not_transferred", text, 409)
             await asyncio.wait((leader_changed,), timeout=LOOK_S)
 
     async def _serve_transfer(self, _sender: Sender, request: AskTransfer) -> Transferring:
         if not self._replica.leads:
-            raise Refusal("no_leader", "another agent leads, or none", 503, retry_after_s=1)
+            raise Refusal("no_leader", "this agent is not the leader", 503, retry_after_s=1)
         self._replica.driver.transfer(request.to)
         return Transferring()
 
@@ -226,7 +226,7 @@ class MembershipController:
     def _seen(self) -> MemberContacts:
         """Return this leader's view. Raises Refusal if this agent does not lead."""
         if not self._replica.leads:
-            raise Refusal("no_leader", "another agent leads, or none", 503)
+            raise Refusal("no_leader", "this agent is not the leader", 503)
         now_s = loop_time()
         status = self._replica.driver.status()
         contacts = [

@@ -76,7 +76,7 @@ def open_link(config: AgentConfig, identity: Identity) -> Link:
     try:
         transport = Transport(_envelope(identity), curve, peers.on_frames, bind=config.bind)
     except BindFailed as error:
-        raise ConfigError(f"--bind {config.bind}: {error}; is another agent running here? Give another port") from error
+        raise ConfigError(f"--bind {config.bind}: {error}; choose another port, or stop the other agent") from error
     peers.transport = transport
     return Link(ring, peers, calls, transport, config.advertise or transport.address)
 

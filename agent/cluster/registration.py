@@ -79,7 +79,7 @@ class AgentRegistration:
         if row is None or not self._is_current(row):
             return "this agent is not registered in the cluster yet"
         return (
-            "the cluster counts this agent as lost; it ends its remaining work and then returns" if row.lost else None
+            "the cluster considers this agent lost; it will stop its remaining tasks and rejoin" if row.lost else None
         )
 
     async def run_forever(self) -> None:

@@ -148,7 +148,7 @@ def serve_history(replica: Replica, calls: Calls) -> None:
 
     async def respond(_sender: Sender, request: QueryHistory) -> QueryResult:
         if request.method not in REMOTE or request.arguments.keys() - _types(request.method).keys():
-            raise Refusal("unknown_question", f"its release has no such query as {request.method}", 501)
+            raise Refusal("unknown_question", f"its release does not support the query {request.method}", 501)
         if not await replica.wait_applied(request.index, CATCH_UP_S) or replica.history.missing:
             raise Refusal("history_incomplete", "it is still copying finished runs", 503)
         await replica.history_settled()
@@ -173,4 +173,4 @@ def _types(method: str) -> dict[str, Any]:
 
 
 def _unavailable(why: str) -> HistoryError:
-    return HistoryError(f"this ephemeral agent reads finished runs from durable agents, and none responds ({why})")
+    return HistoryError(f"this ephemeral agent reads finished runs from durable agents, but none responded ({why})")

@@ -24,7 +24,7 @@ COMMAND: Final = "command"
 DIRECTORY: Final = "directory"
 _SCOPE: Final = re.compile(r"[^/]+(/[^/]+)?")
 _SHAPE: Final = 'expected {file = "PATH"}, {env = "VARIABLE"} or {command = ["PROGRAM", "ARGUMENT"]}'
-_NAME_SHAPE: Final = "letters, digits and '_', no digit first"
+_NAME_SHAPE: Final = "letters, digits and '_', not starting with a digit"
 _ALL_SHAPE: Final = 'expected {directory = "PATH"}, whose files are the secrets'
 
 
@@ -67,7 +67,7 @@ def read_sources(path: Path) -> Sources:
 def _source(name: str, entry: Any) -> SecretSource | str:
     """Return the source of a secret, or what is wrong with it."""
     if name != ALL and not SECRET_NAME.fullmatch(name):
-        return f"is not the name of a secret: expected {_NAME_SHAPE}"
+        return f"is not a valid secret name: expected {_NAME_SHAPE}"
     kinds = (DIRECTORY,) if name == ALL else (FILE, VARIABLE, COMMAND)
     shape = _ALL_SHAPE if name == ALL else _SHAPE
     if not isinstance(entry, dict) or len(entry) != 1:
@@ -105,12 +105,12 @@ def sources_of(sources: Sources, scope: str) -> tuple[dict[str, SecretSource], l
     for file, is_file in files.items():
         if not is_file:
             if not any(path.is_relative_to(file) for path in named):
-                left_out.append(f"{file} is left out: it is not a file; give each of its secrets a source")
+                left_out.append(f"{file} was skipped: it is not a file; give each of its secrets a source")
         elif SECRET_NAME.fullmatch(file.name):
             found[file.name] = SecretSource(FILE, (str(file),))
         elif file not in named:
             source = f"{_as_name(file.name)} = {{{FILE} = {json.dumps(str(file), ensure_ascii=False)}}}"
-            left_out.append(f"{file} is left out: a secret's name has only {_NAME_SHAPE}; add {source}")
+            left_out.append(f"{file} was skipped: secret names allow only {_NAME_SHAPE}; add {source}")
     return found | own, left_out
 
 

@@ -385,7 +385,7 @@ class AgentConfig:
         yield from self._backup_faults()
         if bool(self.tls_cert) != bool(self.tls_key):
             name, other = ("tls_cert", "tls_key") if self.tls_cert else ("tls_key", "tls_cert")
-            yield Fault((name, other), f"needs {SETTINGS[other].flag} too: a certificate and its key go together")
+            yield Fault((name, other), f"needs {SETTINGS[other].flag} too: TLS requires a certificate and its key")
         if self.http_connections < 1:
             yield Fault(("http_connections",), "expected a number above 0")
         if self.http_rate < 0:
@@ -395,9 +395,9 @@ class AgentConfig:
         if self.task_memory_bytes and not 2**20 <= self.task_memory_bytes <= 2**50:
             yield Fault(("task_memory_bytes",), "expected a size from 1Mi to 1Pi, such as 28Gi, or 0 for no limit")
         if not 0 <= self.task_nice <= 19:
-            yield Fault(("task_nice",), "expected a number from 0, the agent's own priority, to 19, the lowest")
+            yield Fault(("task_nice",), "expected a number from 0 (the agent's own priority) to 19 (the lowest)")
         if not all(map(_VARIABLE.fullmatch, self.task_environment)):
-            yield Fault(("task_environment",), "expected names of variables without values, such as PATH or UV_*")
+            yield Fault(("task_environment",), "expected variable names without values, such as PATH or UV_*")
         for setting in SETTINGS.values():
             if setting.kind.choices and getattr(self, setting.field) not in setting.kind.choices:
                 *others, last = setting.kind.choices
@@ -421,7 +421,7 @@ class AgentConfig:
 
     def _backup_faults(self) -> Iterator[Fault]:
         if self.backup_every_s < 1:
-            yield Fault(("backup_every_s",), "expected a time of 1s or more, such as 6h")
+            yield Fault(("backup_every_s",), "expected a duration of at least 1s, such as 6h")
         if not 1 <= self.backup_keep <= BACKUP_KEEP_MAX:
             yield Fault(("backup_keep",), f"expected a number from 1 to {BACKUP_KEEP_MAX}")
         folder = self.backup_folder
@@ -431,7 +431,7 @@ class AgentConfig:
         if not folder.is_absolute():
             yield Fault(("backup_to",), f"expected an absolute path, or a URL such as {BACKUP_EXAMPLE}")
         elif Path(os.path.realpath(key_folder)).is_relative_to(os.path.realpath(folder)):
-            reason = f"contains {key_folder} with the key of the secrets; give the backups a folder of their own"
+            reason = f"contains {key_folder}, which holds the secret key; use a separate folder for backups"
             yield Fault(("backup_to",), reason)
 
     def _notification_faults(self) -> Iterator[Fault]:
@@ -452,28 +452,28 @@ class AgentConfig:
         if bind is not None and not is_loopback(bind[0]) and not self.cluster_key:  # P8
             yield Fault(
                 ("bind", "cluster_key"),
-                "an address that other hosts can reach needs a cluster key: create one with `prime cluster key new "
-                "--out FILE`, copy it to all hosts and give it as --cluster-key FILE",
+                "an address that other hosts can reach needs a cluster key; create one with `prime cluster key new "
+                "--out FILE`, copy it to all hosts and pass it as --cluster-key FILE",
             )
         if self.join and not self.cluster_key:
             yield Fault(
                 ("join", "cluster_key"), "needs --cluster-key FILE, the same key on all agents: `prime cluster key new`"
             )
         if bind is not None and bind[0] in WILDCARDS and not self.advertise:
-            yield Fault(("bind", "advertise"), "needs --advertise HOST:PORT too, by which other agents reach this one")
+            yield Fault(("bind", "advertise"), "needs --advertise HOST:PORT too, so other agents can reach this one")
         if not 1 <= self.lease_ttl_s <= 86400:
-            yield Fault(("lease_ttl_s",), "expected a time from 1s to 24h")
+            yield Fault(("lease_ttl_s",), "expected a duration from 1s to 24h")
         if not election_time.DEFAULT_S <= self.election_time_s <= election_time.MAX_S:
-            yield Fault(("election_time_s",), "expected a time from 300ms to 5s")
+            yield Fault(("election_time_s",), "expected a duration from 300ms to 5s")
         elif self.lease_ttl_s < (least_s := election_time.shortest_lease_s(self.election_time_s)):
-            reason = f"needs --lease-ttl {least_s:g}s or more, or a lease could end during an election"
+            reason = f"needs --lease-ttl {least_s:g}s or more, or a lease could expire during an election"
             yield Fault(("election_time_s", "lease_ttl_s"), reason)
         if self.bootstrap_expect < 0 or (self.bootstrap_expect > 1 and not self.join):
             yield Fault(("bootstrap_expect", "join"), "needs --join, the addresses of all agents")
         if self.ephemeral and not self.join:
             yield Fault(("ephemeral", "join"), "needs --join, the addresses of agents that are not ephemeral")
         if self.ephemeral and self.bootstrap_expect:
-            yield Fault(("ephemeral", "bootstrap_expect"), "cannot found a cluster; set --bootstrap-expect 0")
+            yield Fault(("ephemeral", "bootstrap_expect"), "cannot bootstrap a cluster; set --bootstrap-expect 0")
 
     @property
     def all_labels(self) -> dict[str, str]:

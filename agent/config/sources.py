@@ -216,7 +216,7 @@ def read_toml(path: Path) -> tuple[dict[str, Any], str]:
             data = file.read(FILE_BYTES_MAX + 1)
         text = data.decode("utf-8-sig")  # Windows' editors begin a file with a byte order mark
         if len(data) > FILE_BYTES_MAX:
-            raise TomlError(str(path), f"has more than {FILE_BYTES_MAX} bytes; is it the right file?")
+            raise TomlError(str(path), f"is larger than {FILE_BYTES_MAX} bytes; is it the right file?")
         if "\0" in text:  # UTF-16
             raise TomlError(str(path), _NOT_UTF8)
         if "\n" not in text:
@@ -231,7 +231,7 @@ def read_toml(path: Path) -> tuple[dict[str, Any], str]:
         place = re.search(r" \(at line (\d+), column \d+\)$", str(error))
         line = int(place[1]) if place else text.count("\n") + 1
         reason = f"{str(error)[: place.start()] if place else error}{likely_cause(text, line, is_yaml=False)}"
-        raise TomlError(f"{path}:{line}", f"is not TOML: {reason}") from error
+        raise TomlError(f"{path}:{line}", f"is not valid TOML: {reason}") from error
 
 
 def _read(path: Path) -> tuple[dict[str, GivenText] | None, list[InvalidSetting]]:
@@ -248,7 +248,7 @@ def _read(path: Path) -> tuple[dict[str, GivenText] | None, list[InvalidSetting]
         setting = BY_KEY.get(key)
         given = text_of(value)
         if setting is None:
-            section = "; the file has no sections" if isinstance(value, dict) else ""
+            section = "; this file does not use sections" if isinstance(value, dict) else ""
             errors.append(
                 InvalidSetting(
                     where, f"there is no such setting{section}{nearest(key.replace('_', '-'), BY_KEY)}", line

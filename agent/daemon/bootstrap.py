@@ -46,7 +46,7 @@ async def enter(config: AgentConfig, stack: AsyncExitStack) -> BootstrapResult:
     identity = load_identity(data)
     listener = Listener.open(config.http, "--http", certificate(config), config.http_connections)
     stack.push_async_callback(listener.close)
-    waits = "this agent waits for its cluster; its log lists the agents that do not respond"
+    waits = "this agent is waiting for its cluster; see its log for the unresponsive agents"
     await listener.show(build_waiting_app(lambda: waits))
     _write_note(data, identity, listener)
     link = open_link(config, identity)

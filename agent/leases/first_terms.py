@@ -48,7 +48,7 @@ async def refuse_short_terms(replica: Replica) -> None:
     await replica.caught_up()
     if (ttl_s := replica.table.rows.leases.terms.ttl_ms / 1000) < least_s:
         raise ConfigError(
-            f"--election-time {replica.election_s:g}s needs leases of {least_s:g} s or more, and this cluster's last "
+            f"--election-time {replica.election_s:g}s needs a lease TTL of {least_s:g} s or more, but the cluster's is "
             f"{ttl_s:g} s. Lower the setting, or first run `prime cluster leases --ttl {least_s:g}`"
         )
 

@@ -349,7 +349,7 @@ class Leases:
                     return Declared(applied.index)
                 break  # it has returned with another epoch
             await asyncio.sleep(RETRY_S)
-        text = f"agent {agent} responds, so its work may still run; stop its host, or drain the agent instead"
+        text = f"agent {agent} is responding, so its tasks may be running; stop its host, or drain the agent instead"
         raise Refusal("agent_responds", text, 409)
 
     def _current(self) -> Lessor | None:
@@ -388,7 +388,7 @@ class Leases:
 
 
 def _no_leader() -> Refusal:
-    return Refusal("no_leader", "another agent leads, or none", 503, retry_after_s=1)
+    return Refusal("no_leader", "this agent is not the leader", 503, retry_after_s=1)
 
 
 def _ends_with_lease(instance: Instance, attempt: Attempt, epoch: int) -> bool:

@@ -35,7 +35,7 @@ def data(settings: LoadedSettings) -> Iterator[Finding]:
     folder = config.data_dir
     existing = nearest_existing(config.data_dir)
     if _is_of_another_user(folder):
-        text = f"belongs to user {folder.stat().st_uid}; run this check as that user, whose rights and limits differ"
+        text = f"belongs to user {folder.stat().st_uid}; run this check as that user, whose access and limits differ"
         yield Finding(where, f"{folder} {text}", Level.NOTE)
     if why := unwritable(folder):
         yield Finding(where, why)
@@ -57,7 +57,7 @@ def data(settings: LoadedSettings) -> Iterator[Finding]:
     if why := shortage(existing):
         yield Finding(where, f"the agent would get no work: {why}; free some space")
     elif size < kept:
-        text = f"its disk has {size / _GIB:.1f} GiB, and the agent keeps up to {kept / _GIB:.1f} GiB"
+        text = f"its disk has {size / _GIB:.1f} GiB, but the agent may store up to {kept / _GIB:.1f} GiB"
         yield Finding(where, f"{text}; lower --log-max and --history-max", Level.NOTE)
 
 
@@ -89,9 +89,9 @@ def keys(settings: LoadedSettings) -> Iterator[Finding]:
         left = found.good_until - datetime.now(UTC)
         when = f"{found.good_until:%Y-%m-%d %H:%M} UTC"
         if left <= timedelta():
-            yield Finding(settings.where("tls_cert"), f"expired on {when}, so clients refuse it; renew it")
+            yield Finding(settings.where("tls_cert"), f"expired on {when}, so clients reject it; renew it")
         elif left < EXPIRY_NOTICE:
-            yield Finding(settings.where("tls_cert"), f"expires on {when}; renew it before", Level.NOTE)
+            yield Finding(settings.where("tls_cert"), f"expires on {when}; renew it before then", Level.NOTE)
     if config.secret_key and not (key := Path(config.secret_key)).exists() and (why := unwritable(key.parent)):
         yield Finding(settings.where("secret_key"), f"the key cannot be created: {why}")
     if _is_of_another_user(config.data_dir):

@@ -38,5 +38,5 @@ def unwritable(folder: Path) -> str:
     if os.statvfs(existing).f_flag & os.ST_RDONLY:
         return f"{existing} is read-only; choose another path, or allow writing (systemd: ReadWritePaths=)"
     if not os.access(existing, os.W_OK | os.X_OK):
-        return f"user {os.geteuid()} may not write to {existing}; run as root: install -d -o {os.geteuid()} {folder}"
+        return f"user {os.geteuid()} cannot write to {existing}; run as root: install -d -o {os.geteuid()} {folder}"
     return ""

@@ -28,8 +28,8 @@ THREADS: Final = 100
 THREADS_PER_SLOT: Final = 4
 _IS_LINUX: Final = sys.platform == "linux"
 _UNLIMITED: Final = {
-    "RLIMIT_FSIZE": ("the agent cannot write larger files than {} bytes", "-f", "LimitFSIZE"),
-    "RLIMIT_CPU": ("the agent is killed after {} seconds of processor time", "-t", "LimitCPU"),
+    "RLIMIT_FSIZE": ("the agent cannot write files larger than {} bytes", "-f", "LimitFSIZE"),
+    "RLIMIT_CPU": ("the agent is killed after {} seconds of CPU time", "-t", "LimitCPU"),
 }
 """Limits that an agent reaches sooner or later: the effect, and the names for ulimit and systemd."""
 
@@ -53,13 +53,13 @@ def limits(config: AgentConfig) -> Iterator[Finding]:
     needed = FILES + FILES_PER_SLOT * slots
     raise_it = "raise the limit (ulimit -n; systemd: LimitNOFILE=)"
     if files - connections < needed:
-        text = f"{files} open files leave {files - connections} beside HTTP, and {slots} slots need about {needed}"
+        text = f"HTTP leaves {files - connections} of {files} open files, but {slots} slots need about {needed}"
         yield Finding("RLIMIT_NOFILE", f"{text}; {raise_it} or lower --slots")
     elif connections < config.http_connections:
         text = f"{files} open files allow only {connections} of {config.http_connections} HTTP connections"
         yield Finding("RLIMIT_NOFILE", f"{text}; for more, {raise_it}", Level.NOTE)
     if config.join and (agents := agents_allowed(slots)) < AGENTS_MAX:
-        text = f"the hard limit of open files allows a cluster of {agents} agents"
+        text = f"the hard limit on open files allows a cluster of {agents} agents"
         yield Finding("RLIMIT_NOFILE", f"{text}; for more, raise it (ulimit -Hn; systemd: LimitNOFILE=)", Level.NOTE)
     processes = {str(file): (limit, "systemd: TasksMax=") for file, limit in process_limits().items()}
     if os.geteuid() != 0 or config.run_as:  # it does not hold for root
@@ -67,7 +67,7 @@ def limits(config: AgentConfig) -> Iterator[Finding]:
     needed = THREADS + THREADS_PER_SLOT * slots
     for where, (limit, how) in processes.items():
         if limit != resource.RLIM_INFINITY and limit < needed:
-            text = f"{limit} processes and threads are allowed, and {slots} slots need about {needed}"
+            text = f"{limit} processes and threads are allowed, but {slots} slots need about {needed}"
             yield Finding(where, f"{text}; raise the limit ({how}) or lower --slots")
     for name, (effect, option, key) in _UNLIMITED.items():
         if (limit := resource.getrlimit(getattr(resource, name))[0]) != resource.RLIM_INFINITY:
@@ -93,7 +93,7 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
     if config.python_cache and (why := unwritable(Path(config.python_cache))):
         yield Finding(settings.where("python_cache"), f"Python tasks would have no cache: {why}")
     if config.keep_dir and (why := unwritable(Path(config.keep_dir))):
-        yield Finding(settings.where("keep_dir"), f"no folder of airflow.keep can be made: {why}")
+        yield Finding(settings.where("keep_dir"), f"airflow.keep folders cannot be created: {why}")
     if config.run_as:
         yield from _task_user(settings)
     if exposed := exposed_keys(config):

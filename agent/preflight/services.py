@@ -66,7 +66,7 @@ def database(settings: LoadedSettings) -> Iterator[Finding]:
     try:
         Mirror(settings.config.database, run_of).check()
     except MirrorError as error:
-        yield Finding(settings.where("database"), f"{error}; check the URL and the rights: docs/reference/storage.md")
+        yield Finding(settings.where("database"), f"{error}; check the URL and permissions: docs/reference/storage.md")
 
 
 def archive(settings: LoadedSettings) -> Iterator[Finding]:
@@ -84,8 +84,8 @@ def backups(settings: LoadedSettings, *, connect: bool) -> Iterator[Finding]:
     where = settings.where("backup_to")
     folder = config.backup_folder
     if folder is not None and folder.exists() and _disk_of(folder) == _disk_of(config.data_dir):
-        text = "a failure of that disk loses both, and backups can fill it; mount another disk there, or use a bucket"
-        yield Finding(where, f"{folder} is on the disk of the data directory; {text}")
+        text = "a disk failure would lose both, and backups can fill it; mount another disk there, or use a bucket"
+        yield Finding(where, f"{folder} is on the same disk as the data directory; {text}")
     if not connect:
         return
     try:

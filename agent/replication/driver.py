@@ -319,7 +319,7 @@ class Driver:
         elif self.node.role is Role.LEADER:
             self._propose()
         elif self.node.leader != NONE:
-            other = Refusal("no_leader", "another agent leads; send the request to that one", 503, retry_after_s=1)
+            other = Refusal("no_leader", "another agent is the leader; send the request there", 503, retry_after_s=1)
             self._proposals.refuse_queued(other)
 
     def _propose(self) -> None:

@@ -59,7 +59,7 @@ class Proposals:
     def add(self, data: bytes, future: asyncio.Future[Any], tick: int, term: int | None = None) -> None:
         """Queue a proposal, or refuse it at once if there are too many."""
         if len(self) >= PROPOSALS_MAX:
-            text = "too many requests wait for the log; try again"
+            text = "too many requests are waiting for the log; try again"
             future.set_exception(Refusal("overloaded", text, 429, retry_after_s=1))
         else:
             self._queue.append(Queued(data, future, tick + LEADER_WAIT_TICKS, term))
@@ -70,7 +70,7 @@ class Proposals:
         while self._queue and len(batch) < BATCH_MAX:
             queued = self._queue.popleft()
             if queued.term not in (None, term):
-                text = "this agent now leads another term"
+                text = "this agent was re-elected in a new term"
                 fail(queued.future, Refusal("no_leader", text, 503, retry_after_s=1))
             elif not queued.future.done():
                 batch.append(queued)
@@ -227,4 +227,4 @@ def fail(future: asyncio.Future[Any], error: Exception) -> None:
 
 
 def _outcome_unknown() -> Refusal:
-    return Refusal("outcome_unknown", "no majority has confirmed it in time; repeat the request with the same key", 504)
+    return Refusal("outcome_unknown", "no majority confirmed it in time; repeat the request with the same key", 504)

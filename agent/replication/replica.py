@@ -120,7 +120,7 @@ class Replica:
         """
         # An agent that joins has no snapshot yet.
         self.table = Table.load(durable.read_snapshot()) if durable.snapshot_meta().index else Table()
-        _check_level(self.table, "the table of this agent")
+        _check_level(self.table, "this agent's table")
         self.history = history
         self.election_s = election_s
         self._note_election_times()
@@ -358,7 +358,7 @@ class Replica:
         It is valid in that term only, and proposed once. A later leader may know more. Raises Refusal as `propose`.
         """
         if not self.leads or self.term != term:
-            raise Refusal("no_leader", "this agent no longer leads", 503, retry_after_s=1)
+            raise Refusal("no_leader", "this agent is no longer the leader", 503, retry_after_s=1)
         return await self.propose_locally(codec.encode(command), term=term)
 
     async def propose_locally(self, data: bytes, *, term: int | None = None) -> Applied:
@@ -384,7 +384,7 @@ class Replica:
         """
         until_s = loop_time() + LEADER_S
         if self._waiting_for_clock >= PROPOSALS_MAX:  # P12
-            raise Refusal("overloaded", "too many requests wait for a leader; try again", 429, retry_after_s=1)
+            raise Refusal("overloaded", "too many requests are waiting for a leader; try again", 429, retry_after_s=1)
         self._waiting_for_clock += 1
         try:
             while not (self.leads and self.clock.term == self.term):
@@ -392,7 +392,7 @@ class Replica:
                 if self.driver.failure is not None:
                     raise self.driver.failure
                 if self.driver.node.leader not in (NONE, self.driver.node.id) or loop_time() > until_s:
-                    raise Refusal("no_leader", "another agent leads, or there is no leader", 503, retry_after_s=1)
+                    raise Refusal("no_leader", "this agent is not the leader", 503, retry_after_s=1)
                 await asyncio.wait(waits, timeout=RETRY_S, return_when=asyncio.FIRST_COMPLETED)
         finally:
             self._waiting_for_clock -= 1
@@ -414,7 +414,7 @@ class Replica:
         rows = self.table.rows
         if level > rows.level:
             older = ", ".join(f"{agent.id} ({agent.version})" for agent in rows.agents.values() if agent.level < level)
-            text = f"{what} needs feature level {level}, and the cluster has {rows.level}: upgrade {older}"
+            text = f"{what} needs feature level {level}, but the cluster is at {rows.level}; upgrade {older}"
             raise Refusal("feature_level", f"{text}, or remove agents that will not return", 409)
 
     def _refuse_unknown(self, data: bytes) -> None:
@@ -621,5 +621,5 @@ def _check_level(table: Table, where: str) -> None:
 def _too_old(level: int, where: str) -> str:
     return (
         f"{where} needs feature level {level}, and this release supports {levels.NEWEST}. It was not applied "
-        "and nothing is lost. Start this agent with the release of the other agents"
+        "and nothing is lost. Start this agent with the same release as the others"
     )

@@ -118,7 +118,7 @@ class Keyring:
         if not (filed & {*self.ids, *shared} or (keep and filed.issuperset(keep))):
             raise KeyFileError(
                 f"expected one of the keys in use ({', '.join(self.ids)}), got only {', '.join(other.filed)}: is this "
-                "another cluster's file? Put the old keys behind the new one, or copy the file of another agent"
+                "another cluster's file? Put the old keys after the new one, or copy another agent's file"
             )
         kept = {
             key_id: cipher
@@ -146,8 +146,8 @@ class Keyring:
         """
         if self._sealing is None:
             text = (
-                "no other agent has a key of this agent's key file and could read the secret: copy the key file "
-                "(secret.key) of another agent to this one, or send the request to another agent"
+                "no other agent shares a key with this one, so none could read the secret; copy the key file "
+                "(secret.key) from another agent to this one, or send the request to another agent"
             )
             raise Refusal("unavailable", text, 503, retry_after_s=5)
         sealing = bytes.fromhex(self._sealing)
@@ -189,7 +189,7 @@ def _key_id(key: bytes) -> bytes:
 def key_file_text(path: Path) -> str:
     """Return the text of the key file. Raises KeyFileError."""
     missing = ". Restore it from a copy; without it the stored secrets cannot be read"
-    return read(path, "put a new key in", missing)[0]
+    return read(path, "add a new key", missing)[0]
 
 
 def derived_key(cluster_key: bytes, cluster: str) -> str:

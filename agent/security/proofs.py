@@ -86,9 +86,9 @@ def check(proof: str, keys: Sequence[PyJWK], issuer: str, audience: str) -> dict
         except jwt.InvalidSignatureError:
             continue
         except jwt.ExpiredSignatureError:
-            raise ProofError("it has expired; get a new one, or check the clocks of provider and agent") from None
+            raise ProofError("it has expired; get a new one, or check the provider's and agent's clocks") from None
         except jwt.ImmatureSignatureError:
-            raise ProofError("it is not valid yet; check the clocks of provider and agent") from None
+            raise ProofError("it is not valid yet; check the provider's and agent's clocks") from None
         except jwt.InvalidIssuerError:
             raise ProofError(f"expected the issuer {issuer!r}, got {shown(addressing(proof)[0])}") from None
         except jwt.InvalidAudienceError:
@@ -96,9 +96,9 @@ def check(proof: str, keys: Sequence[PyJWK], issuer: str, audience: str) -> dict
         except (jwt.PyJWTError, TypeError, OverflowError) as error:  # PyJWT 2.10 lets the last two through
             raise ProofError(str(error)) from None
         if not claims["sub"]:
-            raise ProofError("its claim `sub` is empty")
+            raise ProofError("its `sub` claim is empty")
         return claims
-    raise UnknownKey(f"it is not signed with a key of {issuer}; a new key is known within a minute")
+    raise UnknownKey(f"it is not signed with a known key of {issuer}; if the key is new, retry in a minute")
 
 
 def _unchecked(proof: str) -> dict[str, Any]:

@@ -215,7 +215,7 @@ class Provider:
         except msgspec.ValidationError as error:
             raise ProviderError(f"{url} is not a discovery document: {error}") from None
         if found.issuer != self._url:
-            raise ProviderError(f"it calls itself {shown(found.issuer)}; `url` in the access file must be exactly that")
+            raise ProviderError(f"its issuer is {shown(found.issuer)}; set `url` in the access file to exactly that")
         return found
 
     async def _read_keys(self) -> list[PyJWK]:
@@ -240,7 +240,7 @@ class Provider:
             return document
         said = shown(": ".join(str(document[key]) for key in ("error", "error_description") if key in document))
         if form is not None and document.get("error") == "invalid_grant":
-            raise ProofError(f"the provider refused the code ({said}); sign in again")
+            raise ProofError(f"the provider rejected the code ({said}); sign in again")
         advice = "; check `client_id` and `client_secret`" if document.get("error") in _WRONG_CLIENT else ""
         raise failure(f"{url}: HTTP {status} {said}{advice}")
 

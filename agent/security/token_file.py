@@ -17,7 +17,7 @@ _BYTES_MAX: Final = 4096
 def read(path: Path, flag: str) -> str:
     """Return the token in a file that only its owner may read. flag: the setting with the path. Raises ConfigError."""
     try:
-        text, _status = read_private(path, _BYTES_MAX, "the token", "make another token")
+        text, _status = read_private(path, _BYTES_MAX, "the token", "create a new token")
     except OSError as error:
         raise ConfigError(f"{flag}: {path} cannot be read: {error.strerror or error}") from error
     except NotPrivate as error:

@@ -116,7 +116,7 @@ def _check_kinds(data_dir: Path) -> None:
         for name in names:
             path = data_dir / name
             if os.path.lexists(path) and not is_right(path):
-                raise ConfigError(f"{path}: is not a {kind}, but the agent needs a {kind} of this name; move it away")
+                raise ConfigError(f"{path}: is not a {kind}, but the agent needs a {kind} there; move it aside")
 
 
 def _refuse_missing(data_dir: Path, key: Path) -> None:

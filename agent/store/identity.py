@@ -69,7 +69,7 @@ def _encoded(identity: Identity) -> str:
 def _identity(found: Any) -> Identity:
     identity = msgspec.convert(found, Identity)
     if not identity.agent or not 0 < identity.node <= NODE_MAX or bool(identity.cluster) != (identity.generation > 0):
-        raise ValueError("expected a text as agent, a positive number as node, and a generation if there is a cluster")
+        raise ValueError("expected a string for agent, a positive number for node, and a generation with a cluster")
     return identity
 
 

@@ -85,7 +85,7 @@ class UrlStore(ABC):
         """
         home = self._root.split("/", 1)[0] if self._flat else self._root
         if not self._can_list_prefix() and not self._fs.exists(home):
-            raise FileNotFoundError(f"{home} does not exist: create or mount it")
+            raise FileNotFoundError(f"{home} does not exist; create or mount it")
 
     def _can_list_prefix(self) -> bool:
         """Return whether S3 lists the store's prefix. Credentials for only that prefix cannot ask about the bucket."""

@@ -21,7 +21,7 @@ def target_problem(path: str) -> str:
     if not _PATH.fullmatch(path):
         return "expected an absolute path without '..' or ':', such as /opt/airflow/dags"
     if _OF_THE_SYSTEM.fullmatch(path):
-        return f"{path} belongs to the system; choose a folder of its own, such as one below /opt/airflow"
+        return f"{path} is a system path; choose a dedicated folder, such as one under /opt/airflow"
     return ""
 
 

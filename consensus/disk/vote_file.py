@@ -132,7 +132,7 @@ class SlotFile:
         self._put(slot, first)
         self._put(slot, 1 - first)
         if self._disk.pread(self._file, 2 * SLOT_BYTES, 0) != slot * 2:
-            raise LogFailed(f"{self._path}: the disk returned other data than was written.")
+            raise LogFailed(f"{self._path}: the data read back differs from what was written.")
 
     @property
     def value(self) -> bytes:

@@ -182,7 +182,7 @@ class Wal(Closeable):
             self._disk.pwrite(self._file, settled, tail.durable_end)
             self._disk.fdatasync(self._file)
             if self._disk.pread(self._file, length, tail.durable_end) != settled:
-                raise LogFailed(f"{tail.path}: the disk returned other data than was written at {tail.durable_end}.")
+                raise LogFailed(f"{tail.path}: the data read back differs from what was written at {tail.durable_end}.")
         self._last = self._durable = tail.last_index
         if self._durable > self._mark.index:
             self.mark()

@@ -79,9 +79,7 @@ def seal(disk: LogDisk, path: Path, header: bytes, size: int, checksum: int) -> 
             whole = crc32c(chunk, whole)
             payload = crc32c(chunk, payload)
         if payload != checksum:
-            raise LogDamaged(
-                path, len(header), f"the disk returned other data than the {size} bytes that were received"
-            )
+            raise LogDamaged(path, len(header), f"the data read back differs from the {size} bytes that were received")
         disk.pwrite(file, header, 0)
         disk.pwrite(file, form.encode_snapshot_trailer(size, whole), end)
         disk.fdatasync(file)

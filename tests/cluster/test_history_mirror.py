@@ -127,7 +127,7 @@ async def test_p5_a_leader_fetches_what_it_misses_before_it_mirrors_past_it(tmp_
         leader.replica.driver.transfer(away.node)
         assert await one.leader([away.node]) is away
         await finish(away, "new")
-        await async_until(lambda: (mirror.status().last_error or "").startswith("waits for finished runs"))
+        await async_until(lambda: (mirror.status().last_error or "").startswith("waiting to fetch"))
         assert in_database(url) == []
         await leader.stop()  # the third one has it as well
         away.go(away.backfill.run_forever())

@@ -81,7 +81,7 @@ def test_who_waits_for_an_agent_is_told_why_it_takes_no_work_yet(tmp_path: Path)
     first, second = two.members
     environment = {**os.environ, "PRIME_DATA_DIR": str(first.data_dir)}
     command = [*PRIME, "agent", "ready"]
-    why = "this agent waits for its cluster"
+    why = "this agent is waiting for its cluster"
     with subprocess.Popen([*command, "--wait"], env=environment, stderr=subprocess.PIPE, text=True) as waiting:
         try:
             assert waiting.stderr is not None

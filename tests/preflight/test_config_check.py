@@ -151,7 +151,7 @@ def test_backups_need_a_folder_that_exists_on_another_disk_than_the_data(tmp_pat
     folder.mkdir()
     for place in (str(folder), f"file://{folder}"):
         ((area, text),) = check(tmp_path, "--offline", backup_to=place)
-        assert (area, "disk of the data" in text) == ("backups", True)
+        assert (area, "same disk as the data" in text) == ("backups", True)
     with small_disk(tmp_path / "other", 1) as disk:
         assert check(tmp_path, backup_to=str(disk)) == []
         assert list(disk.iterdir()) == []

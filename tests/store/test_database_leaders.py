@@ -102,7 +102,7 @@ def test_p5_a_leader_does_not_mirror_past_what_it_misses(first: History, second:
     progress = mirror.step(second, writer())
     assert (progress.mirrored, progress.missing) == (2, HistoryGap(end_of(2), end_of(8)))
     assert mirror.status().watermark == (2, 0)
-    assert "waits for finished runs" in (mirror.status().last_error or "")
+    assert "waiting to fetch" in (mirror.status().last_error or "")
     assert mirror.step(second, writer()).mirrored == 0
     part = first.part(end_of(2), 8, 700)
     second.fill(end_of(2), part)

@@ -196,7 +196,7 @@ def check_metadata(metadata: Metadata) -> None:
     found = size(metadata)
     if found > METADATA_BYTES_MAX:
         raise MetadataTooLarge(
-            f"{found} bytes of metadata are too many: at most {METADATA_BYTES_MAX}; use fewer or shorter labels"
+            f"the metadata has {found} bytes, but the limit is {METADATA_BYTES_MAX}; use fewer or shorter labels"
         )
 
 

@@ -221,7 +221,7 @@ class Bootstrap:
         try:
             await asyncio.to_thread(self._promises.store, record)
         except LogError as error:
-            stopped = AgentStopped(f"this agent cannot keep its promises to found a cluster: {error}")
+            stopped = AgentStopped(f"this agent cannot save its bootstrap state: {error}")
             if not self._done.done():
                 self._done.set_exception(stopped)
             raise stopped from error

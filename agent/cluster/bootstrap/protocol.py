@@ -138,14 +138,14 @@ class BootstrapProtocol:
         if self._expect and not least <= self._expect <= most:
             raise ConfigError(
                 f"--bootstrap-expect {self._expect}: with {len(self._addresses)} addresses in --join, expected "
-                f"{least} to {most}; with half of them or less, two clusters could be founded"
+                f"{least} to {most}; half or fewer could form two separate clusters"
             )
         promised = self._record.promised
         if promised is not None and (self._record.founding != self._founding_hash or self._me not in promised.founders):
             raise ConfigError(
-                "--join, --bootstrap-expect, the address or the release of this agent have changed since it "
-                f"promised to found cluster {promised.cluster} with {describe(promised.founders)}; start it as before. "
-                "If none of them has founded the cluster, start all with empty data directories instead"
+                "--join, --bootstrap-expect, or this agent's address or release has changed since it "
+                f"agreed to form cluster {promised.cluster} with {describe(promised.founders)}; start it as before. "
+                "If the cluster never formed, start them all with empty data directories instead"
             )
 
     @property
@@ -235,13 +235,13 @@ class BootstrapProtocol:
             clusters.add(promised.cluster)
         if len(clusters) > 1:
             own = f" (this one to {self._membership.cluster})" if self._membership else ""
-            return [Fail(f"the agents of --join belong to different clusters: {', '.join(sorted(clusters))}{own}")]
+            return [Fail(f"the agents in --join belong to different clusters: {', '.join(sorted(clusters))}{own}")]
         if self._membership is not None:
             return []
         if clusters:
             return self._enter(clusters.pop(), now_ms)
         if self._expect and not self._founding_hash:
-            text = f"{self._me.address} is not in --join: this agent waits for an existing cluster"
+            text = f"{self._me.address} is not in --join, so this agent is waiting for an existing cluster"
             return self._report("", text)
         if self._next is not None or not self._founding_hash:
             return []
@@ -257,9 +257,7 @@ class BootstrapProtocol:
             return [FoundCluster(promised)]
         for state in self._responses.members():
             if state.promised is not None and state.promised.cluster == cluster and self._me in state.promised.founders:
-                text = (
-                    "founded it with this agent, whose disk has no record of that; start with an empty data directory"
-                )
+                text = "formed it with this agent, whose disk has no record of that; start with an empty data directory"
                 return [Fail(f"cluster {cluster}: {describe([state.me])} has {text}")]
         alive = [
             (response.state.generation, response.at_ms, address)
@@ -290,8 +288,8 @@ class BootstrapProtocol:
         if not replaced or {self._me, *self._confirmed, *replaced} != set(promised.founders):
             return []
         text = (
-            f"this agent has promised to found cluster {promised.cluster} with agents whose disks are lost: "
-            f"{describe(sorted(replaced))}. If no agent of --join has founded it, start all agents that report this "
+            f"this agent agreed to form cluster {promised.cluster} with agents that have lost their data: "
+            f"{describe(sorted(replaced))}. If no agent in --join has formed it, start all agents that report this "
             "with empty data directories"
         )
         return self._report("stuck", text, stuck=True)
@@ -412,9 +410,9 @@ class BootstrapProtocol:
         if other.address not in self._addresses:
             return []
         text = (
-            f"was not started with this agent's --join and --bootstrap-expect {self._expect}, or is of another release"
+            f"was not started with this agent's --join and --bootstrap-expect {self._expect}, or runs another release"
         )
-        return self._report(other.address, f"{describe([other])} {text}: they cannot found a cluster together")
+        return self._report(other.address, f"{describe([other])} {text}, so they cannot form a cluster together")
 
     def _report(self, what: str, message: str, *, stuck: bool = False) -> list[Action]:
         """Report a message unless it was the last one about the same thing.

@@ -84,7 +84,7 @@ def open_file(path: Path) -> tuple[sqlite3.Connection, sqlite3.Connection]:
         if isinstance(error, HistoryError):
             raise
         raise HistoryError(
-            f"history {path} cannot be opened: {error}; check that it is a history of prime, and check the disk"
+            f"history {path} cannot be opened: {error}; check that it is a prime history file, and check the disk"
         ) from error
     return writer, reader
 

@@ -285,7 +285,7 @@ class History(SummaryReader):
             )
         if last > last_index:
             raise HistoryError(
-                f"{self._path}: has runs up to {last}, and the log ends at {last_index}: they do not belong together; "
+                f"{self._path}: has runs up to {last}, and the log ends at {last_index}: the files do not match; "
                 "restore the whole data directory from one copy"
             )
 
@@ -360,7 +360,7 @@ class History(SummaryReader):
         """
         for row in part.rows:
             if not row.sound or not after < row.position <= part.complete:
-                raise HistoryError(f"history {self._path}: run {row.run_id!r} at {row.position} was damaged on its way")
+                raise HistoryError(f"history {self._path}: run {row.run_id!r} at {row.position} was damaged in transit")
         with self._write() as sql:
             pruned_to = pruned(sql)
             for row in part.rows:

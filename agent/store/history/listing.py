@@ -68,9 +68,9 @@ def decode_cursor(cursor: str) -> tuple[int, str]:
         created, colon, run_id = base64.b64decode(padded, altchars=b"-_", validate=True).decode().partition(":")
         created_at_ms = int(created)
     except (ValueError, binascii.Error) as error:
-        raise HistoryError(f"{cursor!r} is not a cursor of this list: use next_cursor unchanged") from error
+        raise HistoryError(f"{cursor!r} is not a valid cursor; pass next_cursor unchanged") from error
     if not colon or abs(created_at_ms) >= 2**63:
-        raise HistoryError(f"{cursor!r} is not a cursor of this list: use next_cursor unchanged")
+        raise HistoryError(f"{cursor!r} is not a valid cursor; pass next_cursor unchanged")
     return created_at_ms, run_id
 
 

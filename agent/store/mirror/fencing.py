@@ -103,7 +103,7 @@ class Fencing:
         """Return the fence, and the owner if one is recorded."""
         fence = tables.Fence.select().first(self._database)
         if fence is None:
-            raise MirrorError("it has no row in prime_fence: restore it, or drop all prime_ tables to start anew")
+            raise MirrorError("it has no row in prime_fence; restore it, or drop all prime_ tables to start over")
         if not self._records_owner:
             return fence, None
         row = tables.FenceOwner.select().first(self._database)

@@ -137,7 +137,7 @@ def open_database(url: str) -> Database:
 _URLS = "give sqlite:////absolute/path, sqlite:///relative/path or postgresql://user:password@host:5432/name"
 
 
-_ENCODE = "percent-encode special characters of the user and the password"
+_ENCODE = "percent-encode special characters in the username and password"
 
 
 def _redacted(url: str) -> str:
@@ -232,7 +232,7 @@ class Mirror:
         if self._is_sqlite:
             path = Path(self._database.database).absolute()
             if not os.access(path.parent, os.W_OK | os.X_OK):
-                raise self._failed(f"the folder {path.parent} is missing, or this user may not write to it")
+                raise self._failed(f"the folder {path.parent} is missing, or this user cannot write to it")
             if not path.exists():
                 return
             self._database = SqliteDatabase(str(path), timeout=_BUSY_S)  # the pragmas would change the file
@@ -406,7 +406,7 @@ class Mirror:
 
 
 def _waiting_for(gap: HistoryGap) -> str:
-    return f"waits for finished runs after {gap.after} up to {gap.to}, which this agent fetches from others"
+    return f"waiting to fetch the finished runs after {gap.after} up to {gap.to} from other agents"
 
 
 async def run(

@@ -74,7 +74,7 @@ def test_a_cluster_is_saved_restored_recovered_and_founded_by_hand(start_machine
         one.run("systemctl stop prime; rm -r /var/lib/prime; sed -i /^bootstrap-expect/d /etc/prime/prime.toml")
     for one in shells:
         one.run("systemctl start prime")
-    until(lambda: "waits for its cluster" in first.run("prime agent ready")[1], "the first one waits")
+    until(lambda: "waiting for its cluster" in first.run("prime agent ready")[1], "the first one waits")
     follow(section(document("docs/troubleshooting.md"), BY_HAND), *shells)
     for one in others:
         assert one.run("prime agent ready --wait")[0] == 0
