@@ -115,14 +115,14 @@ def create(config: Mapping[str, str]) -> DockerExecutor:
     values: dict[str, object] = {}
     for key, text in config.items():
         if key not in kinds:
-            raise ExecutorError(f"docker executor: unknown setting {key!r}; known are {', '.join(kinds)}")
+            raise ExecutorError(f"docker executor: unknown setting {key!r}; expected one of {', '.join(kinds)}")
         try:
             values[key] = kinds[key](text)
         except ValueError:
             raise ExecutorError(f"docker executor: {key} must be a number, not {text!r}") from None
     settings = Settings(**values)  # type: ignore[arg-type]  # each value was converted to its key's type
     if settings.threads < THREADS_MIN or settings.timeout_s < 1:
-        raise ExecutorError(f"docker executor: at least {THREADS_MIN} threads and a timeout_s of 1 are needed")
+        raise ExecutorError(f"docker executor: threads must be at least {THREADS_MIN}, and timeout_s at least 1")
     return DockerExecutor(settings)
 
 
@@ -400,7 +400,7 @@ class DockerExecutor:
                     return
             await self._call(self._client.kill, found.id, "SIGKILL")
             if not await self._ends_within(KILL_S, found.id, wake_up):
-                raise StillRunning(f"container {name} still runs {KILL_S:g} s after SIGKILL; see the engine's log")
+                raise StillRunning(f"container {name} is still running {KILL_S:g} s after SIGKILL; see Docker's log")
 
     async def _ends_within(self, seconds: float, container_id: str, wake_up: asyncio.Event) -> bool:
         loop = asyncio.get_running_loop()
@@ -423,7 +423,7 @@ class DockerExecutor:
             self._fetched.discard(name)
             while not await self._call(self._client.remove, name):  # another removal is under way
                 if loop.time() > deadline:
-                    raise Unsettled(f"container {name}: its removal does not end; see the engine's log")
+                    raise Unsettled(f"container {name} is still being removed; see the engine's log")
                 wake_up.clear()
                 await pause(wake_up, LOOK_S)
 

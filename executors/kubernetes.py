@@ -113,7 +113,7 @@ def create(config: Mapping[str, str]) -> KubernetesExecutor:
     names = Settings.__slots__
     unknown = sorted(config.keys() - set(names))
     if unknown:
-        raise ExecutorError(f"kubernetes executor: unknown setting {unknown[0]!r}; known are {', '.join(names)}")
+        raise ExecutorError(f"kubernetes executor: unknown setting {unknown[0]!r}; expected one of {', '.join(names)}")
     return KubernetesExecutor(Settings(**config))
 
 
@@ -493,7 +493,7 @@ class KubernetesExecutor:
                     return
                 if loop.time() >= deadline:
                     raise StillRunning(
-                        f"pod {pod.namespace}/{pod.object_name}: node {pod.node} did not confirm its end within "
+                        f"pod {pod.namespace}/{pod.object_name}: node {pod.node} did not confirm the stop within "
                         f"{KILL_S:g} s. If the node will not return, remove it from Kubernetes"
                     )
                 await self._news(wake_up, current, deadline - loop.time())

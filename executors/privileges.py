@@ -115,7 +115,7 @@ def check_capabilities(name: str) -> None:
     lacking = _lacking()
     if lacking:
         raise ValueError(
-            f"to run work as {name} the agent has to be root, or to have {', '.join(lacking)} "
+            f"to run tasks as {name}, the agent must be root or have {', '.join(lacking)} "
             "(systemd: AmbientCapabilities=)"
         )
 

@@ -404,7 +404,7 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
     Raises ExecutorError if the path is missing or that user cannot be used.
     """
     if "attempts_root" not in config:
-        raise ExecutorError("executor process: attempts_root is missing: the directory that holds the attempts")
+        raise ExecutorError("executor process: attempts_root is missing; set it to the directory for attempts")
     try:
         user = look_up(config["run_as"]) if config.get("run_as") else None
     except ValueError as error:

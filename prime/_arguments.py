@@ -48,7 +48,7 @@ def sources_of(
         raise ValueError(f"args: the function has no argument {unknown[0]!r}")
     for name, (argument, hint) in named.items():
         if argument.kind is argument.POSITIONAL_ONLY:
-            raise ValueError(f"the argument {name!r} cannot be passed by its name; remove the / behind it")
+            raise ValueError(f"the argument {name!r} cannot be passed by name; remove the / after it")
         source = {"run": True} if name == "run" else given.get(name, {})
         source = {"state": True} if hint is prime.State else source
         if name in args and source and "item" not in source:
@@ -62,7 +62,7 @@ def _with_hint(source: Source, name: str, hint: Any) -> Source:
     if (typing.get_origin(hint) or hint) is not prime.Ticks:
         return source
     if "job" not in source:
-        raise ValueError(f"the argument {name!r} is no upstream job, so it has no ticks; remove prime.Ticks")
+        raise ValueError(f"the argument {name!r} is not an upstream job, so it has no ticks; remove prime.Ticks")
     return {"ticks": source["job"]}
 
 
@@ -74,7 +74,7 @@ def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], 
         return {"partition_secret": argument.name.upper()}
     kind = _declaration(argument, hint).get("type")
     if kind is None and argument.default is argument.empty and argument.name not in declared:
-        known = f"it could be {', '.join(given)}" if given else "the job has no upstream and no steps"
+        known = f"it could be {', '.join(given)}" if given else "the job has no upstream jobs or steps"
         remedy = _remedy(argument.name)
         raise ValueError(f"the argument {argument.name!r} has no value ({known}); {remedy}")
     return {"param": kind or "any"}

@@ -113,7 +113,7 @@ class Calls:
         self.tick_inputs = {name for source in every for name in listed(source.get("ticks", []))}
         self.has_run = any("run" in source for source in every)
         remedy = "only variables such as {{ .proj.schema }} are rendered; use `run`, a param or prime.Secret"
-        self.warnings += [f"args: {text} stays as it is, because {remedy}" for text in map(unrendered, every) if text]
+        self.warnings += [f"args: {text} is left as is, because {remedy}" for text in map(unrendered, every) if text]
 
     def _spec(self, function: _Function, last: str) -> Spec:
         keys = self._keys
@@ -154,7 +154,7 @@ class Calls:
         declared = [*self._keys.get("params", ()), *_webhook_params(self._keys)]
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
-            raise ValueError('prime.State needs the keyword `state` with the first values, such as state={"last": ""}')
+            raise ValueError('prime.State needs the keyword `state` with initial values, such as state={"last": ""}')
         if any("partition_secret" in source for source in sources.values()) and not self._keys.get("partitions"):
             raise ValueError("prime.PartitionSecret requires the keyword `partitions`; add it, or use prime.Secret")
         merge(step, self._task(function, sources, reads))
@@ -191,12 +191,12 @@ class Calls:
         if not (callable(values) or (isinstance(values, str) and values in (*[*self._functions][:-1], *jobs))):
             text, form = constant_items(values)
             if isinstance(values, set | frozenset):
-                self.warnings.append("for_each: the results do not keep the order of a set; use a list, or sorted()")
+                self.warnings.append("for_each: a set has no stable order for the results; use a list, or sorted()")
             return {**block, "values": escaped([IDLE]) if text == "[]" else text}, form, ""
         job = values if isinstance(values, str) else self._job_named(values)
         is_step = any(values is one or values == name for name, one in [*self._functions.items()][:-1])
         if job and not is_step and job not in jobs:
-            raise ValueError(f"for_each: {job} is no upstream of this job; name it in `after` or `needs` too")
+            raise ValueError(f"for_each: {job} is not upstream of this job; add it to `after` or `needs`")
         source = {"job": job} if job and not is_step else {"step": self._step_named(values, "for_each")}
         (producer,) = source.values()
         split = f"each-{producer}".replace("/", "-")[:NAME_MAX]
@@ -209,7 +209,7 @@ class Calls:
         for name, function in self._functions.items():
             if step is function or step == name:
                 return name
-        raise ValueError(f"{keyword}: {getattr(step, '__name__', step)} is no step of this job; add it to `steps`")
+        raise ValueError(f"{keyword}: {getattr(step, '__name__', step)} is not a step of this job; add it to `steps`")
 
 
 def _functions(own: _Function, steps: object, upstreams: Upstreams) -> dict[str, _Function]:
@@ -220,11 +220,11 @@ def _functions(own: _Function, steps: object, upstreams: Upstreams) -> dict[str,
     for function in (*steps, own):
         name = importable(function).partition(":")[2]
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise ValueError(f"{name} has `yield`, so a call would run none of its code; return a value or a list")
+            raise ValueError(f"{name} uses `yield`, so calling it would run none of its code; return a value or a list")
         if name in functions:
-            raise ValueError(f"steps: there are two steps {name}; each function runs once, and the job's own runs last")
+            raise ValueError(f"steps: two steps are named {name}; each function runs once, and the job's own runs last")
         if function is not own and (name in upstreams or name in ("run", "item")):
-            raise ValueError(f"steps: the argument {name} has another meaning; rename the function")
+            raise ValueError(f"steps: {name} is a reserved name or an upstream job; rename the function")
         functions[name] = function
     return functions
 

@@ -130,7 +130,7 @@ def _failure(error: BaseException, root: Path, target: str) -> _Error:
         places.append((error.filename, error.lineno))
         message = f"SyntaxError: {error.msg}"
     elif isinstance(error, SystemExit):
-        message = f"the import has ended with sys.exit({error.code!r}); a jobs file must run to its end"
+        message = f"the import called sys.exit({error.code!r}); a jobs file must run to completion"
     elif isinstance(error, ModuleNotFoundError) and target.endswith(".py"):
         if (root / "pyproject.toml").is_file():
             message += "; to use a package or workspace member, add it to the dependencies of the root pyproject.toml"
@@ -154,7 +154,7 @@ def _jobs(root: Path, file: str, namespaces: tuple[str, ...], errors: list[_Erro
         if (home := _inside(root, job.file)) != file:
             if not JOBS_FILE.fullmatch(Path(job.file).name):
                 remedy = "define it in a file called jobs.py or NAME_jobs.py"
-                errors.append((home or file, job.line, f"job {job.name}: {job.file} is no jobs file; {remedy}"))
+                errors.append((home or file, job.line, f"job {job.name}: {job.file} is not a jobs file; {remedy}"))
             continue
         try:
             found = _job(job, namespaces)
@@ -169,11 +169,11 @@ def _jobs(root: Path, file: str, namespaces: tuple[str, ...], errors: list[_Erro
 
 def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
     if not isinstance(name := vars(job)["name"], str):
-        raise TypeError(f"name: expected a text, got {type(name).__name__}")
+        raise TypeError(f"name: expected a string, got {type(name).__name__}")
     spec, calls = spec_of(job)
     assets = dict(job.keys.get("assets", {}))
     if not all(isinstance(text, str) for pair in assets.items() for text in pair):
-        raise TypeError("assets: expected texts by their paths")
+        raise TypeError("assets: expected a dict that maps paths to strings")
     modules = calls.modules if calls is not None else []
     code = {path.as_posix(): entry for module in modules for path, entry in _entries(module, namespaces).items()}
     has_steps = calls is not None and len(spec.get("steps", ())) > 1

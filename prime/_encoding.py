@@ -101,7 +101,7 @@ def to_json(value: object) -> Any:
     except RecursionError:
         raise ValueError("the value contains itself, or is nested too deeply") from None
     if encoder.parts:
-        raise ValueError("the value has bytes, a file, an array or a frame; return it from a step")
+        raise ValueError("the value contains bytes, a file, an array or a DataFrame; return it from a step")
     if encoder.warnings:
         raise ValueError(next(iter(encoder.warnings)))
     return tree
@@ -218,7 +218,7 @@ class Encoder:
         if not (kind is Row or is_unnamed or name in _ROWS):
             return None
         if kind is not Row:
-            self.warnings[f"a {name} arrives as a tuple whose values also have their names"] = None
+            self.warnings[f"a {name} arrives as a tuple with named fields"] = None
         names = value._fields if hasattr(value, "_fields") else value.keys()
         return {"$": "row", "v": self.encode([*value]), "fields": [*map(str, names)]}
 
@@ -231,11 +231,11 @@ class Encoder:
             name = zone.tzname(None)
             return {} if name == timezone(zone.utcoffset(None)).tzname(None) else {"name": name}
         if type(zone).__module__.startswith("pytz"):  # it has no `fold`, so ZoneInfo could choose another offset
-            self.warnings["a time with a zone of pytz arrives with its offset from UTC; use zoneinfo"] = None
+            self.warnings["a time with a pytz time zone arrives with a fixed UTC offset; use zoneinfo"] = None
         elif key := getattr(zone, "key", None):
             return {"zone": key}
         elif zone.utcoffset(None) is None:
-            self.warnings[f"a time with a {type(zone).__name__} arrives with its offset from UTC; use zoneinfo"] = None
+            self.warnings[f"a time with a {type(zone).__name__} arrives with a fixed UTC offset; use zoneinfo"] = None
         return {}
 
     def _collection(self, value: Any) -> Tag | None:
@@ -448,8 +448,8 @@ def _has_plain_form(tag: Tag) -> bool:
 @functools.cache  # once for all values of a task
 def _warn_of_class(named: str, plain: str) -> None:
     module, _, name = named.partition(":")
-    cure = f"import {module} at the top of the reader's module" if named else "add numpy to the reader's packages"
-    sys.stderr.write(f"warning: a {name or 'value of NumPy'} arrives as a plain {plain}; for its type, {cure}\n")
+    cure = f"import {module} at the top of the module that reads it" if named else "add numpy to this job's packages"
+    sys.stderr.write(f"warning: a {name or 'NumPy value'} arrives as a plain {plain}; to keep its type, {cure}\n")
 
 
 def _row(decoder: Decoder, tag: Tag) -> Row:

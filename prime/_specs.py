@@ -105,7 +105,7 @@ def _check_keywords(keys: Spec) -> None:
         raise TypeError(f'schedule: write cron={json.dumps(cron, default=plain)}, with start="YYYY-MM-DD"')
     if not is_json(keys.get("state")):
         raise TypeError(
-            "state: expected a dict with texts, numbers, booleans, None, lists and dicts; write a date as text"
+            "state: expected a dict of strings, numbers, booleans, None, lists and dicts; write dates as strings"
         )
     if unknown := sorted(keys.keys() - _SHORT - _KEYS):
         raise ValueError(f"unknown keyword {unknown[0]!r}; {_hint_for(unknown[0])}")
@@ -138,7 +138,7 @@ def _without_function(keys: Spec) -> Spec:
         raise ValueError("steps: a step of prime.spec names a plugin; for functions, write @prime.job(steps=[...])")
     if "steps" in keys:
         for keyword in keys.keys() & _OF_TASK:
-            raise ValueError(f"{keyword}: a job with steps has none; give it to one of its steps")
+            raise ValueError(f"{keyword}: not allowed on a job with steps; set it on one of the steps")
     spec = {"task": {"for_each": {"values": _plain_items(keys["for_each"])}}} if "for_each" in keys else {}
     merge(spec, {"task": approval} if (approval := approval_of(keys)) else {})
     return merge(spec, {key: keys[key] for key in ("task", "steps") if key in keys})
@@ -158,7 +158,7 @@ def plain(value: object) -> object:
         return f"{value.total_seconds():f}".rstrip("0").rstrip(".") + "s"
     if callable(value):
         return _name_of(value)
-    raise TypeError(f"expected values as JSON has them, got {type(value).__name__}")
+    raise TypeError(f"expected JSON-compatible values, got {type(value).__name__}")
 
 
 # -- schedule and upstreams --------------------------------------------------------------------------------------------

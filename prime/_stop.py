@@ -24,7 +24,7 @@ _UNHANDLED_STOP_FILE = ".unhandled-stop"  # `executors/local/supervised_attempt.
 _LOOK_S = 0.2
 _REACTION_S = 1.0
 _ALL_SIGNALS = signal.valid_signals()
-_NO_REACTION = "the function has not reacted to the stop within a second, so it ends without its `finally`"
+_NO_REACTION = "the function did not stop within a second, so it exits without running its `finally` blocks"
 
 
 class Stopped(KeyboardInterrupt):

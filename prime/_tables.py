@@ -194,7 +194,7 @@ def _polars_frame(decoder: Decoder, polars: Any, tag: Tag) -> Any:
             continue
         if sent is True:
             what = f"polars {polars.__version__} reads the Enum inside the column {name} as a Categorical"
-            sys.stderr.write(f"warning: {what}; give this job the version of the producer\n")
+            sys.stderr.write(f"warning: {what}; use the same polars version as the producer\n")
         else:
             frame = frame.with_columns(frame[name].cast(polars.String).cast(polars.Enum(sent)))
     return frame

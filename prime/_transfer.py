@@ -82,7 +82,7 @@ def _written(packed: Packed, url: str) -> str:
     while isinstance(result, Exception):
         if isinstance(result, ImportError) or time.monotonic() >= until_s or time.time() + pause_s >= end_s:
             raise result
-        sys.stderr.write(f"warning: the upload to the store is repeated: {type(result).__name__}: {result}\n")
+        sys.stderr.write(f"warning: retrying the upload to the store: {type(result).__name__}: {result}\n")
         time.sleep(pause_s)
         result = _tried_until(packed, url, end_s) or result
         pause_s = min(2 * pause_s, PAUSE_MAX_S)

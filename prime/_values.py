@@ -82,7 +82,7 @@ def write(folder: Path, value: object, state: dict[str, Any] | None = None) -> s
     for warning in packed.header.get("warnings", ()):
         sys.stderr.write(f"warning: {warning}\n")
     if "gone" in packed.header:
-        sys.stderr.write(f"warning: the return value is not kept: {packed.header['gone']}\n")
+        sys.stderr.write(f"warning: the return value was not saved: {packed.header['gone']}\n")
     for report in REPORTS:
         report.has_value = value is not None
         _add_value(report, encoded)
@@ -92,7 +92,7 @@ def write(folder: Path, value: object, state: dict[str, Any] | None = None) -> s
 
 def _add_value(report: DataReport, value: Packed) -> None:
     if value.has_path:
-        report.give_up("its value has a Path, whose file can change; return a prime.File")
+        report.give_up("its return value contains a Path, whose file can change; return a prime.File")
     else:
         report.add("value", value.content())
 

@@ -64,7 +64,7 @@ def _add_data(report: DataReport, table: str, frame: Any, version: str | None, c
         if "gone" in packed.header:
             report.give_up(f"the rows of {table} have no hash, because {packed.header['gone']}")
         if packed.has_path:
-            report.give_up(f"the rows of {table} have a Path, whose file can change; use prime.File or str")
+            report.give_up(f"the rows of {table} contain a Path, whose file can change; use prime.File or str")
         report.add("rows", packed.content())
         report.add_table(table, _data_report.ROWS)
     # In `wrote(table, frame.head(), rows=1200)`, the frame is only a sample.
@@ -101,5 +101,5 @@ def within(tables: Mapping[str, dict[str, Any]], room: int) -> dict[str, Any]:
                 kept.setdefault(name, {})[key] = entry[key]
                 room = room - size
     if cut := [name for name, entry in tables.items() if kept.get(name, {}) != entry]:
-        sys.stderr.write(f"warning: prime.wrote has too much to report; {len(cut)} tables are cut, such as {cut[0]}\n")
+        sys.stderr.write(f"warning: prime.wrote hit its size limit and truncated {len(cut)} tables, such as {cut[0]}\n")
     return kept

@@ -66,7 +66,7 @@ class AttemptRecords:
         attempt.without_process = True
         count = f"{len(items)} value{'' if len(items) == 1 else 's'}"
         if len(items) == 1 and msgspec.json.decode(items[0]) == IDLE:
-            count = "no values, and one item that does nothing"
+            count = "no values, so its only item is a placeholder"
         return EndNote(None, None, f"for_each has {count}", None, self.clock_ms(), {}, None, items=items)
 
     async def without_process(self, attempt: LocalAttempt, result: bytes | EndNote) -> EndNote:

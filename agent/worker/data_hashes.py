@@ -41,7 +41,7 @@ log = logging.getLogger(__name__)
 
 _VALUE: Final = ""  # the only target of a job without tables
 _NO_REPORT: Final = (
-    "its task has left no report; update the project's copy of the plugin, "
+    "its task did not report its data; update the project's copy of the plugin, "
     "or give a pod more room with metadata.kubernetes.large_outputs"
 )
 
@@ -155,7 +155,7 @@ def _hash_of(ended: _Ended) -> tuple[DataHash, list[str]]:
         raise _NotCompared(report.obstacle)
     for name, kind in report.tables.items():
         if kind == COUNT:
-            raise _NotCompared(f"{_shown(name, bundle)} has only a count of rows")
+            raise _NotCompared(f"{_shown(name, bundle)} reported only a row count")
 
     window = interval_of(bundle, moment(ended.tick_ms))
     described: list[object] = [window.start.timestamp(), window.end.timestamp(), report.hash]
@@ -182,7 +182,7 @@ def _targets(bundle: Bundle, tick_ms: int) -> dict[str, str]:
     writers = [task for task in tasks_of(bundle.job).values() if bundle.plugins[task.name].destination_urn_template]
     for task in writers:
         if not runs_sql(bundle, task):
-            raise _NotCompared(f"the plugin {task.name} writes a table, which the job's `writes` lacks")
+            raise _NotCompared(f"the plugin {task.name} writes a table, which is not in the job's `writes`")
     return {} if writers else {_VALUE: _VALUE}
 
 
@@ -194,7 +194,7 @@ def _report_of(ended: _Ended) -> _Report:
         return _Report()
     header = header_of(ended.outputs)
     if header is not None and header.gone:
-        raise _NotCompared("its value is gone")
+        raise _NotCompared("its return value is no longer available")
     if kind is Kind.FUNCTION:
         return _own_report(ended)
 
@@ -204,7 +204,7 @@ def _report_of(ended: _Ended) -> _Report:
         own = _own_report(ended)
         return replace(own, hash=own.hash + outputs_hash)
     if header is not None:
-        raise _NotCompared("its task is no function, but has written the file of a value")
+        raise _NotCompared("its task is not a function, but wrote a return value file")
     has_value = outputs not in ({}, {RETURN_KEY: None})
     return _Report(outputs_hash, _tables_in(outputs), has_value)
 
@@ -239,7 +239,7 @@ def _line_on_uncovered(run: Run, instance: Instance, ended: _Ended, data: DataHa
         return ""
     covered = {position for one in hashes for position in one.covered}
     name = next(name for position, name in enumerate(targets) if position not in covered)
-    lack = "the job has no table in `writes`, and no value" if name == _VALUE else f"{name} has no report of its data"
+    lack = "the job has no `writes` table or return value" if name == _VALUE else f"no data was reported for {name}"
     works = (one for one in run.instances if one.plan.kind is InstanceKind.TASK and one.plan.at_once is None)
     if all(one.final or one is instance for one in works):
         return f"not compared: {lack}"

@@ -140,7 +140,7 @@ class KeptFolders:
             return
         code = await self._record(key, KeptFolder(mark, self._agent_id, written=True), row)
         if code == "table_full":
-            self._errors[key] = "the cluster has as many kept folders as it can record"
+            self._errors[key] = "the cluster has reached its limit of kept folders"
         elif (winner := self._replica.table.rows.kept.get(key)) is not None and winner.mark != mark:
             await asyncio.to_thread(_remove_unused, files)
 

@@ -59,7 +59,7 @@ class RunStates:
         if not conflicts:
             return outputs
         keys = listed([shorten(key) for key in conflicts])
-        warning = f"warning: several steps have changed {keys}, and only the last value is saved; give each its own key"
+        warning = f"warning: several steps changed {keys}, and only the last value is saved; give each its own key"
         return EndNote(None, None, warning, None, self._replica.clock_ms(), {}, None, outputs)
 
     async def check_start(self, attempt: LocalAttempt, run: Run) -> None:

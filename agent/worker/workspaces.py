@@ -144,14 +144,14 @@ class Workspaces:
                 try:
                     self._discarded[self.disk.discard(name)] = 0
                 except OSError as error:
-                    _warn_of_leftover(name, f"{error}; the next start tries it again")
+                    _warn_of_leftover(name, f"{error}; the agent will retry when it next starts")
                 del self._runs[name]
 
     async def _remove(self, name: str) -> bool:
         """Delete a discarded workspace. An engine deletes what its containers have written as other users."""
         if await asyncio.to_thread(self.disk.remove, name):
             return True
-        why = "it has files of another user"
+        why = "it contains files owned by another user"
         folders = [self.disk.files(name)]
         if await asyncio.to_thread((volumes := volumes_beside(folders[0])).exists):
             folders.append(volumes)

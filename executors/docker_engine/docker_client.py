@@ -389,7 +389,7 @@ class DockerClient:
         with self._engine_errors(f"deleting {folder}"):
             images = self._api.images(quiet=True)
             if not images:
-                raise ExecutorError(f"deleting {folder}: the engine needs an image for that, and has none")
+                raise ExecutorError(f"deleting {folder}: the engine has no image to run the cleanup in")
             config = self._api.create_host_config(mounts=[_mount(WORKSPACE_DIRECTORY, folder.parent)])
             self._api.create_container(images[0], ["none"], name=name, host_config=config, network_disabled=True)
             try:

@@ -109,18 +109,18 @@ def accepted_limits(requested: Resources, host: Host) -> tuple[Resources, str]:
     notes = []
     if cores is not None and not host.limits_cores:
         cores = None
-        notes.append("cores are not limited: the kernel of the engine's host cannot")
+        notes.append("cores are not limited: the Docker host's kernel does not support CPU limits")
     elif cores is not None and not CORES_MIN <= cores <= host.cores:
         cores = min(max(cores, CORES_MIN), host.cores)
         range_ = f"{CORES_MIN} to {host.cores}"
         notes.append(f"limited to {cores:g} cores instead of {requested.cpu_cores:g}: its engine accepts {range_}")
     if memory is not None and not host.limits_memory:
         memory = None
-        notes.append("memory is not limited: the kernel of the engine's host cannot")
+        notes.append("memory is not limited: the Docker host's kernel does not support memory limits")
     elif memory is not None and memory < MEMORY_BYTES_MIN:
         memory = MEMORY_BYTES_MIN
         notes.append(
-            f"limited to {memory} bytes of memory instead of {requested.memory_bytes}: its engine accepts no less"
+            f"limited to {memory} bytes of memory instead of {requested.memory_bytes}: that is the engine's minimum"
         )
     return Resources(cores, memory), "; ".join(notes)
 

@@ -116,7 +116,7 @@ def _controllers(directory: Path) -> list[str]:
 def _parent_v2(own: Path, *, enable: bool) -> CgroupParent:
     parent = own.parent
     if own.name.startswith(PREFIX):
-        raise NoCgroups(f"this agent is itself a task of prime, in {own}")
+        raise NoCgroups(f"this agent is itself a prime task, in {own}")
     if not _is_delegated(parent):
         raise NoCgroups(f"{parent} is not delegated to this agent (systemd: Delegate=, DelegateSubgroup=)")
     if parent.name.endswith(".service") and (release := _systemd_release()) in _NO_RESTART:
@@ -141,7 +141,7 @@ def _systemd_release() -> int | None:
 def _parent_v1(own: Path, in_systemd: Collection[Path]) -> CgroupParent:
     """in_systemd: the agent's cgroup in the hierarchies that systemd manages. It marks only those as delegated."""
     if own.name.startswith(PREFIX):
-        raise NoCgroups(f"this agent is itself a task of prime, in {own}")
+        raise NoCgroups(f"this agent is itself a prime task, in {own}")
     places = [own, *in_systemd, *(directory.parent for directory in in_systemd)]  # the parent: DelegateSubgroup=
     if not any(map(_is_delegated, places)):
         raise NoCgroups(f"{own} is not delegated to this agent (systemd: Delegate=)")

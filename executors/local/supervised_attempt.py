@@ -396,7 +396,7 @@ class SupervisedAttempt:
             return left_s
         self._react_by = None
         if self._task_runs() and _is_stop_unhandled(self._order.directory):
-            self._output.say("the function has not reacted to the stop, so it is killed without its `finally`")
+            self._output.say("the function did not stop, so it is killed without running its `finally` blocks")
             self._begin_stop(grace_s=0)
         return None
 

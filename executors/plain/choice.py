@@ -22,10 +22,10 @@ def _lack_of_linux() -> str:
 
     libc = ctypes.CDLL(None)
     if missing := missing_call():
-        return f"this Linux refuses {missing.partition(':')[0]}"
+        return f"this system blocks {missing.partition(':')[0]}"
     if libc.prctl(_PR_GET_CHILD_SUBREAPER, ctypes.byref(ctypes.c_int()), 0, 0, 0):
-        return "this Linux refuses prctl"
+        return "this system blocks prctl"
     if (fd := libc.memfd_create(b"prime", 0)) < 0:
-        return "this Linux refuses memfd_create"
+        return "this system blocks memfd_create"
     os.close(fd)
-    return "" if Path("/proc/self/limits").exists() else "this Linux lacks /proc/self/limits"
+    return "" if Path("/proc/self/limits").exists() else "this system lacks /proc/self/limits"

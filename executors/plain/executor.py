@@ -80,7 +80,7 @@ class PlainExecutor(LocalExecutor):
         for path in self._states.glob(f"*/{SOCKET}"):
             with connection(path.parent) as supervisor:
                 if supervisor is not None:
-                    raise ExecutorError(f"{path.parent.name} still runs; start without plain mode until it has ended")
+                    raise ExecutorError(f"{path.parent.name} is running; start without plain mode until it finishes")
 
     async def check_user(self, user: str) -> str:  # noqa: ARG002  no user can be used
         """See `Confining.check_user`."""

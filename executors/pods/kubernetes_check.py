@@ -38,7 +38,7 @@ def problems(
         missing = [right for right in needed if not client.may(namespace, *right)]
         if missing:
             yield (
-                f"the agent may not {', '.join(map(' '.join, missing))} in the namespace {namespace}; apply "
+                f"the agent is not allowed to {', '.join(map(' '.join, missing))} in the namespace {namespace}; apply "
                 "deploy/kubernetes/executor-rbac.yaml there"
             )
         if ("create", "pods") in missing:

@@ -46,9 +46,9 @@ def _read(path: str, base: Mapping[str, Any], what: str) -> dict[str, Any]:
         template = merge_template(base, found)
         fault = next(_faults(template), None)
     except KeyError as error:
-        fault = f"has an item of a list without the key {error}"
+        fault = f"has a list item without the key {error}"
     except (AttributeError, TypeError, ValueError) as error:
-        fault = f"is not a Pod: a list, a mapping and a text are confused ({error})"
+        fault = f"is not a Pod: a field has the wrong type ({error})"
     if fault is not None:
         raise ExecutorError(f"kubernetes executor: {what} {fault}")
     return template
@@ -65,7 +65,7 @@ def _containers(pod: Mapping[str, Any]) -> list[dict[str, Any]]:
 def _faults(template: Mapping[str, Any]) -> Iterator[str]:
     """Yield common mistakes for which the API server would refuse every pod."""
     for key in sorted(template.keys() - {"apiVersion", "kind", "metadata", "spec"}):
-        yield f"has {key!r}, which no Pod has"
+        yield f"has {key!r}, which is not a Pod field"
     pod = _trial_pod(template)
     texts = {
         f"metadata.{part}.{key}": value
@@ -74,14 +74,14 @@ def _faults(template: Mapping[str, Any]) -> Iterator[str]:
     }
     for container in _containers(pod):
         if not container.get("image"):
-            yield f"has the container {container['name']!r} without an image; the job's own is called {CONTAINER!r}"
+            yield f"has the container {container['name']!r} without an image; the job's container is {CONTAINER!r}"
         texts |= {f"the variable {one['name']}": one.get("value") for one in container.get("env") or ()}
     for place, value in texts.items():
         if value is not None and not isinstance(value, str):
-            yield f"has {value!r} for {place}; expected a text, so put the value in quotes"
+            yield f"has {value!r} for {place}; quote the value to make it a string"
     for volume in (template.get("spec") or {}).get("volumes") or ():
         if (kind := _OWN_VOLUMES.get(volume["name"])) and volume.keys() - {"name", kind}:
-            yield f"has a volume {volume['name']!r}, and prime uses that name itself; rename it"
+            yield f"has a volume {volume['name']!r}, but prime reserves that name; rename it"
 
 
 def _unknown_volumes(template: Mapping[str, Any]) -> Iterator[str]:

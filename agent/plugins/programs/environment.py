@@ -197,7 +197,7 @@ def _of_image(request: Request) -> Path | None:
     if _is_ready(folder := Path(built, "environments", request.key)):
         return folder
     if request.install:
-        warn(f"the image was built without these packages of {request.source}, so they are installed; build it again")
+        warn(f"the image lacks the current packages of {request.source}, so they are installed now; rebuild the image")
     return None
 
 
@@ -210,7 +210,7 @@ def _environment(request: Request, settings: dict[str, str], *, may_build: bool)
     if not _is_ready(folder):
         if not may_build:
             raise NotBuilt
-        with _locked(folder.with_suffix(".build"), fcntl.LOCK_EX, "another attempt installs the same packages"):
+        with _locked(folder.with_suffix(".build"), fcntl.LOCK_EX, "another attempt is installing the same packages"):
             if not _is_ready(folder):
                 try:
                     _build(request, settings, cache, folder)

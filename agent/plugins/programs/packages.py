@@ -103,11 +103,11 @@ def unused(settings: Mapping[str, str], request: Request, script: Path | None) -
     if runs_code and not request.install:
         files = (place / name for place in (folder, Path()) for name in ("requirements.txt", "pyproject.toml"))
         if file := next(filter(Path.is_file, files), None):
-            yield f"no packages are installed; to install those of {file}, set the config REQUIREMENTS to it"
+            yield f"no packages are installed; set the config REQUIREMENTS to {file} to install its packages"
     if request.source.endswith("pyproject.toml") and not re.search(_DECLARES, _text(Path(request.source))):
         yield (
-            f"no packages are installed, because {request.source} has no table [project]; "
-            "export them to a requirements file, as `poetry export` does, and name that in REQUIREMENTS"
+            f"no packages are installed, because {request.source} has no [project] table; "
+            "export them to a requirements file, as `poetry export` does, and set REQUIREMENTS to that file"
         )
     yield from (f"{name} is ignored; {remedy}" for name, remedy in IGNORED.items() if settings.get(name))
 

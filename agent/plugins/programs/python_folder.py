@@ -29,7 +29,7 @@ def enter(inputs: Path, python: Path, *, for_server: bool) -> Path:
     if reader := _reader_of_dotenv(python):
         why = f"{reader} would read prime's .env there"
     elif not _is_writable(inputs):
-        why = "that is read-only"
+        why = "it is read-only"
     else:
         return Path.cwd()  # without links, as Python names the files of modules there
     try:
@@ -39,7 +39,7 @@ def enter(inputs: Path, python: Path, *, for_server: bool) -> Path:
         _link_tree(str(inputs), str(folder / "in"), [one.name for one in inputs.iterdir()] if for_server else _LEFT_OUT)
         (folder / "in" / ".secret").symlink_to(inputs / ".secret")  # no library reads it, and a link leaves no secret
     except OSError as error:
-        environment.warn(f"the task starts in $JOB_DIR/in, although {why}: no copy can be made ({error}); mount a /tmp")
+        environment.warn(f"cannot copy $JOB_DIR/in ({error}), so the task starts in it, although {why}; mount a /tmp")
         return Path.cwd()
     os.chdir(folder / "in")
     importlib.invalidate_caches()  # the copy of a fork server may have searched the folder before it existed

@@ -23,7 +23,7 @@ if __name__ == "__main__":
     try:
         subprocess.run([*command, "--python", str(python)], env=variables, check=True, timeout=LIMIT_S)
     except subprocess.TimeoutExpired:
-        environment.fail(f"uv has found no versions within {LIMIT_S} s")
+        environment.fail(f"uv did not resolve the package versions within {LIMIT_S} s")
     except subprocess.CalledProcessError as error:
         raise SystemExit(error.returncode) from None
     print(Path("pylock.toml").read_text())  # noqa: T201

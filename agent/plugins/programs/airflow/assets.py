@@ -46,7 +46,7 @@ def _events(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dic
     extras = {one["dest_asset_key"]["uri"]: one["extra"] for one in reported if "source_alias_name" not in one}
     for uri in (uri for uri, extra in extras.items() if extra and uri not in attempt.task["outlets"]):
         found = ", ".join(attempt.task["outlets"])
-        warn(f"warning: the extra of {uri} is dropped, because the apply has found only the outlets {found}")
+        warn(f"warning: dropped the extra of {uri}, because `prime job apply` found only the outlets {found}")
     defined = {one["uri"]: one for one in attempt.task["assets"]}  # Airflow 2 has only the URI
     source = [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index]
     events: list[dict[str, Any]] = []
@@ -116,7 +116,7 @@ def _start(attempt: Attempt, dag_id: str, updates: Sequence[Update], name: str, 
     except Failure as failure:
         if more or f"params.{EVENTS}" not in str(failure):
             raise
-    warn(f"the run of {dag_id} gets no events, because an earlier release has applied one of the DAGs; apply both")
+    warn(f"the run of {dag_id} gets no events, because one of the DAGs was applied by an older release; apply both")
     return attempt.runs.start(dag_id, {"params": params, "reason": reason}, name)
 
 
@@ -162,12 +162,12 @@ def start_sets(attempt: Attempt) -> int:
     own = attempt.runs.own
     updates = [one.update for one in own.records(attempt.task_id).values() if one.update]
     if not (consumers := sorted({dag_id for one in updates for dag_id, counts in one["counts"].items() if counts})):
-        say(f"skipped: {attempt.task_id} has made no update for a DAG that runs on several assets")
+        say(f"skipped: {attempt.task_id} updated no assets for a DAG that is scheduled on several assets")
         return attempt.end("skipped")
     span = {"since": own.scheduled_at, "until": own.scheduled_at + timedelta(seconds=1), "ended_since": _EPOCH}
     listed = next(run for run in runs.listed(own.dag_id, **span) if run.id == own.id)
     if max(listed.succeeded_ms(attempt.task_id).values(), default=0) >= listed.read_ms:
-        say("waiting until the time of the cluster has passed that of the update")
+        say("waiting for the cluster clock to pass the time of the asset update")
         return attempt.wait(now())
     for dag_id in (one for one in consumers if one in attempt.dag["consumers"]):  # a repair keeps older updates
         after_ms = _last_set_ms(attempt, dag_id)
@@ -199,7 +199,7 @@ def _start_sets(attempt: Attempt, dag_id: str, after_ms: int, before_ms: int) ->
         if first := next(source, None):
             firsts += (first, *(source if first[1].get("varies") else ()))
     if not holds(consumer["condition"], updated := _assets_of(update for _, update in firsts)):
-        say(f"the DAG {dag_id} has no new update of {', '.join(sorted({*consumer['assets']} - updated))}")
+        say(f"the DAG {dag_id} is still waiting for updates to {', '.join(sorted({*consumer['assets']} - updated))}")
         return None
     pending = [*chain(firsts, *sources)]
     for until_ms, updates in complete_sets(consumer["condition"], pending):
@@ -230,4 +230,4 @@ def _updates(attempt: Attempt, consumer: str, dag_id: str, task_id: str, span: r
     except Failure as failure:
         if getattr(failure.__cause__, "code", "") != "unknown_job":
             raise
-        warn(f"the DAG {dag_id} is not applied, so its updates do not count")
+        warn(f"the DAG {dag_id} is not applied, so its asset updates are ignored")

@@ -84,7 +84,7 @@ def event_for(asked: Message) -> dict[str, Any] | None:
 def event_without_agent(question: TaskQuestion) -> dict[str, Any]:
     """Return the event with which a task of `prime job exec` resumes."""
     options, params = default_choice(question)
-    warn(f"{question['text']}\n`prime job exec` asks nobody, and chooses {', '.join(options)}")
+    warn(f"{question['text']}\n`prime job exec` does not prompt, so it chooses {', '.join(options)}")
     return _event(options, params, {"id": "exec", "name": "exec"}, now().isoformat())
 
 

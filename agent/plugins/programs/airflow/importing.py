@@ -120,10 +120,10 @@ def explain_lacking_files(facts: dict[str, Any], table: Mapping[str, str], secre
     for path, entry in table.items():
         if (name := secret_of_file(entry)) in secrets:
             continue
-        cure = f"an apply needs `prime secret set {name}`, and `prime job validate` the option --secrets"
+        cure = f"run `prime secret set {name}` before you apply, and pass --secrets to `prime job validate`"
         for file, text in facts["errors"].items():
             if Path(path).name in text.strip().rpartition("\n")[2]:
-                facts["errors"][file] = f"{text.strip()}; {path} is a secret file: {cure}"
+                facts["errors"][file] = f"{text.strip()}; {path} is a secret file; {cure}"
                 facts["read"].setdefault(path, {})[file] = 1
 
 

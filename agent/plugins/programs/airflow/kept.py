@@ -114,7 +114,7 @@ def _update(root: Path, inputs: Path, folders: Sequence[str], applied_ms: int) -
         if (inputs / folder).is_file():
             raise NotADirectoryError(f"{folder} is a file; keep the folder that it is in")
         if not (root / folder).exists():
-            say(f"airflow.keep: {folder} is new, and starts with the files that were applied")
+            say(f"airflow.keep: created {folder} from the applied files")
             (root / folder).mkdir(parents=True)
             state["times"].pop(folder, None)
             state["files"] = {path: one for path, one in state["files"].items() if not path.startswith(f"{folder}/")}
@@ -129,7 +129,7 @@ def _update(root: Path, inputs: Path, folders: Sequence[str], applied_ms: int) -
             state["times"][folder] = applied_ms
             state["files"] = {path: digest for path, digest in state["files"].items() if path not in old} | new
         elif old != new:
-            warn(f"warning: airflow.keep: {folder} has the files of the latest apply, which differ from this run's")
+            warn(f"warning: airflow.keep: {folder} has the latest deployment's files, which differ from this run's")
     if (after := json.dumps(state)) != before:
         write_durably(root / STATE, after)
 
@@ -159,7 +159,7 @@ def _set_aside(root: Path, path: str) -> None:
         shutil.rmtree(aside)
     aside.parent.mkdir(parents=True, exist_ok=True)
     (root / path).replace(aside)
-    warn(f"warning: airflow.keep: an apply replaces {path}, which a task has written; that version is now {aside}")
+    warn(f"warning: airflow.keep: a deployment replaced {path}, which a task wrote; that version is now {aside}")
 
 
 def digest_of(file: Path) -> str:

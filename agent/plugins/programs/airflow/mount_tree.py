@@ -183,7 +183,7 @@ def take_turn(folder: Path, project: str) -> None:
     in_use = os.open(folder / "in-use", os.O_RDWR | os.O_CREAT, 0o666)
     if _try_turn(folder, project, in_use):
         return
-    say("airflow.mounts: waiting for other tasks, because the project and its tests use this host's links in turn")
+    say("airflow.mounts: waiting for other tasks, because the project and its tests share this host's symlinks")
     while not _try_turn(folder, project, in_use):
         time.sleep(_TURN_S)
 

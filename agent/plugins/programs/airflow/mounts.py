@@ -89,7 +89,7 @@ class View:
         """Return a message if a text, or a string of JSON in it, begins with a missing path. what: names the text."""
         for path, cure in self.missing.items():
             if re.search(rf'(^|[\[:,]\s*"){re.escape(path)}(?![\w.-])', text):
-                return f"{what} has the path {path}, where this task lacks the project's files; {cure}"
+                return f"{what} has the path {path}, where this task cannot see the project's files; {cure}"
         return ""
 
     def lack_in_file(self, file: Path) -> str:
@@ -182,7 +182,7 @@ class MountedView(View):
                 if root in self._secrets.paths and not os.access(Path(root).parent, os.W_OK):
                     raise PermissionError(f"{Path(root).parent} is read-only")
             except OSError as error:  # noqa: PERF203  the other roots can still be made
-                self.missing[root] = f"let the image's user write there, or choose another path ({error})"
+                self.missing[root] = f"give the image's user write access there, or choose another path ({error})"
         if self.missing:
             build(self._tree.entries, self._folder, links=False)
         for path in self._secrets.paths:
@@ -248,7 +248,7 @@ class MountedView(View):
             for path, target in targets.items():
                 self._secrets.store(path, target, has_own_mounts=False)
             if not self._tree.share(shared, created.timestamp(), targets):
-                warn("warning: airflow.mounts: the links of this host show the files of a later run, which differ")
+                warn("warning: airflow.mounts: this host's symlinks point to a later run's files, which differ")
         for root, cure in self.missing.items():
             say(f"airflow.mounts: this task runs without {root}; {cure}")
 
@@ -331,8 +331,8 @@ def _link_advice(root: str, wanted: str) -> str:
         place = place.parent / place.readlink()
     command = f"mkdir -p {shlex.quote(str(place.parent))} && ln -s {shlex.quote(wanted)} {shlex.quote(str(place))}"
     if os.path.lexists(place):
-        return f"this host has another {place}; if nothing needs that, an operator removes it and runs `{command}`"
-    return f"it is not mounted on this host, so an operator runs `{command}` there"
+        return f"{place} already exists on this host; if it is unused, ask an operator to remove it and run `{command}`"
+    return f"it is not mounted on this host; ask an operator to run `{command}` there"
 
 
 def view_of(layout: Layout, folder: Path, inputs: Path, secrets: SecretFiles, *, is_server: bool = False) -> View:

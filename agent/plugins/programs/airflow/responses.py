@@ -315,7 +315,7 @@ class Responder:
             if self._runs.has_agent:
                 self._runs.request("asset-state", {"asset": name, "changes": changes}, key="repeatable")
             else:
-                warn(f"the change of the asset {name} ends with this task, because `prime job exec` has no agent")
+                warn(f"the change to the asset {name} is not saved, because `prime job exec` has no agent")
                 self._asset_states[name] = {**self._asset_states.get(name, {}), **changes} if changes else {}
         return {"type": "OKResponse", "ok": True}
 

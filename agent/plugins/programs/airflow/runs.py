@@ -362,7 +362,7 @@ class Runs:
         for run in self.listed(dag_id):
             if (ended := ended + (run.state in _ENDED)) > SEARCHED_MAX:
                 self.warn_once(
-                    f"a query sees only the unfinished runs of {dag_id} and its newest {SEARCHED_MAX} others"
+                    f"a query sees only the unfinished runs of {dag_id} and its last {SEARCHED_MAX} finished runs"
                 )
                 known = {(one.id, one.scheduled_at) for one in found}
                 unfinished = self.listed(dag_id, ended_since=now() + _SPANS[-1])

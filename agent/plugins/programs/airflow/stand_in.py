@@ -92,14 +92,14 @@ class StandIn:
             record.not_before = ""
             attempt.save(RETRY)  # in case this process is killed
         if omitted := attempt.runs.own.param(EVENTS).get("omitted"):
-            warn(f"warning: this run lacks the {omitted} oldest of the events that have started it, for their size")
+            warn(f"warning: dropped the {omitted} oldest events that triggered this run, because of the size limit")
         responder, code = self._run_task()
         if attempt.is_stopped and responder.state not in ("success", "skipped", WAITING):
             attempt.save("")  # if prime repeats the attempt, it has used up no try
             return STOPPED
         was_in_trigger = record.deferral and not (responder.state or responder.resumed)
         if was_in_trigger and code < 0:
-            warn(f"the process of the trigger was killed by {signal.Signals(-code).name}; the trigger is made again")
+            warn(f"the trigger process was killed by {signal.Signals(-code).name}; restarting the trigger")
             responder.still_deferred({"until": None})
         failure = RETRY if attempt.may_retry else "failed"
         if not responder.state:

@@ -104,7 +104,7 @@ class Variables:
         name = secret_name(VARIABLE, key)
         runs = self._attempt.runs
         if lasts and not runs.has_agent:
-            warn(f"the change of the Variable {key} ends with this task, because `prime job exec` has no agent")
+            warn(f"the change to the Variable {key} is not saved, because `prime job exec` has no agent")
         if not (lasts and runs.has_agent):
             self._local[self._local_name(key)] = value
             return

@@ -34,7 +34,7 @@ def with_utc_times(arguments: Sequence[str], variables: MutableMapping[str, str]
     if start == window[:10] and not _in_utc(window).endswith("T00:00:00"):
         warn(
             f"warning: dbt reads {start} as a day in UTC, but the window begins at {window}; "
-            "give it the window with --event-time-start {{ .DSTART }} --event-time-end {{ .DEND }}"
+            "pass the window with --event-time-start {{ .DSTART }} --event-time-end {{ .DEND }}"
         )
     variables.update({name: _in_utc(variables[name]) for name in variables if re.fullmatch(_EVENT_TIME_VARIABLE, name)})
     changed = []

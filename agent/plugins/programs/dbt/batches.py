@@ -55,9 +55,9 @@ def why_incomplete(project: ParsedProject, node_id: str) -> str:
     """Return why a batch of a model can lack rows that its source has and a refresh would give it; "" = it cannot."""
     for one in (node_id, *sorted(project.parents_of([node_id]))):
         if project.reads_flag(one):
-            return f"{project.nodes[one].name} reads flags.FULL_REFRESH, so a batch can lack rows of its period"
+            return f"{project.nodes[one].name} reads flags.FULL_REFRESH, so a batch can miss rows in its period"
     if _OWN_FILTER.search(project.nodes[node_id].raw_code):
-        return "it calls is_incremental(), so a batch can lack rows of its period"
+        return "it calls is_incremental(), so a batch can miss rows in its period"
     return ""
 
 
@@ -92,7 +92,7 @@ class Replacement:
         before_linking(self._find_obstacles)
 
     def _find_obstacles(self, project: ParsedProject) -> None:
-        of_all = "the project has its own strategy for batches" if has_own_strategy(project) else ""
+        of_all = "the project defines its own microbatch strategy" if has_own_strategy(project) else ""
         for node_id in self._reloaded.keys() & project.nodes.keys():
             self._obstacles[node_id] = of_all or why_incomplete(project, node_id)
 
@@ -132,12 +132,12 @@ def _obstacle(adapter: Any, context: _Values, relations: _Values, in_period: str
     types = {one.name.lower(): one.dtype for one in relations["dest_columns"]}
     column_type = types.get(column.strip('"').lower())
     if column_type is None:
-        return f"its event_time {column} is none of its columns"
+        return f"its event_time {column} is not one of its columns"
     if not column_type.startswith(("date", "timestamp")):
         return f"its event_time {column} has the type {column_type}"
     start, end = _period(model)
     if column_type == "date" and end - start < _DAY:
-        return f"its event_time {column} is a date, and a batch has only a part of a day"
+        return f"its event_time {column} is a date, but a batch covers only part of a day"
     is_filtered = f"{start:%Y-%m-%d}" in model["compiled_code"]
     if not is_filtered:  # no parent has an `event_time`, so each batch has all rows
         return ""
@@ -147,7 +147,7 @@ def _obstacle(adapter: Any, context: _Values, relations: _Values, in_period: str
     for query in _queries_of_neighbours(model):  # a batch with few rows can hide that its model shifts times
         inside = f"select 1 from (\n{query}\n) as neighbour where {in_period} limit 1"  # noqa: S608
         if adapter.execute(inside, fetch=True)[1]:
-            return f"a batch has rows whose {column} is in the period of another"
+            return f"a batch has rows whose {column} is in another batch's period"
     return ""
 
 

@@ -105,7 +105,7 @@ class IncrementalModels:
         else:
             self.from_nothing.add(model.unique_id)
         if added:
-            say(f"further batches for {model.name}: {len(added)}, the first of {min(added)[0]:%Y-%m-%d}")
+            say(f"extra batches for {model.name}: {len(added)}, starting on {min(added)[0]:%Y-%m-%d}")
         batches = sorted(own | added)
         self.batches[model.unique_id] = _periods([(_time(0), begin), *batches])  # nothing is due before `begin`
         return batches

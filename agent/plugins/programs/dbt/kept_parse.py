@@ -92,7 +92,7 @@ class KeptParse:
         try:
             _keep(self._kept, msgpack.packb([str(self._scratch), data]))
         except OSError as error:
-            warn(f"warning: dbt's parse cannot be kept for the next run: {error}")
+            warn(f"warning: cannot cache dbt's parse result for the next run: {error}")
 
 
 def _secrets() -> dict[str, str]:

@@ -176,7 +176,7 @@ def _list(arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
         from dbt.cli.main import dbtRunner
         from dbt.flags import get_flags
     except ImportError as error:
-        remedy = 'name dbt in PACKAGES; if INSTALL is "false", give --python an interpreter that has it'
+        remedy = 'add dbt to PACKAGES; if INSTALL is "false", set --python to an interpreter that has dbt'
         raise Failure(f"dbt cannot be imported ({error}); {remedy}", WRONG_CONFIG) from None
 
     def check(command: str, ending: Any) -> None:

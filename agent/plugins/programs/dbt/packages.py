@@ -80,7 +80,7 @@ def _doubts(installed: Mapping[str, str], entries: _Entries, *, complete: bool) 
         name = entry.get("name") or _guessed_name(entry)
         wanted = entry.get("version") or entry.get("revision")
         if name in installed and _contradicts(installed[name], wanted):
-            yield f"the package {name} has the version {installed[name]}, not {wanted}"
+            yield f"the package {name} is at version {installed[name]}, not {wanted}"
     if len(installed) < len(entries) or (complete and len(installed) > len(entries)):
         yield f"the installed packages are {', '.join(sorted(installed))}, and the project needs {len(entries)}"
 

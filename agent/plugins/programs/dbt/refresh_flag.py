@@ -265,12 +265,12 @@ class Refreshes:
         for node_id in sorted(self._protected.keys() & set(selected)):
             yield f"{name(node_id)} is not refreshed, because {self._protected[node_id]}"
         for parent in sorted(self.parents_to_build(selected).difference(selected)):
-            yield f"ARGS do not select {name(parent)}, so the refresh below it gets only the rows that it has now"
+            yield f"ARGS does not select {name(parent)}, so refreshed downstream models get only its current rows"
         for parent in sorted(self._flag_readers(project, selected) - self._shared):
             fed = project.fed_by([parent]) - self._allowed
             if others := sorted(map(name, filter(project.is_incremental, fed))):
                 yield (
-                    f"{name(parent)} sees the refresh of a later step, so {', '.join(others)} can get old "
+                    f"{name(parent)} is refreshed for a later step, so {', '.join(others)} can get old "
                     "rows again; check for duplicates, and build the parent and the refreshed model in one step"
                 )
 

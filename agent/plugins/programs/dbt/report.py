@@ -108,7 +108,7 @@ def leave(report: bytes) -> None:
     from urllib.request import ProxyHandler, Request, build_opener
 
     if not (agent := os.environ.get("OPTIMUS_HOST")):
-        raise OSError("pods cannot reach the agents; start these with --kubernetes-callback-host")
+        raise OSError("pods cannot reach the agents; start the agents with --kubernetes-callback-host")
     request = Request(f"{agent}/value", report, method="PUT")  # noqa: S310  the agent has set it
     try:
         build_opener(ProxyHandler({})).open(request, timeout=UPLOAD_S).close()

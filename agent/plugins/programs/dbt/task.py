@@ -187,7 +187,7 @@ class Attempt:
             what = "sources with a `freshness`" if flags.WHICH == "freshness" else "nodes"
             raise Failure(f"dbt has selected no {what}; correct the selection in ARGS", WRONG_CONFIG)
         for criterion in sorted(self._unmatched):
-            warn(f"warning: {criterion} selects no node; correct it in ARGS, or remove it")
+            warn(f"warning: {criterion} selects no nodes; correct it in ARGS, or remove it")
 
     def _warn_of_written(self, before: dict[Path, tuple[int, int]], flags: Any) -> None:
         """Name the files that models, hooks and macros have written into the copy."""
@@ -198,7 +198,7 @@ class Attempt:
         paths = [path for path, state in found if before.get(path) != state and path not in named]
         for path in sorted(paths)[:_FILES_NAMED_MAX]:
             warn(
-                f"warning: dbt has written {path.relative_to(copy)}, which is deleted with the attempt's folder; "
+                f"warning: dbt wrote {path.relative_to(copy)}, which is deleted with the attempt's folder; "
                 "give it an absolute path or a URL to keep it"
             )
         if len(paths) > _FILES_NAMED_MAX:
@@ -231,7 +231,7 @@ class Attempt:
 
         original = getattr(NodeSelector, "filter_selection", None)
         if original is None:
-            warn("this version of dbt cannot be limited to the failed nodes: each attempt runs all nodes")
+            warn("this version of dbt cannot retry only the failed nodes, so each attempt runs all nodes")
             if self._choices:
                 raise Failure("this version of dbt cannot be limited by --select; select in ARGS", WRONG_CONFIG)
             if self._incremental.refreshes.ordered:
@@ -258,9 +258,9 @@ class Attempt:
 
         NodeSelector.filter_selection = filter_selection
         if self._before.again:
-            say(f"running only the nodes that failed or were skipped in the attempt before: {len(self._before.again)}")
+            say(f"running only the nodes that failed or were skipped in the last attempt: {len(self._before.again)}")
         elif self._before.kept:
-            say(f"leaving out the nodes that are done and unchanged: {len(self._before.kept)}")
+            say(f"skipping the nodes that already succeeded and are unchanged: {len(self._before.kept)}")
 
     def _nodes_to_run(self, selector: Any, of_arguments: set[str], indirect_selection: str) -> set[str]:
         """Return those of the nodes of ARGS that are chosen and not yet done, with the parents that a refresh needs."""
@@ -330,7 +330,7 @@ class Attempt:
         if self._wants_stats:
             stats.read([one for one in results if one.done and one.is_table], self._manifest, self._stop)
         for node, error in sorted(stats.errors.items())[:1]:
-            warn(_without_secrets(f"warning: TABLE_STATS has failed {len(stats.errors)} times, as for {node}: {error}"))
+            warn(_without_secrets(f"warning: TABLE_STATS failed {len(stats.errors)} times, including {node}: {error}"))
         return stats
 
     def _leave_report(self, results: Sequence[Result], stats: report.TableStats, unsent: object) -> None:
@@ -338,14 +338,14 @@ class Attempt:
         sql = report.compiled_sql(results, self._manifest)
         data, left_out = report.report_of(sql, stats.columns, unsent)
         if left_out:
-            warn(f"warning: the compiled SQL and the columns of {left_out} nodes are beyond the limit, and not kept")
+            warn(f"warning: the compiled SQL and columns of {left_out} nodes exceed the size limit and were not saved")
         try:
             report.leave(data)
             self._sql = sql
         except OSError as error:
-            warn(f"warning: the compiled SQL is not kept: {error}")
+            warn(f"warning: cannot save the compiled SQL: {error}")
             if unsent:
-                warn("warning: this run counts for all its models; set metadata.kubernetes.large_outputs")
+                warn("warning: this run's result applies to all its models; set metadata.kubernetes.large_outputs")
 
 
 def _needs_nodes(flags: Any) -> bool:

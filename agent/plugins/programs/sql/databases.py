@@ -207,7 +207,7 @@ class PostgreSQL(Database):
         except psycopg.Error:
             if self._connection.broken:
                 raise
-            say("this server refuses client_connection_check_interval: the statement of a killed task runs to its end")
+            say("this server rejects client_connection_check_interval, so a killed task's statement keeps running")
             return False
         return True
 
@@ -344,7 +344,7 @@ class SQLite(Database):
 
     def execute(self, statement: Statement) -> Count | None:
         if compared := re.search(rf"([<>]=?|BETWEEN)\s*'{window_ends()}'", statement.text, re.IGNORECASE):
-            what = "SQLite compares .DSTART and .DEND as texts, and their T sorts after the space of its own times"
+            what = "SQLite compares .DSTART and .DEND as strings, and their T sorts after the space in its timestamps"
             warn(f"warning: {statement.place(compared.start())}: {what}; put datetime() around both sides")
         if self._foreign_keys:
             self._foreign_keys.before(statement)

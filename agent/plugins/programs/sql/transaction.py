@@ -96,13 +96,13 @@ def rollback_warning(statements: Sequence[Statement], dialect: Dialect, *, check
     if len(work) + checked < 2:
         return ""
     if dialect.transactions is False:
-        return f"the driver for {dialect.name} has no transaction, so a failure undoes nothing; {_ACCEPT}"
+        return f"the driver for {dialect.name} has no transactions, so a failure rolls nothing back; {_ACCEPT}"
     tables = len(list(takewhile(lambda statement: _ADDS_ONLY.match(statement.words), work)))
     end = None if checked else -1
     for statement in work[tables:end]:  # nothing can fail after the last one
         if commits(statement, dialect):
             cure = "use DELETE" if statement.verb == "TRUNCATE" else "move it into a hook"
-            what = f"{statement.verb} commits, so a failure cannot undo the changes up to it"
+            what = f"{statement.verb} commits, so a failure cannot roll back the changes up to that point"
             return f"{statement.place()}: {what}; {cure}, or {_ACCEPT}"
     return ""
 
