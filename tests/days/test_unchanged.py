@@ -235,7 +235,7 @@ def test_a_report_that_reads_a_load_and_its_reader_is_cleared_in_both_orders(ord
 
 @pytest.mark.parametrize(
     ("instead", "quiet", "log"),
-    [({"version": "etag", "rows": 24}, (4, 1), []), ({"rows": 24}, (4, 4), ["w.load has only a count of rows"])],
+    [({"version": "etag", "rows": 24}, (4, 1), []), ({"rows": 24}, (4, 4), ["w.load reported only a row count"])],
 )
 def test_a_correction_that_keeps_its_version_or_its_count_reaches_the_readers(instead, quiet, log):
     async def story(project):

@@ -68,10 +68,10 @@ SQL = {"URL": "sqlite:///@ROOT@/a.db", "QUERY": QUERY, "TABLE": "t", "COMPARE": 
 prime.spec("query", task={"name": "sql", "config": SQL | KEYS["task"]["config"]}, **COMPARED)
 """
 NOT_COMPARED = {
-    "counted": "raw.counted has only a count of rows",
-    "silent": "raw.silent has no report of its data",
-    "nothing": "the job has no table in `writes`, and no value",
-    "path": "its value has a Path",
+    "counted": "raw.counted reported only a row count",
+    "silent": "no data was reported for raw.silent",
+    "nothing": "the job has no `writes` table or return value",
+    "path": "its return value contains a Path",
 }
 COMPARED = ("orders", "stepped", "script", "query")
 BACKFILL = ("backfill", "--day", "2025-03-01", "--yes", "--wait")

@@ -153,7 +153,7 @@ def test_a_check_of_freshness_fails_for_an_old_source_and_for_none(
     assert (ended, named in output.splitlines()[-1]) == (code, True), output
     assert outputs_of(host).get("errors", 0) == errors
     (unreachable,) = warnings_of(output)
-    assert "tax has the version 2.0.0" in unreachable
+    assert "tax is at version 2.0.0" in unreachable
 
 
 LOCK = "packages: [{local: ../tax, name: tax}]"

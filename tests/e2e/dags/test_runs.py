@@ -186,7 +186,7 @@ def test_sets_with_a_waiting_update_a_retry_a_clear_a_pause_and_a_secret(project
         project.prime("job", "enable", job)
     refused = produce(project, "left", "failed", rows="secret")
     assert "the extra of the event of file:///~airflow-home/a contains the secret" in project.log(refused, "write")[-1]
-    assert "has no new update of file:///~airflow-home/a" in project.logs(produce(project, "right", rows=16))
+    assert "is still waiting for updates to file:///~airflow-home/a" in project.logs(produce(project, "right", rows=16))
     produce(project, "left", rows=17)
     assert sets() == [["11", "12", "13"], ["11", "14"], ["16", "17"]]
 

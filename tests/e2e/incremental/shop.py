@@ -227,7 +227,7 @@ class Shop:
             (spec.directory / "out/value").unlink()
             code = 137
         log = self._dbt.log
-        self.extras += [line for line in log.splitlines() if line.startswith(("full refresh", "further batches"))]
+        self.extras += [line for line in log.splitlines() if line.startswith(("full refresh", "extra batches"))]
         held = {"MOCK_DURATION_MS": "gate"} if self.holds else {}
         return {"MOCK_EXIT_CODE": str(code), "MOCK_ERRORS": log, **held}
 
