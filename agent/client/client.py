@@ -45,15 +45,15 @@ NOTHING_DONE: Final = frozenset(
     }
 )
 NO_LOGIN: Final = (
-    "the command line cannot log in there. Have the proxy let it pass, or name an address without a login with --host"
+    "the command line cannot log in there. Ask for a proxy exemption, or set --host to an address without a login"
 )
 PROXY_ADVICE: Final = {
-    401: f"check the password in HTTP_PROXY, if you use that. If it is a login for browsers, {NO_LOGIN}",
-    403: "it denies access, or needs a login. Have it let the command line pass, or name another address with --host",
+    401: f"check the password in HTTP_PROXY, if you use it. If this is a browser login, {NO_LOGIN}",
+    403: "it denies access or requires a login. Ask for a proxy exemption, or set --host to another address",
     404: "check the address and its path",
-    407: "give USER:PASSWORD@ in the URL of the proxy",
+    407: "add USER:PASSWORD@ to the proxy URL",
     413: "raise the proxy's limit for request bodies to 96 MiB (nginx: client_max_body_size 96m)",
-    **dict.fromkeys(UNAVAILABLE, "check that it reaches the agents. The request may have been carried out"),
+    **dict.fromkeys(UNAVAILABLE, "check that it can reach the agents. The request may have taken effect"),
 }
 
 
@@ -62,7 +62,7 @@ class JsonObject(dict[str, Any]):
 
     def __missing__(self, key: str) -> NoReturn:
         """Raise Unreachable."""
-        raise Unreachable(f"the response is not from an agent, or from another release: it has no {key!r}")
+        raise Unreachable(f"the response has no {key!r}, so it is not from an agent of this release")
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,7 +305,7 @@ class Client:
     def _remedy(self, attempt: _Attempt) -> str:
         """Return what to do when no host has responded."""
         if "WRONG_VERSION_NUMBER" in str(attempt):  # the host does not use TLS
-            return "It seems to have no certificate: use http://HOST:PORT"
+            return "It does not seem to use TLS; use http://HOST:PORT"
         if any(map(self._connections.proxy_for, self.hosts)):
             return "Check the proxy and the address. To connect directly, add the host to NO_PROXY"
         remedy = "Start one with `prime dev` or `prime agent start`, or name another with --host"
@@ -335,7 +335,7 @@ class Client:
                     response = self._request(method, host + path, data, headers, patience_s, stream=stream)
             except (urllib3.exceptions.HTTPError, OSError) as error:
                 if not repeatable and not never_sent(error):
-                    text = "The request may have been carried out: check before you repeat it"
+                    text = "The request may have taken effect, so check before you repeat it"
                     raise Unreachable(f"the connection to {shown} broke: {short(error)}. {text}") from error
                 attempt.failures.append(f"{shown}: {short(error)}")
                 attempt.broken |= isinstance(error, urllib3.exceptions.ProtocolError)
@@ -377,7 +377,7 @@ class Client:
         elif age_ms:
             self._notify_once(f"{host} has not found a leader yet; it has no data")
         if TIME_AHEAD in response.headers:
-            self._notify_once("the run table's time is ahead, so schedules and deadlines wait: `prime cluster clock`")
+            self._notify_once("the run table's time is ahead, which delays schedules; see `prime cluster clock`")
         return response
 
     @contextmanager
@@ -484,7 +484,7 @@ def _raise_problem(response: urllib3.BaseHTTPResponse, host: str) -> None:
     if response.status < 400:
         location = response.headers.get("Location", "another address").partition("?")[0]  # a login has secrets there
         if "/api/v1/" in location:  # as from a load balancer that only accepts https://
-            raise Unreachable(f"{host} is not an agent: it redirects to {location}. Name that host with --host")
+            raise Unreachable(f"{host} is not an agent: it redirects to {location}. Pass that address with --host")
         raise Unreachable(f"{host} redirects to {location}, probably for a login at a proxy: {NO_LOGIN}")
     try:
         problem = json.loads(response.data)

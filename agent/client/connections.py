@@ -103,7 +103,7 @@ def _address(proxy: Proxy) -> str:
         pass
     raise Unreachable(
         f"{proxy.variable}: expected the URL of an HTTP proxy, such as http://USER:PASSWORD@proxy.example.com:3128, "
-        "with special characters of the password percent-encoded. To connect directly, add the agent to NO_PROXY"
+        "with any special characters in the password percent-encoded. To connect directly, add the agent to NO_PROXY"
     )
 
 
@@ -114,12 +114,12 @@ def _of_proxy(cause: BaseException) -> exceptions.HTTPError:
     """
     if str(cause).startswith(_NO_TUNNEL):
         status = str(cause).removeprefix(_NO_TUNNEL)
-        advice = "; give USER:PASSWORD@ in its URL" if status.startswith("407") else ""
+        advice = "; add USER:PASSWORD@ to its URL" if status.startswith("407") else ""
         return _ProxyFailed(f"the proxy responded with HTTP {status}{advice}")
     if never_sent(cause):
-        return _ProxyFailed(f"no connection to the proxy: {short(cause)}")
+        return _ProxyFailed(f"cannot connect to the proxy: {short(cause)}")
     if "WRONG_VERSION_NUMBER" in str(cause):
-        return _ProxyFailed("the proxy does not use TLS; begin its URL with http://")
+        return _ProxyFailed("the proxy does not use TLS; start its URL with http://")
     return exceptions.ProtocolError("Connection aborted.", cause)
 
 

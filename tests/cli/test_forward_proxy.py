@@ -108,7 +108,7 @@ async def test_a_write_that_the_proxy_refuses_goes_to_the_next_host() -> None:
 
 def test_a_write_that_the_proxy_has_received_is_not_sent_again() -> None:
     with serving(drops) as proxy, serving(says({})) as other:
-        with pytest.raises(Unreachable, match=f"{proxy.url}.*may have been carried out"):
+        with pytest.raises(Unreachable, match=f"{proxy.url}.*may have taken effect"):
             through(proxy.url, f"http://{HOST}", other.url).post("/x")
         assert not other.asked
 
