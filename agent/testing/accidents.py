@@ -47,7 +47,7 @@ def missing_items(index: JobIndex, case: Case, count_of: Callable[[str, str], in
         number = item_number(name, task := index.in_job(job, name)) if job else None
         if number is None or (count := count_of(job, task)) is None or number < count:
             return ""
-        return f"task.for_each has {count} value{'' if count == 1 else 's'}, and their numbers begin with 0"
+        return f"task.for_each has {count} value{'' if count == 1 else 's'}, numbered from 0"
 
     for address, written in case.own_given.items():
         if why := why_missing(address.job, address.name):

@@ -37,7 +37,7 @@ class BatchTest:
         self._ticks = sorted(islice(bundle.timeline.within(BEGINNING_MS, milliseconds(case.at), reverse=True), size))
         self._windows = DataWindows.of(bundle)
         if [len(batch) for batch in cut(self._windows, self._ticks, size)] != [size]:
-            raise NotPossible(f"with.batch: {case.job} needs {size} ticks with adjoining windows up to `at`")
+            raise NotPossible(f"with.batch: {case.job} needs {size} ticks with adjacent windows up to `at`")
         self._files = [one for one in case.expect if one.address is not None and one.address.name.startswith(FILE)]
         sql_tasks = {name: task for name, task in tasks_of(bundle.job).items() if runs_sql(bundle, task)}
         self._compared = {name for name, task in sql_tasks.items() if raw_config(bundle, task).get("COMPARE")}
@@ -45,7 +45,7 @@ class BatchTest:
     def run_together(self, sandbox: Sandbox) -> Ended:
         """Run all ticks as one batch."""
         if World.REAL not in sandbox.given.values():
-            raise NotPossible("with.batch: no task does its work; add `given: {all: real}`")
+            raise NotPossible("with.batch: no task really runs; add `given: {all: real}`")
         state, runs = self._run(sandbox, self._ticks, sandbox.given, {BATCH: str(len(self._ticks))})
         tasks = (one for run in runs.values() for one in run["instances"] if one["type"] == "task")
         if state == "skipped" or any(attempt["state"] == "skipped" for one in tasks for attempt in one["attempts"]):

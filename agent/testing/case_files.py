@@ -75,7 +75,7 @@ def read_tests(
         name = folder.name(path)
         own_job = suite.index.of_folder(name)
         why = "" if own_job else suite.index.why_no_job(name)
-        no_job = f"correct the job of this folder first: {why}" if why else NO_JOB
+        no_job = f"fix this folder's job first: {why}" if why else NO_JOB
         cases, problems = parse_cases(folder.read(path), name, suite.index, own_job, no_job)
         if not has_errors(problems):
             problems += [problem for case in cases for problem in checks.problems(case)]

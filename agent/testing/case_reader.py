@@ -92,7 +92,7 @@ def parse_cases(
         case = _with_own(case, node.entries)
         if case.name in cases:
             line = cases[case.name].position.line
-            problems.add(node.position, f"{key}.name", f"the name {shorten(case.name)} is taken by line {line}")
+            problems.add(node.position, f"{key}.name", f"the name {shorten(case.name)} is already used on line {line}")
         cases.setdefault(case.name, case)
     reader.close()
     return list(cases.values()), _each_once(problems.listed())
@@ -195,7 +195,7 @@ class CaseReader:
                 "job", f"there is no job {shorten(self._job)} in this project{nearest(self._job, self._jobs)}"
             )
         case = Case(
-            name=reader.required("name", "a name that says what the test is about"),
+            name=reader.required("name", "a name that describes the test"),
             file=self._file,
             position=reader.position(),
             job=self._job,
@@ -217,7 +217,7 @@ class CaseReader:
         try:
             at = time_of(dates.parse(text).isoformat())
         except (ValueError, OverflowError) as error:
-            such = "the time that the run stands for, such as 2026-03-01T02:00:00Z"
+            such = "the run's scheduled time, such as 2026-03-01T02:00:00Z"
             if text and not isinstance(error, dates.NoDate | OverflowError):
                 self._reader.problem(key, f"{shorten(text)}: {error}")
             elif text:
@@ -258,7 +258,7 @@ class CaseReader:
         """Report paths that lead out of the test's folder."""
         for path in paths:
             if path.startswith("/") or ".." in path.split("/"):
-                reader.problem(key, f"{shorten(path)} is not below the test's folder; leave out / and ..")
+                reader.problem(key, f"{shorten(path)} is outside the test's folder; use a relative path without ..")
 
     # -- given ---------------------------------------------------------------------------------------------------------
 
@@ -269,7 +269,7 @@ class CaseReader:
             if address is None:
                 reader.problem(name, f"there is no {shorten(name)}{self._known(name)}")
             elif address.name.startswith(FILE):
-                reader.problem(name, "is for `expect`; files belong to a result, or to with.files")
+                reader.problem(name, "is only valid in `expect`; put files in a result or in with.files")
             elif isinstance(reader.find(name), Scalar):
                 found[address] = self._world(reader, name, address)
             elif not address.name or HTTP in address.name:
@@ -326,7 +326,7 @@ class CaseReader:
         if not isinstance(node, MappingNode) or not node.entries:
             message = "compares nothing; name what the test expects, such as `window` or `/INSTANCE`"
             self._reader.problem(
-                "expect", message if node is None or isinstance(node, MappingNode) else "is no mapping"
+                "expect", message if node is None or isinstance(node, MappingNode) else "must be a mapping"
             )
             return ()
         found: list[Expectation] = []
@@ -339,7 +339,7 @@ class CaseReader:
             if address is None:
                 self._add(entry.position, name, f"unknown key {shorten(name)}{self._known(name, OF_TEST)}")
             elif address.name.startswith(HTTP) or not (address.job or address.name):
-                self._add(entry.position, name, f"{name} is for `given`; expect something of a job or an instance")
+                self._add(entry.position, name, f"{name} is only valid in `given`; name a job or an instance")
             elif address.name.startswith(FILE):
                 check_text(entry.value, self._path(name), self._reading.problems)
                 found.append(Expectation(address, "text", entry.value, name))
@@ -377,7 +377,7 @@ class CaseReader:
         path = label.replace(" ", ".")
         if self._scope is Scope.NONE and key not in compiled:
             known = ", ".join(compiled) or "none"
-            self._add(entry.position, path, f"needs a run, and `scope: none` only compiles; possible here: {known}")
+            self._add(entry.position, path, f"needs a run, and `scope: none` only compiles; available here: {known}")
             return []
         checks[key](entry.value, self._path(path), self._reading.problems)
         return [Expectation(address, key, entry.value, label)]

@@ -137,13 +137,13 @@ class Comparison:
                 value = actual.get(name, _MISSING)
                 path = f"{key}.{name}"
                 if value is _MISSING and not is_null(entry.value):
-                    self.differ(entry.value, path, f"there is none{nearest(name, map(str, actual))}")
+                    self.differ(entry.value, path, f"not found{nearest(name, map(str, actual))}")
                 elif value is not _MISSING:
                     self.compare(entry.value, value, path)
         elif not expected.entries.keys() <= set(OPERATORS):
             self.differ(expected, key, f"expected a mapping, got {shown(actual)}")
         elif actual is None:
-            self.differ(expected, key, "there is none")
+            self.differ(expected, key, "not found")
         else:
             for name, entry in expected.entries.items():
                 values = entry.value.items if isinstance(entry.value, Sequence) else [entry.value]
@@ -155,7 +155,7 @@ class Comparison:
     def _operate(self, operator: str, expected: Node, actual: object, key: str) -> None:
         text = in_folder(expected.text, self._folder) if isinstance(expected, Scalar) else None
         if text == "" and operator != "text":
-            self.differ(expected, key, f"`{operator}` with an empty text {_NOTHING}")
+            self.differ(expected, key, f"`{operator}` with an empty string {_NOTHING}")
         elif isinstance(actual, list) and operator != "text":
             found = any(self.matches(expected, item) or self._is_part(expected, item) for item in actual)
             self._contained(operator, expected, actual, key, found=found)
@@ -198,7 +198,7 @@ class Comparison:
     def _compare_scalar(self, expected: Scalar, actual: object, key: str) -> None:
         text = in_folder(expected.text, self._folder)
         if actual is None:
-            self.differ(expected, key, f"expected {shown(text)}; there is none")
+            self.differ(expected, key, f"expected {shown(text)}, got nothing")
         elif not _is_equal(text, actual, plain=expected.plain):
             if "\n" in text.strip() or (isinstance(actual, str) and "\n" in actual.strip()):
                 self.differ(expected, key, f"differs:{_changes(text, str(actual))}")

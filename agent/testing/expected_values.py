@@ -48,7 +48,7 @@ def _one_of(words: Collection[str]) -> Check:
         if not isinstance(node, Scalar):
             problems.add(node.position, key, f"expected one of {', '.join(sorted(words))}, got {kind_of(node)}")
         elif not is_null(node) and node.text not in words:
-            problems.add(node.position, key, f"{shorten(node.text)} is not possible here{nearest(node.text, words)}")
+            problems.add(node.position, key, f"{shorten(node.text)} is not valid here{nearest(node.text, words)}")
 
     return check
 

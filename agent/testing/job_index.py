@@ -102,7 +102,7 @@ class JobIndex:
         self._complete()
         source = next((job for job in self._sources if job.file.path == path), None)
         if source is None:
-            return f"{path} is in the folder of no namespace" if (self.folder.root / path).is_file() else ""
+            return f"{path} is not in any namespace's folder" if (self.folder.root / path).is_file() else ""
         if name := _name_of(source):
             return f"{path} has the same name as {self._by_name[name].file.path}"
         problems = source.file.parsed.problems

@@ -74,7 +74,7 @@ class PrivateAgent:
         while not self._url:
             if self._guardian.poll() is not None or time.monotonic() > until_s:
                 lines = (self.folder / LOG_FILE).read_text(errors="replace").splitlines()[-_LOG_LINES:]
-                raise Unreachable("the agent for the tests has not started:\n" + "\n".join(lines))
+                raise Unreachable("the test agent did not start:\n" + "\n".join(lines))
             try:
                 client = client or Client([json.loads(file.read_text())["http"]], limit_s=ANSWER_S)
                 client.get("/readyz")

@@ -185,4 +185,4 @@ class RunResults:
                     lines = self._log(address, "stderr").decode(errors="replace").splitlines()[-LINES_MAX:]
                 yield "\n  ".join([f"{address} failed ({instance['reason']}{code}){message}", *lines])
             if run["state"] == "upstream_failed":
-                yield f"{job} did not start, because a job before it has failed"
+                yield f"{job} did not start, because an upstream job failed"

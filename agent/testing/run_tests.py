@@ -92,7 +92,7 @@ def _carry_out(engine: Engine, index: JobIndex, case: Case, sandbox: Sandbox, un
         state, runs = batch.run_together(sandbox) if batch else wait(submitted)
         unequal = batch.compare_with_single_runs(sandbox) if batch and state == "success" else []
     except _TimedOut as error:
-        return Outcome(case, State.FAILED, reason=f"the test has not ended within {case.timeout_s:g} s: {error}")
+        return Outcome(case, State.FAILED, reason=f"the test did not finish within {case.timeout_s:g} s: {error}")
     results = RunResults(sandbox.client, sandbox.jobs[0].spec.name, state, runs, sandbox.folder, sandbox.is_real)
     differences = _differences(index, case, sandbox.folder, results) + unexpected_failure(case, state) + unequal
     executors, notes = _executors(index, sandbox, runs)
@@ -141,7 +141,7 @@ def _of_refusal(index: JobIndex, case: Case, folder: str, error: Refused) -> Out
         elif expectation.address is None and expectation.key in COMPILED:
             comparison.compare(expectation.value, Compilation(index, case, folder).value(expectation), expectation.path)
         else:
-            comparison.differences.append(not_compared(expectation, "the job was refused, so nothing has run"))
+            comparison.differences.append(not_compared(expectation, "the job was rejected, so nothing ran"))
     return Outcome(case, State.FAILED if comparison.differences else State.PASSED, tuple(comparison.differences))
 
 
@@ -204,10 +204,10 @@ def _compare_order(comparison: Comparison, expectation: Expectation, start_of: C
         text = _text_of(item)
         started_at = start_of(text)
         if started_at is None:
-            comparison.differ(item, expectation.path, f"{text} has not started")
+            comparison.differ(item, expectation.path, f"{text} did not start")
             continue
         if before is not None and time_of(started_at) < time_of(before[1]):
-            comparison.differ(item, expectation.path, f"{text} has started before {before[0]}")
+            comparison.differ(item, expectation.path, f"{text} started before {before[0]}")
         before = text, started_at
 
 

@@ -27,7 +27,7 @@ from agent.testing.members import names_to_run
 
 KEEP_S: Final = 3600
 JOBS_MAX: Final = 1000  # of one test
-NO_FOLDER: Final = "files of a test need a single agent, on this host"
+NO_FOLDER: Final = "tests that use files require a single agent on this host"
 
 
 class NotPossible(PrimeError):

@@ -74,7 +74,7 @@ def test_a_result_can_differ_from_attempt_to_attempt() -> None:
         ("{name: a, expect: {notifications: {lacks: {event: failur}}}}", "failur", "failure"),
         ("{name: a, given: {rates: {exit_code: 1}}}", "{exit", "JOB/INSTANCE"),
         ("{name: a, given: {/sql: {exit_code: 256}}}", "256", "255"),
-        ("{name: a, given: {/sql: {files: {/etc/x: y}}}}", "{/etc", "below"),
+        ("{name: a, given: {/sql: {files: {/etc/x: y}}}}", "{/etc", "outside"),
         ("{name: a, with: {secrets: {A: {evn: B}}}}", "evn", "env"),
         ("{name: a, timeout: 5}", "5}", "unit"),
         ("{expect: success}", "{expect", "name"),
