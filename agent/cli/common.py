@@ -138,7 +138,7 @@ def refused(error: Refused) -> None:
         fail(f"{what}; upgrade all agents, or use a CLI that matches their version ({error.code})", REFUSED)
     show_problems(error.problems, folder_here())
     errors = sum(problem["severity"] == "error" for problem in placed(error.problems, folder_here()))
-    fail(f"the agent refused the request: {count(errors, 'error')} ({error.code})", REFUSED)
+    fail(f"the agent rejected the request: {count(errors, 'error')} ({error.code})", REFUSED)
 
 
 def count(number: int, noun: str) -> str:
@@ -269,7 +269,7 @@ def _token_advice(error: Refused) -> str:
     context = click.get_current_context()
     target: Target | None = context.meta.get(TARGET)
     if error.status == UNAUTHORIZED and target is not None and target.withheld:
-        return ". No token was sent, because only a file of the project names that address: use `prime context add`"
+        return ". No token was sent, because that address comes only from a project file; use `prime context add`"
     of_secrets = context.parent is not None and context.parent.command.name == "secret"
     if error.code == "not_allowed" and of_secrets and context.params.get("namespace") == "":
         return ". For a namespace secret, add --namespace NAME"

@@ -46,7 +46,7 @@ def existing(place: str) -> Path | StoredFile | SnapshotStore:
 def newest_in(place: Path | StoredFile | SnapshotStore) -> tuple[StoredFile, snapshot.Contents]:
     """Return the newest sound snapshot of a store, and warn of damaged ones. Raises as `newest.newest_sound`."""
     if not isinstance(place, SnapshotStore):
-        fail(f"{place}: is not a folder or a store, which --newest needs", USAGE)
+        fail(f"--newest requires a folder or a store, got {place}", USAGE)
     return newest.newest_sound(place, lambda text: formatting.note(f"warning: {text}"))
 
 
@@ -63,7 +63,7 @@ def show_store(store: SnapshotStore) -> None:
         for generation in newest.generations_in(store)
         for entry in generation.entries
     ]
-    lines = [f"{one['snapshot']}{'' if one['verified'] else '  (not read back)'}" for one in snapshots]
+    lines = [f"{one['snapshot']}{'' if one['verified'] else '  (not verified)'}" for one in snapshots]
     formatting.output({"snapshots": snapshots}, "\n".join(lines))
 
 

@@ -72,7 +72,7 @@ def test_a_failed_day_has_one_date_in_every_command(days: Prime, root: Path) -> 
     row = days("run", "list", "load", "--day", DAY).out.splitlines()[1].split()
     assert (row[0], row[-1]) == (run["id"], DAY)
     assert f"from {DAY}T" in days("run", "logs", "load", "--day", DAY).out
-    assert f"data of {DAY}, scheduled at {TICK}, backfill r-" in days("run", "show", "load", "--day", DAY).out
+    assert f"data for {DAY}, scheduled at {TICK}, backfill r-" in days("run", "show", "load", "--day", DAY).out
     assert [DAY in line.split() for line in days("job", "ticks", "load").out.splitlines() if run["id"] in line] == [
         True
     ]
@@ -127,7 +127,7 @@ def test_a_job_is_compiled_for_a_day_without_an_agent(job: str, tick: str, root:
     compiled = prime("job", "compile", job, "--day", DAY, "-o", "json", folder=root).json()
     assert compiled["scheduled_at"] == tick
     shown = prime("job", "compile", job, "--at", tick, folder=root).out
-    assert shown.startswith("window" if job == "plain" else f"data of {DAY},")
+    assert shown.startswith("window" if job == "plain" else f"data for {DAY},")
 
 
 def test_the_next_ticks_have_their_days_on_a_terminal(root: Path) -> None:
@@ -170,13 +170,13 @@ def test_yesterday_is_read_in_the_zone_of_a_typed_date_and_printed_once(days: Pr
         assert started.json()["run"]["data"]["label"] == day
         assert started.json()["run"]["id"] in days("run", "show", job, "--day", "Yesterday").out
         assert started.json()["run"]["id"] in days("run", "list", job, "--day", "yesterday").out
-        assert f"data of {day}" in days("job", "compile", job, "--day", "yesterday").out
+        assert f"data for {day}" in days("job", "compile", job, "--day", "yesterday").out
         for command in (("backfill", job, "--dry-run"), ("repair", job, "--dry-run"), ("problems", "--job", job)):
             said = days(*command, "--day", "yesterday").err
             assert (said.count(f"yesterday is {day} in {zone}"), f"day of data: {day}" in said) == (1, True)
     period = ("east", "--from", "yesterday", "--to", "today")
     assert days("job", "run", *period, "-o", "json").json()["run"]["data"]["label"] == NEXT_DAY
-    assert f"data of {NEXT_DAY}" in days("job", "compile", *period).out
+    assert f"data for {NEXT_DAY}" in days("job", "compile", *period).out
     (tick,) = days("replay", "create", "east", "yesterday", "--dry-run", "-o", "json").json()["ticks"]
     assert tick["scheduled_at"] == f"{DAY}T20:00:00Z"  # its schedule is in UTC
 
@@ -218,7 +218,7 @@ def test_a_job_without_a_schedule_runs_for_a_day_of_its_window(days: Prime, root
         assert (run["state"], run["data"]["label"]) == ("success", DAY)
         shown = days("run", "show", run["id"], "-o", "json").json()
         assert shown["params"] == {"dry": False, "cut": NEXT_DAY, "label": "yesterday"}
-    assert f"data of {DAY}" in days("job", "compile", "export", "--day", DAY).out
+    assert f"data for {DAY}" in days("job", "compile", "export", "--day", DAY).out
     assert "--day" in days("backfill", "export", "--day", DAY, "--dry-run").err
 
     file.write_text(ON_DEMAND.replace("SIZE", "1h"))

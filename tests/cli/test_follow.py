@@ -93,7 +93,7 @@ def test_output_that_cannot_be_had_does_not_end_the_watch(capsys: pytest.Capture
         assert follow_run(Client([server.url]), "r", err=True)["state"] == "success"
     captured = capsys.readouterr()
     assert captured.out == ""
-    assert "sql = --- no more output can be shown: because of no_logs ---" in captured.err.splitlines()
+    assert "sql = --- cannot show the remaining output: because of no_logs ---" in captured.err.splitlines()
 
 
 @pytest.mark.parametrize(("code", "told"), [("output_away", True), ("never_captured", False)])
@@ -179,6 +179,6 @@ def test_who_waits_for_a_replay_is_told_how_far_it_is_whenever_that_changes(caps
     with serving(*answers, says({"runs": [], "next_cursor": None})) as server:
         assert until_ended(Client([server.url]), replay) == ended
     assert capsys.readouterr().err.splitlines() == [
-        "0 of 3 runs have ended; waits for run a to end",
-        "1 of 3 runs have ended; waits for run b to end",
+        "0 of 3 runs have finished; waits for run a to end",
+        "1 of 3 runs have finished; waits for run b to end",
     ]

@@ -132,7 +132,7 @@ def test_a_warning_that_is_the_same_in_many_places_is_told_once_and_no_error_is_
     formatting.problems([*warnings[:4], a_problem("a.yaml", 1, 1), a_problem("b.yaml", 1, 1), *warnings[4:]])
     assert capsys.readouterr().err.splitlines() == [
         "a.yaml:2:3: warning: wrong",
-        "    the same in b.yaml:2, c.yaml:2, d.yaml:2, e.yaml:2, f.yaml:2 and 2 more (8 times in all)",
+        "    also in b.yaml:2, c.yaml:2, d.yaml:2, e.yaml:2, f.yaml:2 and 2 more (8 times in total)",
         "a.yaml:1:1: error: wrong",
         "b.yaml:1:1: error: wrong",
     ]

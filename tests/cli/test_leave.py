@@ -43,10 +43,10 @@ def wait(*answers: Mapping[str, Any] | Refused, limit_s: float = 60, lose: bool 
 @pytest.mark.parametrize(
     ("answer", "words"),
     [
-        (state(0), ["no output"]),
-        (state(3, configured=False), ["lost", "3 outputs", "--log-archive"]),
-        (state(1), ["archived", "1 output"]),
-        (Refused(409, "agent_away", "x"), ["not archived is lost"]),
+        (state(0), ["no run logs"]),
+        (state(3, configured=False), ["lost", "3 attempt logs", "--log-archive"]),
+        (state(1), ["archived", "1 attempt log"]),
+        (Refused(409, "agent_away", "x"), ["unarchived logs are lost"]),
     ],
 )
 def test_it_is_said_what_becomes_of_the_output(answer: Mapping[str, Any] | Refused, words: list[str]) -> None:
@@ -58,7 +58,7 @@ def test_the_archive_is_waited_for(monkeypatch: pytest.MonkeyPatch, capsys: pyte
     monkeypatch.setattr(outputs, "AGAIN_S", 0)
     assert wait(state(9, 2), state(9, 2), state(9, 1), state(9)).startswith("archived")
     first, second = capsys.readouterr().err.splitlines()
-    assert ("2 outputs" in first, "1 output" in second) == (True, True)
+    assert ("2 attempt logs" in first, "1 attempt log" in second) == (True, True)
 
 
 def test_p11_an_agent_whose_output_would_be_lost_stays_and_it_is_said_what_to_do(
@@ -67,12 +67,12 @@ def test_p11_an_agent_whose_output_would_be_lost_stays_and_it_is_said_what_to_do
     with pytest.raises(SystemExit) as caught:
         wait(state(9, 2, error="no bucket"), limit_s=0)
     assert caught.value.code == 4
-    assert "a1 has 2 outputs not archived yet: no bucket." in capsys.readouterr().err
+    assert "a1 has 2 attempt logs left to archive: no bucket." in capsys.readouterr().err
 
 
 def test_output_is_lost_where_that_is_wanted() -> None:
     said = wait(state(9, 2), limit_s=0, lose=True)
-    assert ("lost" in said, "2 outputs" in said) == (True, True)
+    assert ("lost" in said, "2 attempt logs" in said) == (True, True)
 
 
 def test_an_agent_that_there_is_not_is_refused_as_ever() -> None:

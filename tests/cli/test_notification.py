@@ -53,7 +53,7 @@ def test_what_is_not_delivered_is_listed_with_its_reason_and_its_next_try(
     for of_the_run in (ask("run", "show", run["id"]).out, ask("run", "explain", run["id"]).out):
         assert "slack://#team" in of_the_run
         assert "Connection refused" in of_the_run
-    assert ask("event", "retry", slack["id"][:8], webhook["id"]).out.count("is sent again") == 2
+    assert ask("event", "retry", slack["id"][:8], webhook["id"]).out.count("will be resent") == 2
 
     def tried_again() -> str | None:
         shown = ask("run", "show", run["id"]).out

@@ -85,7 +85,7 @@ def test_compile_says_null_of_an_asset_that_is_no_text(tmp_path: Path) -> None:
     (shop / "jobs/ops/clean/assets/logo.png").write_bytes(b"\x89PNG\xff")
     done = prime("job", "compile", "ops.clean", "--at", AT, "-o", "json", folder=shop)
     assert done.json()["assets"] == {"logo.png": None}
-    assert "(not a text)" in prime("job", "compile", "ops.clean", "--at", AT, folder=shop).out
+    assert "(binary)" in prime("job", "compile", "ops.clean", "--at", AT, folder=shop).out
 
 
 def test_an_unknown_job_is_answered_with_the_nearest_one() -> None:

@@ -249,7 +249,7 @@ def test_a_failed_run_ends_with_exit_code_1_and_can_be_run_again(applied: Prime)
     assert done.code == 1
     assert "exit_code" in done.out
     (run,) = applied("run", "list", "--job", "greet", "--state", "failed", "--limit", "1", "-o", "json").json()["runs"]
-    assert "runs again" in applied("run", "retry", run["id"]).out
+    assert "will rerun" in applied("run", "retry", run["id"]).out
     assert applied("run", "wait", run["id"], "-o", "json").code == 1
     assert applied("run", "clear", run["id"], "--instance", "say", "--downstream", "-o", "json").code == 0
     final = applied("run", "wait", run["id"], "-o", "json")

@@ -30,7 +30,7 @@ def test_a_pipeline_is_followed_looked_at_and_picked_up(applied: Prime, folder: 
     assert [line.strip() for line in done.out.splitlines() if "|" in line] == ["first/shell | one"]
     assert "third/shell = upstream_failed" in done.out
     pipeline = done.out.splitlines()[-1].split()[0]
-    assert f"pipeline {pipeline} is accepted\n" in done.err
+    assert f"submitted pipeline {pipeline}\n" in done.err
     assert done.out.splitlines()[-1] == f"{pipeline} failed"
 
     shown = applied("run", "show", pipeline[:8])
@@ -46,7 +46,7 @@ def test_a_pipeline_is_followed_looked_at_and_picked_up(applied: Prime, folder: 
     assert "first/shell | one\n" in applied("run", "logs", pipeline, "-f").out
     third = listed["runs"][2]["id"]
     one = applied("run", "show", third).out
-    assert f"of pipeline {pipeline}\n" in one
+    assert f"in pipeline {pipeline}\n" in one
     assert f"\nended by run {listed['runs'][1]['id']} of " in one
     told = applied("run", "explain", third)
     assert f"run {listed['runs'][1]['id']} of " in told.out
@@ -79,7 +79,7 @@ def test_its_id_and_runs_are_printed_and_its_result_is_the_exit_code(applied: Pr
     applied("run", "wait", pipeline)
     done = applied("job", "run", "first", "--upstream", "--wait", "-o", "json")
     assert (done.code, done.json()["pipeline"]["state"]) == (0, "success")
-    assert done.err == f"pipeline {done.json()['pipeline']['id']} is accepted\n"
+    assert done.err == f"submitted pipeline {done.json()['pipeline']['id']}\n"
     waits = applied("job", "run", "third", "--check-dependencies", "-o", "json").json()["run"]
     told = applied("run", "explain", waits["id"])
     assert "missing" in told.out

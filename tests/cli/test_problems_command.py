@@ -60,7 +60,7 @@ def test_the_stale_ticks_below_bad_data_point_to_its_problem(applied: Prime, fol
     assert [applied("replay", "create", name, TICK, "--wait").code for name in ("source", "reader")] == [0, 0]
     run = applied("run", "list", "--job", "source", "-o", "json").json()["runs"][0]["id"]
     assert applied("run", "mark", run, "failed", "--reason", "bad data").code == 0
-    assert "repair the problem of source first" in applied("problems", "--job", "source").out
+    assert "repair source's problem first" in applied("problems", "--job", "source").out
 
 
 def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Path) -> None:
@@ -69,7 +69,7 @@ def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Pat
     assert applied("replay", "create", "sums", "2024-01-03", TICK, "--wait").code == 1
     assert applied("replay", "create", "sums", "2024-01-03", "--wait").code == 0
     shown = applied("problems", "--job", "sums").out
-    assert ("sums (1 run) stale" in shown, "first, as" in shown) == (True, False)
+    assert ("sums (1 run) stale" in shown, "first, because" in shown) == (True, False)
     runs = applied("run", "list", "--job", "sums", "-o", "json").json()["runs"]
     explained = applied("run", "explain", next(run["id"] for run in runs if "01-04T" in run["scheduled_at"])).out
     assert ("--stale" in explained, "1 missing run" in explained) == (True, True)

@@ -91,7 +91,7 @@ def test_one_that_nobody_waits_for_tells_its_id_and_the_same_request_gets_it_aga
     again = made(daily, "2024-02-01", "--request-id", "k", "--reverse", "--stop-on-failure")
     assert (again.out, "existing replay" in again.err) == (first.out, True)
     shown = daily("replay", "show", replay_id).out
-    assert "1 at once, the last first, stops on failure, reprocess completed" in shown
+    assert "1 in parallel, in reverse order, stops on failure, reprocess completed" in shown
     assert made(daily, "2024-02-01", "2024-02-02", "--request-id", "k").code == 4
 
 

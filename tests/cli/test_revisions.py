@@ -62,7 +62,7 @@ class Shop:
         return {one["job"].partition("/")[2]: one["ticks"] for one in planned}
 
     def repair_as_planned(self) -> None:
-        command = self.ask("job", "plan").out.partition("after the apply: prime ")[2].splitlines()[0]
+        command = self.ask("job", "plan").out.partition("after you apply: prime ")[2].splitlines()[0]
         self.do("job apply")
         self.do(f"{command} --yes --wait")
 

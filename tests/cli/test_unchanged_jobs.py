@@ -171,7 +171,7 @@ CHANGES: list[tuple[str, Callable[[Shop], Awaitable[object]], set[str]]] = [
 
 def reported(done: Answer) -> set[str]:
     """The warnings and notes, without those about what has just changed."""
-    passing = ("note: files ", "note: first runs", "note: updated ", "note: no job has changed")
+    passing = ("note: files ", "note: first runs", "note: updated ", "note: no jobs were added")
     lines = (line for line in done.err.splitlines() if not line.startswith(passing))
     lines = (line for line in lines if " code" not in line and " no longer writes " not in line)
     return {line for line in lines if line.startswith("note: ") or ": warning: " in line}
@@ -188,7 +188,7 @@ async def test_each_change_is_found_and_gives_the_result_of_a_full_check(
             assert (done.code, stored - {"gone"} if expected == ALL else stored) == (0, expected), what
             named = re.findall(r"^note: updated (.*); \d+ jobs? unchanged", done.err, re.MULTILINE)
             assert [set(one.split(", ")) for one in named] == ([stored] if stored and expected != ALL else []), what
-            assert ("no job has changed" in done.err) == (not stored), what
+            assert ("no jobs were added" in done.err) == (not stored), what
             rows = made.stored()
             forced, stored = await made.apply("--force")
             assert stored >= ALL

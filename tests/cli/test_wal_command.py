@@ -151,7 +151,7 @@ def test_a_log_without_an_identity_is_shown_as_such(tmp_path: Path) -> None:
 def test_a_directory_without_a_log_is_a_mistake(tmp_path: Path) -> None:
     answer = prime("wal", "verify", tmp_path)
     assert answer.code == 2
-    assert "there is no log here" in answer.err
+    assert "no log found" in answer.err
     assert prime("wal", "verify", tmp_path / "nowhere").code == 2
 
 

@@ -214,7 +214,7 @@ def test_who_follows_a_run_sees_its_end_though_its_first_agent_stays_away(three:
         following.wait()
     lines = told.read_text().splitlines()
     assert any(
-        f"no more output can be shown: the output is on agent {victim.id}, which is lost" in one for one in lines
+        f"cannot show the remaining output: the output is on agent {victim.id}, which is lost" in one for one in lines
     )
     assert any("shell = attempt 2 on " in one for one in lines), lines
     assert sum(one.endswith("| begun") for one in lines) == 2, lines

@@ -65,11 +65,11 @@ def _killed_and_left(cluster: Cluster) -> None:
     assert prime(other, *wanted).stdout == before.stdout
     left = prime(other, "cluster", "leave", name)
     assert left.returncode == 0, left.stderr
-    assert "what is not archived is lost with it" in left.stdout
+    assert "any unarchived logs are lost with it" in left.stdout
     for one in cluster.others(holder):
         after = prime(one, *wanted)
         assert (after.returncode, after.stdout) == (0, before.stdout)
         assert prime(one, "run", "logs", run_id, "--tail", "1").stdout
     stays = prime(other, "cluster", "leave", cluster.others(holder, other)[0].id)
     assert stays.returncode == 0, stays.stderr
-    assert "has no output of runs" in stays.stdout or "archived" in stays.stdout
+    assert "has no run logs" in stays.stdout or "archived" in stays.stdout

@@ -125,7 +125,7 @@ def test_what_another_scheduler_ran_is_reported_once_wherever_that_is_said(three
     assert first.code == 0
     run_id = first.out.split()[0]
     again = ask(three.members[1], *words, "failed")
-    assert (again.out.split()[0], "reported before" in again.err) == (run_id, True)
+    assert (again.out.split()[0], "already imported" in again.err) == (run_id, True)
     mended = ask(three.members[2], *words, "success").out.split()[0]
     assert mended != run_id
     for member in three.members:

@@ -244,7 +244,7 @@ def test_a_waiting_agent_founds_by_hand_and_the_others_join_it(tmp_path: Path) -
             member.start(wait=False)
             until(partial(waits, member), "it waits for somebody to found")
         assert first.stop() == 0
-        assert "is founded" in done("cluster", "init", "--data-dir", first.data_dir).out
+        assert "is initialized" in done("cluster", "init", "--data-dir", first.data_dir).out
         first.start()
         two.wait_ready()
         assert second.cluster()["cluster"] == first.cluster()["cluster"]

@@ -187,7 +187,7 @@ def test_a_repair_names_expired_values_and_restores_them_with_stale(tmp_path):
         assert "values-keep" in project.values(project.latest("source"))["python"]["gone"]
         plan = prime("--host", project.agent.url, "repair", "target", "--dry-run", folder=project.root).err
         assert all(text in plan for text in ("of source 2025-03-01", "steps doubled", "values-keep", "--stale")), plan
-        assert "target/target runs here" in project("job", "exec", "target", "--from-run", "target", code=65)
+        assert "running target/target here" in project("job", "exec", "target", "--from-run", "target", code=65)
         (tmp_path / "mended").touch()
         project("run", "retry", "target")
         assert project.agent.wait_final(project.latest("target"))["state"] == "failed"

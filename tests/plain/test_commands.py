@@ -75,7 +75,7 @@ class Mac:
         with self.said.open("wb") as out:
             dev = subprocess.Popen(command, cwd=self.folder / below, env=self.variables, stdout=out, stderr=out)
         try:
-            until(lambda: dev.poll() is not None or "saved files are" in self.said.read_text(), timeout_s=600)
+            until(lambda: dev.poll() is not None or "when you save them" in self.said.read_text(), timeout_s=600)
             assert dev.poll() is None, self.said.read_text()
             self.run("export PRIME_CONTEXT=dev")
             yield dev

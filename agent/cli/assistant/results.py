@@ -38,7 +38,7 @@ def log_end(head: str, pieces: Iterable[bytes]) -> str:
         is_cut |= len(end) + len(piece) > room
         end = (end + piece)[-room:]
     text = end.decode(errors="replace").encode()  # each invalid byte becomes three
-    note = "[earlier output is omitted]\n" if is_cut or len(text) > room else ""
+    note = "[earlier output omitted]\n" if is_cut or len(text) > room else ""
     return f"{head}\n{note}{text[-room:].decode(errors='ignore')}"
 
 
@@ -48,11 +48,11 @@ def _encoded(value: object) -> str:
 
 def _shortened(value: object, most: int) -> object:
     if isinstance(value, list):
-        rest = [f"[{len(value) - most} more are omitted]"] if len(value) > most else []
+        rest = [f"[{len(value) - most} more omitted]"] if len(value) > most else []
         return [*(_shortened(one, most) for one in value[:most]), *rest]
     if isinstance(value, dict):
         kept = {key: _shortened(one, most) for key, one in islice(value.items(), max(most, _KEYS_MIN))}
         return kept | ({"omitted": f"{len(value) - len(kept)} more keys"} if len(kept) < len(value) else {})
     if isinstance(value, str) and len(value) > (length := (most + 2) * _CHARACTERS_PER_ITEM):
-        return f"{value[:length]} [{len(value) - length} more characters are omitted]"
+        return f"{value[:length]} [{len(value) - length} more characters omitted]"
     return value

@@ -114,7 +114,7 @@ class Tools:
         found = self._client.get(("runs", find(self._client, run, self._project)))["run"]
         started = [one for one in found["instances"] if one["attempts"] and one["hook_type"] != "approval"]
         if not (instance or started):
-            fail(f"no instance of the run {found['id']} has started; run_explain shows why", REFUSED)
+            fail(f"no instance of run {found['id']} has started; run_explain shows why", REFUSED)
         failed = (one for one in started if one["state"] in {"failed", "up_for_retry"} and not asks(one))
         name = instance or next(failed, started[-1])["name"]
         pieces = self._client.text(("runs", found["id"], "instances", name, "logs"), tail=LINES_MAX)
@@ -147,5 +147,5 @@ class Tools:
     def _job(self, text: str) -> tuple[str, str]:
         project, _, name = text.rpartition("/")
         if not (project := project or self._project or ""):
-            fail("no project is known; start `prime mcp` in a project's folder, or with --project", USAGE)
+            fail("no project is selected; start `prime mcp` in a project's folder, or with --project", USAGE)
         return project, name

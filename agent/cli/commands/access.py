@@ -18,8 +18,8 @@ FILE: Final = ("access", "file")
 MAY: Final = {
     "viewer": "read jobs, runs and logs",
     "operator": "read; run, retry, cancel and repair; enable and disable schedules",
-    "user": "as an operator; change jobs and secrets; tests and overrides",
-    "admin": "everything: also the cluster, tokens and the access file",
+    "user": "all operator permissions; change jobs and secrets; tests and overrides",
+    "admin": "everything, including the cluster, tokens and the access file",
 }
 _dry_run: Final = click.option("--dry-run", is_flag=True, help="Only show what would change.")
 
@@ -44,9 +44,9 @@ def _show_access(response: api.AccessAnswer) -> None:
         click.echo("\nthe cluster has no policy for namespaces")
     for one in response["namespaces"] or ():
         if one["entry"] is None:
-            click.echo(f"\n{one['namespace']}: not in the access file, so it may run nothing")
+            click.echo(f"\n{one['namespace']}: not in the access file, so it cannot run anything")
             continue
-        click.echo(f"\n{one['namespace']}" + (' (by the entry "*")' if one["entry"] == "*" else ""))
+        click.echo(f"\n{one['namespace']}" + (' (matched by the "*" entry)' if one["entry"] == "*" else ""))
         for key, value in _policy_lines(one).items():
             if value is not None:
                 click.echo(f"  {key:<22}{value}")
@@ -132,7 +132,7 @@ def _show_changes(response: api.AccessAppliedView, *, dry_run: bool) -> None:
     for job in affected:
         click.echo(f"{job['effect'].replace('_', ' ')}: {job['project']}/{job['job']}: {job['why']}")
     if more := response["affected_count"] - len(affected):
-        click.echo(f"and {count(more, 'further job')}")
+        click.echo(f"and {count(more, 'more job')}")
     if not changes:
         click.echo("no changes")
     else:
@@ -159,7 +159,7 @@ def delete(client: api.Client, *, dry_run: bool, yes: bool) -> None:
     """Remove the access file, ending all sessions and lifting namespace limits. Tokens keep their grants."""
     if not (dry_run or yes):
         if not sys.stdin.isatty():
-            fail("this ends all sign-ins and lifts all policies: add --yes to confirm without a terminal", USAGE)
+            fail("this ends all sign-ins and lifts all policies; add --yes to confirm without a terminal", USAGE)
         if not click.confirm("End all sign-ins, and lift the policy of every namespace?", err=True):
             fail("nothing was changed", RUN_FAILED)
     _show_result(client.delete(FILE, dry_run=dry_run or None), dry_run=dry_run)

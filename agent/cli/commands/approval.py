@@ -67,7 +67,7 @@ def _show_list(response: api.ApprovalsAnswer) -> None:
     ]
     formatting.table(["RUN", "JOB", "TICK", "INSTANCE", "BY", "UNTIL", "QUESTION"], rows)
     if response["total"] > len(rows):
-        formatting.note(f"these are the oldest {len(rows)} of {response['total']}")
+        formatting.note(f"showing the oldest {len(rows)} of {response['total']}")
 
 
 def show_questions(client: api.Client, run: api.RunView) -> None:
@@ -149,7 +149,7 @@ def _question(client: api.Client, run_id: str, instance: str | None) -> api.Appr
     chosen = [one for one in found if instance in (None, one["instance"])]
     if len(chosen) != 1:
         names = listed([one["instance"] for one in found])
-        fail(f"name one of the open questions of run {run_id} with --instance: {names}", USAGE)
+        fail(f"choose one of run {run_id}'s approval requests with --instance: {names}", USAGE)
     return chosen[0]
 
 

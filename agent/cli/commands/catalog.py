@@ -115,7 +115,7 @@ def apply_plugins(client: api.Client, where: Path) -> None:
     selected = folder.name(where) if where.is_file() and where.name != PROJECT_FILE else None
     plugins = [(file, text) for file, text in folder.plugin_files if selected in (None, file)]
     if not plugins:
-        fail(f"{where} has no plugin: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
+        fail(f"{where} contains no plugins: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
     settings = apply_project(client, folder, switch=switches())
     body: api.PluginsBody = {"plugins": [{"path": file, "yaml": text} for file, text in plugins]}
     response = client.post(("projects", folder.valid_project.name, "plugins"), body)
@@ -211,7 +211,7 @@ def set_secret(
     for row in secrets["secrets"]:
         if row["namespace"] == namespace and row["name"] != name and row["name"].upper() == name.upper():
             formatting.note(
-                f"note: {row['name']} is another secret with a value of its own, which `.secret.{row['name']}` reads; "
+                f"note: {row['name']} is a separate secret, which `.secret.{row['name']}` reads; "
                 f"remove the one that you no longer need: prime secret delete {row['name']}"
             )
 
@@ -226,7 +226,7 @@ def _create_if_missing(client: api.Client, project: str, namespace: str) -> None
             client.put(("projects", project, "namespaces", namespace), {})
         else:
             client.put(("projects", project), {})
-        formatting.note(f"note: the project {project!r} did not exist and is created{nearest(project, existing)}")
+        formatting.note(f"note: the project {project!r} did not exist, so it was created{nearest(project, existing)}")
 
 
 @secret.command("import")
@@ -252,14 +252,14 @@ def import_secrets(
         try:
             _put_secret(client, project, name, {"value": value, "namespace": namespace}, keys.get(name, ""))
         except ClientError:
-            formatting.note(f"only {number} of {len(values)} secrets were set: repeat the import to set all")
+            formatting.note(f"only {number} of {len(values)} secrets were set; repeat the import to set the rest")
             raise
     place = f"{project}{'/' + namespace if namespace else ''}"
     click.echo(f"set {count(len(values), 'secret')} in {place}: {listed(list(values)) or 'none'}")
     if keys and not namespace:
         _note_overridden(client, project, values)
     if left_out:
-        fail(f"left out {count(left_out, 'value')}; correct that in Airflow and capture again", RUN_FAILED)
+        fail(f"skipped {count(left_out, 'value')}; fix the errors in Airflow and capture again", RUN_FAILED)
 
 
 def _note_overridden(client: api.Client, project: str, names: Collection[str]) -> None:
@@ -399,7 +399,7 @@ def _text(data: bytes) -> str:
     try:
         return file_text(data)
     except UnicodeDecodeError:
-        fail("expected a secret in UTF-8: encode other bytes first, for example with base64", USAGE)
+        fail("expected a secret in UTF-8; convert binary data first, for example with base64", USAGE)
 
 
 @secret.command("list")
@@ -446,5 +446,5 @@ def _near(name: str, secrets: list[api.SecretView], namespace: str) -> str:
             f"with --namespace {namespace_name}" if namespace_name else "without --namespace"
             for namespace_name in namespaces
         )
-        return f"; there is one {' and '.join(options)}"
+        return f"; it exists {' and '.join(options)}"
     return nearest(name, [secret["name"] for secret in secrets if secret["namespace"] == namespace])

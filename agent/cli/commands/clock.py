@@ -39,8 +39,8 @@ def _state(client: api.Client) -> api.ClockView:
 
 def _confirm(state: api.ClockView) -> None:
     if not sys.stdin.isatty():
-        fail("--accept can set the cluster's time back: add --yes to confirm without a terminal", USAGE)
-    if not click.confirm(f"By the hosts' clocks it is {state['hosts_time']}. Is that right?", err=True):
+        fail("--accept can set the cluster's time back; add --yes to confirm without a terminal", USAGE)
+    if not click.confirm(f"The hosts' clocks say {state['hosts_time']}. Is that correct?", err=True):
         fail("nothing was changed; correct the clocks first", RUN_FAILED)
 
 
@@ -55,10 +55,10 @@ def show_troubles(state: api.ClockView) -> None:
     if state["jump"] is not None:
         click.echo(
             f"CLOCK JUMP: the hosts' clocks have jumped by {state['jump']:+.0f} s. The cluster keeps its own time, and "
-            f"accepts theirs in {state['jump_accepted_in']:.0f} s. If they are wrong, correct them before that"
+            f"accepts theirs in {state['jump_accepted_in']:.0f} s. If they are wrong, correct them before then"
         )
     if state["table_ahead"]:
         formatting.advice(
-            f"TIME AHEAD: the run table is {state['table_ahead']:.0f} s ahead, so schedules, retries and time-outs "
-            "wait. If the hosts' clocks are right: `prime cluster clock --accept`"
+            f"TIME AHEAD: the run table is {state['table_ahead']:.0f} s ahead, so schedules, retries and timeouts "
+            "are delayed. If the hosts' clocks are right: `prime cluster clock --accept`"
         )

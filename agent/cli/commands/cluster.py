@@ -81,10 +81,10 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
     )
     if cluster_state["leader"] is None:
         click.echo(
-            "NO LEADER: an election is under way, or too few agents can reach each other. Nothing new is accepted, and "
-            "this may be out of date.\n"
-            f"Running tasks continue until their lease ends, {cluster_state['leases']['ttl']:g} s after the last "
-            "contact with a leader.\nIf most of the voters are lost for good: `prime cluster recover --help`"
+            "NO LEADER: an election is in progress, or too few agents can reach each other. Changes are rejected, and "
+            "this status may be out of date.\n"
+            f"Running tasks continue until their lease expires, {cluster_state['leases']['ttl']:g} s after the last "
+            "contact with a leader.\nIf most of the voters are permanently lost: `prime cluster recover --help`"
         )
     if cluster_state.get("paused_since"):  # older agents do not send it
         formatting.advice(
@@ -130,12 +130,12 @@ def _show_backup(backup: api.BackupView, *, paused: bool) -> None:
     from agent.config.types import TIME
 
     if paused:
-        click.echo(f"backup: none while the cluster is paused; later to {backup['to']}")
+        click.echo(f"backup: none while the cluster is paused; destination is {backup['to']}")
         return
     last = "none is known" if backup["age"] is None else f"{TIME.write(int(backup['age']))} ago"
     click.echo(f"backup: {last}; every {TIME.write(backup['every'])} to {backup['to']}, keeping {backup['keep']}")
     if backup["lacking"]:
-        click.echo(f"the last backup lacks {count(backup['lacking'], 'file')} of jobs or runs that no agent could send")
+        click.echo(f"the last backup lacks {count(backup['lacking'], 'job or run file')} that no agent could provide")
     if backup["cause"]:
         click.echo(f"BACKUP FAILS ({backup['cause']}): {backup['error']}")
 
@@ -144,7 +144,7 @@ def _completeness(lacks: int | None) -> str:
     """Return how complete the database is. None: not checked yet."""
     if lacks is None:
         return "not checked yet"
-    return f"lacks {lacks} of the finished runs" if lacks else "has all finished runs"
+    return f"missing {lacks} of the finished runs" if lacks else "has all finished runs"
 
 
 @cluster.command()
@@ -162,7 +162,7 @@ def drain(client: api.Client, agent: str, off: bool, wait: bool) -> None:  # noq
     if wait and not off:
         with interruptible(agent):
             wait_until_idle(client, agent)
-    click.echo(f"{agent} takes new work again" if off else f"{agent} takes no new work")
+    click.echo(f"{agent} accepts new work again" if off else f"{agent} no longer accepts new work")
 
 
 @cluster.command("declare-lost")
@@ -228,7 +228,7 @@ def leave(
 
     ephemeral = any(row["id"] == agent and row.get("ephemeral") for row in client.get(("cluster",))["agents"])
     if ephemeral and not assume_stopped:
-        fail(f"{agent} is ephemeral and would join again; send it SIGTERM, and it leaves by itself", REFUSED)
+        fail(f"{agent} is ephemeral and would rejoin; stop it with SIGTERM to make it leave", REFUSED)
     warnings.check_kept_folders(client, agent, refuse=not assume_stopped)
     if assume_stopped:
         client.post(("cluster", "agents", agent, "lost"), {"assume_stopped": True})
@@ -245,7 +245,7 @@ def leave(
         warnings.warn_of_unknown_work(client, agent)
     client.delete(("cluster", "agents", agent))
     click.echo(result)
-    stops = "" if assume_stopped else "it stops by itself, and "
+    stops = "" if assume_stopped else "it will stop automatically, and "
     click.echo(f"{agent} has left the cluster; {stops}its data directory is no longer needed")
 
 
@@ -272,7 +272,7 @@ def move_keep(client: api.Client, folder: str, agent: str | None, *, pods: bool)
 def transfer(client: api.Client, agent: str) -> None:
     """Transfer leadership to an agent within milliseconds. Use this before stopping the current leader."""
     client.post(("cluster", "transfer"), {"to": agent})
-    click.echo(f"{agent} leads")
+    click.echo(f"{agent} is now the leader")
 
 
 @cluster.command()

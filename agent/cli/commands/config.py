@@ -88,7 +88,7 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
 
     available = known_executors()
     if not config.executors:
-        yield Fault(("executors",), f"at least one engine is needed{nearest('', available)}")
+        yield Fault(("executors",), f"at least one executor is required{nearest('', available)}")
     for name in config.executors:
         if name not in available:
             yield Fault(("executors",), f"there is no {name!r}{nearest(name, available)}")

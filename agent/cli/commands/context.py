@@ -96,7 +96,7 @@ def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, r
 
     with exit_on(ConfigError), changing() as contexts:
         if name in contexts.by_name and not replace:
-            fail(f"the context {name} exists already; replace it with --replace", USAGE)
+            fail(f"the context {name} already exists; replace it with --replace", USAGE)
         contexts.by_name[name] = Context(tuple(urls), token, ca_file or "")
     click.echo(f"added {name}; `prime context use {name}` makes it the current one")
 

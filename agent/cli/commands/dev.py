@@ -54,7 +54,7 @@ LOOK_S: Final = 0.2
 LOOPBACK: Final = "127.0.0.1"
 USUAL_PORT: Final = 9100
 PLAIN_LIMITS: Final = (
-    "tasks end with their agent, but a daemon that a task starts can escape. There are no memory limits, other users "
+    "tasks stop with their agent, but a daemon that a task starts can escape. There are no memory limits, other users "
     "or warm starts, and the containers of a lost agent are not stopped"
 )
 
@@ -298,7 +298,7 @@ def _refuse_other_count(data_dir: Path, agents: int) -> None:
     existing = _existing_count(data_dir)
     if existing not in (0, agents):
         fail(
-            f"{data_dir} has a cluster of {existing}: start it with --agents {existing}, or choose another --data-dir",
+            f"{data_dir} has a {existing}-agent cluster; start it with --agents {existing}, or use another --data-dir",
             USAGE,
         )
 
@@ -345,7 +345,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
         client = cast("api.Client", Client(urls, user_name(), token=_token(urls, config)))
         agents = client.get(("cluster",))["agents"]
     except ClientError as error:
-        formatting.note(f"nothing is applied: {error}. To start afresh, choose another --data-dir")
+        formatting.note(f"nothing was applied: {error}. To start over, choose another --data-dir")
         return
     applier = Applier(client, root, environment)
     loop = EditLoop(applier, config.data_dir, listens=watch)
@@ -376,7 +376,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
         formatting.note("reading the project; this takes longer if its packages must be installed first")
     loop.apply()
     if watch:
-        click.echo("saved files are applied, and any errors appear here")
+        click.echo("files are applied when you save them, and any errors appear here")
     if name := _job_to_try(applier):
         click.echo(f"try: prime{applier.option} job run {name} --follow")
     if watch:

@@ -25,7 +25,7 @@ def interruptible(agent: str) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        formatting.note(f"\n{agent} still takes no new work; to undo that: prime cluster drain {agent} --off")
+        formatting.note(f"\n{agent} is still draining; to undo that: prime cluster drain {agent} --off")
         raise SystemExit(INTERRUPTED) from None
 
 
@@ -50,7 +50,7 @@ def check_kept_folders(client: api.Client, agent: str, *, refuse: bool) -> None:
         return
     if only := sorted(keys_in(row["labels"]).difference(*(keys_in(other["labels"]) for other in rows.values()))):
         text = (
-            f"only {agent} has the kept folder of {listed(only)}, whose tasks wait without it. To move it, copy it to "
+            f"only {agent} has the kept folder of {listed(only)}, whose tasks cannot run without it. Copy it to "
             f"the --keep-dir of another agent, and run: prime cluster move-keep {only[0]} AGENT"
         )
         if refuse and row["state"] in ("alive", "draining"):
@@ -88,7 +88,7 @@ def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force:
         except Refused as error:
             if error.status != 404 or error.code == "unknown_agent":
                 raise
-            formatting.note("warning: the agents have an older release, which does not hand over votes and data")
+            formatting.note("warning: the agents run an older release, which cannot hand over votes and data")
             return
         waits = "; ".join(state["waits"])
         if force or not waits:
@@ -98,7 +98,7 @@ def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force:
             return
         if time.monotonic() >= end_s:
             fail(
-                f"{agent} is waiting for {waits}. It stays in the cluster and takes no new work. Repeat the command, "
+                f"{agent} is waiting for {waits}. It is still in the cluster, but drained. Repeat the command, "
                 "or remove it with --force, which can lose data",
                 REFUSED,
             )
@@ -112,10 +112,10 @@ def warn_of_unknown_work(client: api.Client, agent: str, *, leaves: bool = True)
     if row is None or not row["running"] or row["state"] != "lost":
         return
     if runs := _runs_with_unknown_work(client, agent):
-        who = f"after its removal {agent} can never" if leaves else f"only {agent} can"
+        who = f"once removed, {agent} can never" if leaves else f"only {agent} can"
         formatting.note(
-            f"warning: {who} report the end of {count(row['running'], 'attempt')}, of: "
-            f"{listed(runs)}. When you know that the work has ended: "
+            f"warning: {who} report the result of {count(row['running'], 'attempt')} in these runs: "
+            f"{listed(runs)}. Once you are sure that the work has stopped: "
             "prime run mark RUN success --assume-stopped, or prime run cancel RUN --assume-stopped"
         )
 
@@ -150,22 +150,22 @@ def wait_until_archived(client: api.Client, agent: str, limit_s: float, *, lose:
         except ClientError as error:
             if isinstance(error, Refused) and error.status == 404:
                 raise
-            return f"{agent} does not report its output: what is not archived is lost with it"
-        outputs = count(state["outputs"], "output")
+            return f"{agent} did not report its logs; any unarchived logs are lost with it"
+        outputs = count(state["outputs"], "attempt log")
         if not state["outputs"]:
-            return f"{agent} has no output of runs"
+            return f"{agent} has no run logs"
         if not state["configured"]:
-            return f"lost with {agent}, which has no archive (--log-archive): {outputs} of attempts"
+            return f"lost with {agent}, which has no archive (--log-archive): {outputs}"
         if not state["backlog"]:
-            return f"archived, and read from there: {outputs} of attempts on {agent}"
-        backlog = count(state["backlog"], "output")
+            return f"archived, and still readable there: {outputs} written on {agent}"
+        backlog = count(state["backlog"], "attempt log")
         if lose:
-            return f"lost with {agent}, because it is not archived yet: {backlog} of attempts"
+            return f"lost with {agent}, because archiving has not finished yet: {backlog}"
         if time.monotonic() >= end_s:
             reason = f": {state['error']}" if state["error"] else ""
             fail(
-                f"{agent} has {backlog} not archived yet{reason}. It stays in the cluster and takes no new work. "
-                "Repair the archive and repeat the command, or accept the loss with --lose-logs",
+                f"{agent} has {backlog} left to archive{reason}. It is still in the cluster, but drained. "
+                "Fix the archive and repeat the command, or accept the loss with --lose-logs",
                 REFUSED,
             )
         notes.show(f"waiting for the archive: {backlog}")

@@ -38,7 +38,7 @@ class SourceRun:
         run = detail["run"]
         is_member = run["job"].startswith(f"{job}.") and local_job.find(job)[2].partitions
         if run["job"] != job and not is_member:
-            fail(plain(f"--from-run: expected a run of {job}, but {run['id']} is of the job {run['job']}"), USAGE)
+            fail(plain(f"--from-run: expected a run of {job}, but {run['id']} belongs to {run['job']}"), USAGE)
         return cls(client, detail)
 
     @property
@@ -148,14 +148,14 @@ class SourceRun:
             return {}, []
         states = {one["name"]: one["state"] for one in self.detail["run"]["instances"]}
         if lacking := [step for step in steps if states.get(step) not in ("success", "skipped", "failed")]:
-            fail(plain(f"the run {self.id} has no values of {listed(lacking)}; choose a run that has"), REFUSED)
+            fail(plain(f"run {self.id} has no values from {listed(lacking)}; choose another run"), REFUSED)
         with client_errors():
             values = step_kind(task.config).values if task is not None else None
             found = self.client.get(("runs", self.id, "inputs"), instance=name, values=values)
         files = {path: text.encode() for path, text in found["files"].items()}
         read = inputs_of(bundle.job, json.loads(files.get(INPUTS_FILE, b"{}")))
         if lacking := [*{*jobs_read(bundle.job, wanted)} - read]:
-            fail(plain(f"the run {self.id} has not read {listed(lacking)}; apply the job, and run it first"), REFUSED)
+            fail(plain(f"run {self.id} did not read {listed(lacking)}; apply the job and run it first"), REFUSED)
         return files, [self._value(one) for one in found["values"]]
 
     def _value(self, source: api.SourceView) -> Iterator[bytes]:

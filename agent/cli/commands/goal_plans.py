@@ -29,9 +29,9 @@ _CAUSES: Final = {
 }
 _BATCHES: Final = {  # by what they do with the rows that a reload has removed
     "deleted": "the rows of these days are replaced",
-    "kept": "the rows of these days are merged, and removed rows stay; the config REPLACE_BATCHES deletes them",
+    "kept": "the rows of these days are merged, and removed rows remain; set REPLACE_BATCHES to delete them",
 }
-_UNKNOWN_BATCHES: Final = "these days are built again, but removed rows may stay"
+_UNKNOWN_BATCHES: Final = "these days are rebuilt, but removed rows may remain"
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 
@@ -111,9 +111,9 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     if kind == "repair" and is_complete:
         formatting.note("hint: to reload days that are complete, use `prime backfill --again`")
     if plan.get("done_total"):
-        formatting.note(f"already loaded: {count(plan['done_total'], 'run')}; --again repeats them")
+        formatting.note(f"already loaded: {count(plan['done_total'], 'run')}; use --again to rerun them")
     if plan["under_way_total"]:
-        formatting.note(f"already under way, and not part of this {kind}: {count(plan['under_way_total'], 'run')}")
+        formatting.note(f"already in progress, and not part of this {kind}: {count(plan['under_way_total'], 'run')}")
     show_applied(plan)
 
 

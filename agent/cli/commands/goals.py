@@ -26,8 +26,8 @@ PLAN_S: Final = 900.0  # for the largest plan on a busy agent
 _QUESTIONS: Final[dict[Literal["older", "full_refresh", "stale"], str]] = {
     "older": (
         "Left out: {runs} of {jobs}, because a later day has run. If the task replaces all its data, old data would "
-        "replace new data. If it writes only its own day, they are safe to run: write `needs_ticks: all` under "
-        "`behavior` in the job, and prime does not ask again."
+        "replace new data. If it writes only its own day, they are safe to run: set `needs_ticks: all` under "
+        "`behavior` in the job, and prime will not ask again."
     ),
     "full_refresh": (  # before "stale", which alone would run dbt without mending the models
         "Left out: {runs} of {jobs}, which would read incremental dbt models that lack data. A full refresh rebuilds "
@@ -133,7 +133,7 @@ def run(
             formatting.note("the plan changed while you were deciding:")
         show_plan(plan, kind)
     if started is not None and wait:
-        formatting.note(f"{kind} {started['id']} is accepted")
+        formatting.note(f"submitted {kind} {started['id']}")
         response["repair"] = started = replay.until_ended(client, started)
     formatting.output(response, _show)
     if started is None:
@@ -149,7 +149,7 @@ def _without_runs(client: api.Client, body: api.RepairBody, plan: api.RepairPlan
     if wait and not _wait_for_others(client, body, plan):
         return Outcome(plan, has_failed=True)
     if plan.get("unloaded_total"):
-        formatting.note("nothing was started, because prime does not know whether the input is there")
+        formatting.note("nothing was started, because prime does not know whether the upstream data exists")
         return Outcome(plan, has_failed=True)
     return Outcome(plan)
 
@@ -204,10 +204,10 @@ def _left_out(plan: api.RepairPlanView, flag: str) -> int:
 def _confirmed(plan: api.RepairPlanView, kind: str) -> api.RepairPlanView:
     """Show a plan, and return it once the user has agreed."""
     if formatting.wants_document():
-        fail("the plan cannot be shown in this format before the question; add --yes or --dry-run", USAGE)
+        fail("cannot ask for confirmation with this output format; add --yes or --dry-run", USAGE)
     show_plan(plan, kind)
     if not sys.stdin.isatty():
-        fail("nothing was started: add --yes to confirm without a terminal", USAGE)
+        fail("nothing was started; add --yes to confirm without a terminal", USAGE)
     if not click.confirm(f"Start {count(plan['total'], 'run')}?", err=True):
         fail("nothing was started", RUN_FAILED)
     return plan
@@ -254,7 +254,7 @@ def _wait_for_others(client: api.Client, body: api.RepairBody, plan: api.RepairP
         click.echo(_result(ended), err=formatting.wants_document())
         results.append(ended["state"])
     if results and any(tick["reason"] == "below" for tick in all_left_out(plan)):
-        formatting.note("the plan has left out days that wait for others; repair again to see if they can run now")
+        formatting.note("the plan left out days that depend on others; repair again to see if they can run now")
     if body.get("all") and "failed" in results:
         formatting.note("those failures affect the exit code only if `prime problems` still lists them")
         results = [state for state in results if state != "failed"]

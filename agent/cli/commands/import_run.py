@@ -46,7 +46,7 @@ def import_run(
         from agent.cli.project.last_successes import import_successes
 
         if at or day or state:
-            fail("--capture has the times and states of its runs; leave out --at, --day and --state", USAGE)
+            fail("--capture supplies the times and states of its runs; omit --at, --day and --state", USAGE)
         import_successes(client, project_name(project), capture, job)
         return
     if job is None or state is None:
@@ -63,4 +63,4 @@ def _show_imported(response: api.AcceptedAnswer, job: str, state: str) -> None:
     tick = formatting.tick(run["scheduled_at"], run["data"]) if run.get("data") else f"at {run['scheduled_at']}"
     click.echo(f"{run['id']} imported for {job} {tick}: {state}")
     if response["duplicate"]:
-        formatting.note("note: this was reported before")
+        formatting.note("note: this result was already imported")

@@ -230,7 +230,7 @@ def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follo
 
     run_id = started["id"]
     if wait or follow:  # the user may need the id before the end, which can take hours
-        formatting.note(f"run {run_id} is accepted")
+        formatting.note(f"submitted run {run_id}")
     if follow:
         if started["gates"]:
             formatting.note(f"the run cannot start yet; `prime run explain {run_id}` shows why")
@@ -645,7 +645,7 @@ def compile_(
         )
         return
     window = f"window {rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
-    click.echo(f"data of {data['label']}, {window}" if data else window)
+    click.echo(f"data for {data['label']}, {window}" if data else window)
     formatting.table(["NAME", "VALUE"], [*compiled.environment.items(), *((key, MASK) for key in compiled.secrets)])
     for path, text in texts.items():
         formatting.exact(f"\n--- {path}\n{formatting.file_text(text)}")

@@ -69,10 +69,10 @@ def _show_models(job: str, found: api.OldModelsView) -> None:
     for name, model in zip(names, found["models"], strict=True):
         rows.append((name, model["table"], "a refresh" if model["refreshable"] else "a dismissal"))
     formatting.table(("MODEL", "TABLE", "NEEDS"), rows)
-    formatting.note(f"{count(found['count'], 'model')} with rows from before a change of a macro or a parent model")
+    formatting.note(f"{count(found['count'], 'model')} with rows written before a macro or parent model changed")
     if found["readers"]:
         project = job.partition("/")[0]
-        formatting.note(f"readers: {listed([path.removeprefix(f'{project}/') for path in found['readers']])}")
+        formatting.note(f"downstream jobs: {listed([path.removeprefix(f'{project}/') for path in found['readers']])}")
     if found["command"]:
         formatting.note(f"to rebuild them, which drops any rows that are no longer in the source: {found['command']}")
     dismiss = shlex.join(["prime", "problems", "dismiss", _name(job), "--model", names[0], "--reason", "TEXT"])
@@ -101,7 +101,7 @@ def _show_codes(found: api.JobCodesAnswer) -> None:
     formatting.table(("CODE", "APPLIED", "DAYS" if are_days else "TICKS", "DATA"), rows)
     if found["command"]:
         old = found["old"]
-        formatting.note(f"to restate {count(old['ticks'], old['unit'])} of old code: {found['command']}")
+        formatting.note(f"to restate {count(old['ticks'], old['unit'])} written by old code: {found['command']}")
     for days in found.get("overridden", ()):  # agents before 0.27.0 lack the key
         which = days["label"] or count(days["ticks"], days["unit"])
         formatting.note(f"{which} ran with overridden {', '.join(days['keys'])}; to reload: {days['command']}")

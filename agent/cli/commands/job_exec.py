@@ -171,7 +171,7 @@ def exec_(
     window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
     window = f"{data['label']} ({window})" if (data := local_data(bundle, moment)) else window
     values = f"the environment {environment.name}" if environment else "optimus.yaml"
-    formatting.note(plain(f"{name}/{label} runs here for {window}, with the values of {values}; it writes real data"))
+    formatting.note(plain(f"running {name}/{label} here for {window} with values from {values}; it writes real data"))
     in_container = _in_container(bundle, instance, environment)
     formatting.note(f"note: nothing is recorded; {listed(list(_left_out(bundle)))} do not apply")
     if environment is not None and environment.host and not yes:
@@ -238,7 +238,7 @@ def _in_container(bundle: Bundle, instance: str, environment: Environment | None
     used = "docker" if wanted in ("docker", "kubernetes") and has_docker() else PROCESS
     if used != own:
         how = "in Docker" if used == "docker" else "as a local process, without an image"
-        formatting.note(plain(f"note: its executor is {own}, and here it runs {how}"))
+        formatting.note(plain(f"note: its executor is {own}, but here it runs {how}"))
     return used == "docker"
 
 
@@ -291,7 +291,7 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     usual = {"scheduled_at": timestamp(milliseconds(at)), "run": "", "state": "success", "outputs": {}}
     ticks = {name: [{"outputs": one}] if isinstance(one, dict) else one for name, one in given.items()}
     if strange := sorted({key for each in ticks.values() for tick in each for key in tick} - {*usual, *TICK_KEYS}):
-        fail(plain(f"--inputs {file}: a tick has no key {strange[0]}; put its values below `outputs`"), USAGE)
+        fail(plain(f"--inputs {file}: unknown tick key {strange[0]}; put values under `outputs`"), USAGE)
     data = msgspec.json.encode({name: [usual | tick for tick in each] for name, each in ticks.items()})
     return replace(compiled, files={**compiled.files, INPUTS_FILE: data})
 
@@ -334,7 +334,7 @@ def _numbered(bundle: Bundle, name: str | None, item: str | None) -> tuple[str |
     if found is None or name in tasks or found[1] not in tasks or not has_items(bundle.job, found[1]):
         return name, None
     if item is not None:
-        fail(f"{name} names an item already; use it without --item, or use --instance {found[1]}", USAGE)
+        fail(f"{name} already names an item; use it without --item, or use --instance {found[1]}", USAGE)
     return found[1], int(found[2])
 
 
@@ -439,7 +439,7 @@ def _advised(problem: Problem, environment: Environment | None) -> Problem:
         return problem
     secret = with_upper_case(environment.secrets).get(problem.name) if environment is not None else None
     if environment is None:
-        advice = "add it to `secrets` of an environment in environments.yaml, and choose that with --environment"
+        advice = "add it to an environment's `secrets` in environments.yaml, and select that with --environment"
     elif secret is None or isinstance(secret, str):
         advice = f"add it to {environment.name}.secrets in environments.yaml"
     else:

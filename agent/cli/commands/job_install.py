@@ -76,7 +76,7 @@ def _has_packages(folder: Folder, job: FolderJob) -> bool:
     if names.isdisjoint(shipped()):
         return False
     if unknown := names - {*BUILTIN, *shipped(), *folder.plugins}:
-        formatting.note(f"warning: {job.file.path} is left out, because the folder lacks its plugin {min(unknown)}")
+        formatting.note(f"warning: skipped {job.file.path} because the folder lacks its plugin {min(unknown)}")
     return not unknown
 
 
@@ -113,9 +113,9 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
             )
             code, _outputs = execute(execution)
             if code == WRONG_CONFIG:  # such as a FILE that only a run knows
-                formatting.note(f"warning: {bundle.job.name}/{name} is left out, for the reason above")
+                formatting.note(f"warning: skipped {bundle.job.name}/{name} because of the error above")
             elif code:
-                fail(f"the packages of {bundle.job.name}/{name} cannot be installed, for the reason above", RUN_FAILED)
+                fail(f"the packages of {bundle.job.name}/{name} cannot be installed; see the error above", RUN_FAILED)
 
 
 def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: Path) -> Iterator[Compiled]:

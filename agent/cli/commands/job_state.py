@@ -36,7 +36,7 @@ def job_state(
     if reset and changes is not None:
         fail("use either --set or --reset", USAGE)
     if (reset or changes is not None) != bool(reason.strip()):
-        fail("a change needs --set or --reset, and --reason for the audit log", USAGE)
+        fail("changing the state requires --set or --reset, plus --reason for the audit log", USAGE)
     given = _object("--set", changes)
     project = project_name(project)
     found = client.get(("projects", project, "jobs", name, "state"), consistent=True)
@@ -50,7 +50,7 @@ def job_state(
 def _show(found: api.StateValueAnswer) -> None:
     click.echo(formatting.inline_json(found["value"]))
     writer = f"the run {found['run']}" if found["run"] else "a user"
-    origin = f"set by {writer} at {found['updated_at']}" if found["version"] else "the first values"
+    origin = f"set by {writer} at {found['updated_at']}" if found["version"] else "the initial values"
     formatting.note(f"version {found['version']}, {origin}")
 
 

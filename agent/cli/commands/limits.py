@@ -19,10 +19,10 @@ OF: Final = {
     "bytes_max": "size of the run table",
     "finished_max": "finished runs in the run table",
     "finished_keep": "how long these are kept",
-    "requests_max": "stored keys of requests",
+    "requests_max": "stored request keys",
     "request_keep": "how long these are kept, at least",
     "agents_max": "agents",
-    "removed_max": "ids of removed agents",
+    "removed_max": "IDs of removed agents",
     "replay_percent": "share of all slots that replays may take",
     "mask_secrets": "secrets in new logs are shown as ***",
 }

@@ -59,7 +59,7 @@ def login(
     until = f"{session['expires_at'][:19]}Z"
     formatting.note(f"signed in as {session['name']} until {until}, with {', '.join(session['grants'])}")
     if not print_only and (variable := next(filter(os.environ.get, ("PRIME_TOKEN", "PRIME_TOKEN_FILE")), None)):
-        formatting.note(f"note: commands use {variable} and not this sign-in, until you unset it")
+        formatting.note(f"note: commands will use {variable} instead of this sign-in until you unset it")
 
 
 @click.command()
@@ -83,7 +83,7 @@ def _trusted_target() -> Target:
     """Return the command's agents. A project's files must not choose who gets a proof, nor where a user signs in."""
     target: Target = click.get_current_context().meta[TARGET]
     if target.withheld:
-        fail(f"only a file of the project names {target.hosts[0]}; if you trust it, name it with --host", USAGE)
+        fail(f"{target.hosts[0]} comes only from a project file; if you trust it, pass it with --host", USAGE)
     return target
 
 
@@ -93,20 +93,20 @@ def _check_context(target: Target) -> None:
 
     context = context_file.read().by_name.get(target.context)
     if context is not None and not set(target.hosts) <= set(context.hosts):
-        fail(f"the context {target.context} has other agents than --host; give only one of the two options", USAGE)
+        fail(f"the context {target.context} and --host name different agents; use only one of them", USAGE)
 
 
 def _read_jwt(file: BinaryIO) -> str:
     data = file.read(JWT_BYTES_MAX + 1).strip()
     if data.count(b".") != 2 or len(data) > JWT_BYTES_MAX or not data.isascii():
-        fail(f"--jwt-file: expected one JWT, three parts separated by dots, got {len(data)} other bytes", USAGE)
+        fail(f"--jwt-file: expected one JWT (three parts separated by dots), got {len(data)} bytes", USAGE)
     return data.decode()
 
 
 def _issuer(client: api.Client, name: str | None) -> api.IssuerView:
     issuers = {one["name"]: one for one in client.get(("login",))["issuers"]}
     if not issuers:
-        fail("this cluster has no provider for people; use a token, or have an admin run `prime access apply`", REFUSED)
+        fail("this cluster has no SSO provider; use a token, or have an admin run `prime access apply`", REFUSED)
     if name not in issuers and (name or len(issuers) > 1):
         fail(f"expected --issuer with one of {', '.join(issuers)}", USAGE)
     return issuers[name or next(iter(issuers))]
@@ -126,13 +126,13 @@ def _with_browser(client: api.Client, issuer: api.IssuerView, port: int, *, past
         sent: api.ChallengeBody = {"issuer": issuer["name"], "redirect": way.redirect}
         challenge = client.post(("login", "challenge"), sent)
         if not challenge["url"].startswith(("https://", "http://")) or not challenge["url"].isprintable():
-            fail(f"expected the web address of the provider, got {challenge['url']!r}", REFUSED)
+            fail(f"expected the provider's sign-in URL, got {challenge['url']!r}", REFUSED)
         formatting.note(f"Sign in at this address:\n\n  {challenge['url']}\n")
         sys.stderr.flush()
         response = way.wait(challenge["url"], challenge["state"])
     if "code" not in response:
         said = ": ".join(response[key] for key in ("error", "error_description") if key in response)
-        fail(f"the provider refused the sign-in: {said!r}", REFUSED)
+        fail(f"the provider rejected the sign-in: {said!r}", REFUSED)
     code = response["code"]
     iss = response.get("iss", "")
     return client.post(("login", "code"), {**sent, "code": code, "iss": iss, "verifier": challenge["verifier"]})

@@ -23,7 +23,7 @@ from agent.cli.terminal import formatting
 PATH: Final = "/ui/login"
 _FIXED_PORT: Final = re.compile(rf"http://(?:127\.0\.0\.1|localhost):([0-9]+){PATH}")
 WAIT_MINUTES: Final = 10
-RECEIVED: Final = "prime has the response of your provider. Close this tab, and return to the terminal.\n"
+RECEIVED: Final = "prime received your provider's response. Close this tab and return to the terminal.\n"
 FOREIGN: Final = "This response belongs to another sign-in. Open the address that the terminal shows.\n"
 
 
@@ -58,7 +58,7 @@ def pasted(redirects: Sequence[str], port: int) -> Iterator[Way]:
 
     def wait(_url: str, state: str) -> dict[str, str]:
         if not use_console:
-            formatting.note("The browser ends at a page on 127.0.0.1 that it cannot load. Copy that page's address.")
+            formatting.note("Your browser will end up on a 127.0.0.1 page that fails to load. Copy its address.")
         response = _parameters(click.prompt("Paste the code" if use_console else "Paste the address", err=True))
         if response.get("state") != state:
             fail("this is incomplete, or belongs to another sign-in; run `prime login` again", USAGE)
@@ -120,7 +120,7 @@ def _listen(redirects: Sequence[str], port: int) -> tuple[_Listener, str]:
                 return _Listener(int(listed[1])), listed[0]
             except OSError as error:  # it may be the address of a console
                 formatting.note(
-                    f"note: cannot listen at {listed[0]}: {error.strerror}. The provider may refuse other ports"
+                    f"note: cannot listen at {listed[0]}: {error.strerror}. The provider may reject other ports"
                 )
     try:
         listener = _Listener(port)

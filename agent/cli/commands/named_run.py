@@ -35,7 +35,7 @@ def run_argument(command: F) -> F:
 def stripped(_context: click.Context, _param: click.Parameter, text: str | None) -> str | None:
     """Return the argument without blanks. Exits with code 2 if nothing is left, as from an unset variable."""
     if text is not None and not text.strip():
-        fail("the run id is empty; `prime run list` shows the ids", USAGE)
+        fail("the run ID is empty; see `prime run list`", USAGE)
     return text.strip() if text is not None else None
 
 
@@ -50,7 +50,7 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
     @functools.wraps(command)
     def wrapped(*args: Any, client: api.Client, run_id: str | None, day: Day | None, **kwargs: Any) -> Any:
         if day is not None and not run_id:
-            fail("--day needs the name of a job in place of the run id", USAGE)
+            fail("--day requires a job name instead of a run ID", USAGE)
         found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day, of_tick=of_tick))
         return command(*args, client=client, run_id=found, **kwargs)
 

@@ -30,7 +30,7 @@ def list_events(client: api.Client, run: str | None, limit: int) -> None:
 
 def _show_events(response: api.EventsAnswer) -> None:
     formatting.show_events(response["events"], of_many=True)
-    formatting.note(f"waiting: {response['waiting']}; given up so far: {response['given_up']}")
+    formatting.note(f"waiting: {response['waiting']}; abandoned so far: {response['given_up']}")
 
 
 @event.command()
@@ -43,4 +43,4 @@ def retry(client: api.Client, ids: tuple[str, ...]) -> None:
     """
     for event_id in ids:
         client.post(("events", event_id, "retry"))
-        click.echo(f"{event_id} is sent again")
+        click.echo(f"{event_id} will be resent")

@@ -33,7 +33,7 @@ def scope_of(*, upstream: bool, downstream: bool, pipeline: bool) -> str | None:
 def after_submit(client: api.Client, started: api.PipelineView, *, wait: bool, follow: bool) -> None:
     """Print the ids of the pipeline and its runs, or wait for the end and exit with its result."""
     if wait or follow:  # the user may need the id before the end, which can take hours
-        formatting.note(f"pipeline {started['id']} is accepted")
+        formatting.note(f"submitted pipeline {started['id']}")
     if follow:
         end(_follow(client, started, err=formatting.wants_document())[0], shown=True)
     elif wait:
@@ -198,7 +198,7 @@ def _show_explained(current: api.PipelineView, explained: dict[str, api.ExplainA
     if rows:
         formatting.table(["JOB", "INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], rows)
     if len(explained) < len(current["runs"]):
-        formatting.note(f"{count(len(current['runs']) - len(explained), 'run')} of the pipeline succeeded")
+        formatting.note(f"{count(len(current['runs']) - len(explained), 'run')} in the pipeline succeeded")
     _note_forgotten(current)
     for run_id, response in explained.items():
         for text in formatting.exceptions(response):

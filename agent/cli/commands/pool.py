@@ -49,7 +49,7 @@ def _show_pools(response: api.PoolsAnswer) -> None:
     formatting.table(["POOL", "SLOTS", "TAKEN", "WAITING", "CONFIGURED", "SET BY", "AT", "REASON"], rows)
     for row in response["pools"]:
         if row["slots"] is None:
-            formatting.note(f"the project has no pool {row['name']}, and the jobs that name it wait")
+            formatting.note(f"the project has no pool {row['name']}, so jobs that use it cannot start")
 
 
 @pool.command("set")
@@ -75,7 +75,7 @@ def set_pool(client: api.Client, name: str, slots: int, reason: str, project: st
 def reset_pool(client: api.Client, name: str, project: str | None) -> None:
     """Reset a pool to the size in optimus.yaml."""
     show_applied(client.delete(_url(project, name)))
-    click.echo(f"{name} has the slots of the project's config")
+    click.echo(f"{name} was reset to its configured size")
 
 
 def _url(project: str | None, name: str) -> tuple[Literal["projects"], str, Literal["pools"], str]:

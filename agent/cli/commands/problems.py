@@ -215,7 +215,7 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
-        formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; ask again soon")
+        formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; try again soon")
     show_applied(response)
 
 
@@ -418,7 +418,7 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
     yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it
     roots = (root for problem in problems for root in problem["roots"] if names.one(root) == names.one(stale))
     if any(root["first"] <= ticks["last"] for root in roots for ticks in stale["ticks"]):
-        yield _line("", f"repair the problem of {names.one(stale)} first, as these days may wait for it")
+        yield _line("", f"repair {names.one(stale)}'s problem first, because it may block these days")
 
 
 def _gaps(entry: api.UncoveredView, names: _Names) -> Iterator[str]:
@@ -508,7 +508,7 @@ def _repair(group: Group) -> Iterator[str]:
         yield _line("first", formatting.cell(first_command))
     yield _line("repair", group["command"])
     if group.get("narrowed"):  # older agents do not send it
-        yield _line("", f"this is for the selected jobs; for all: `prime problems --problem {group['id']}`")
+        yield _line("", f"this covers only the selected jobs; for all: `prime problems --problem {group['id']}`")
 
 
 def _line(label: str, text: str) -> str:
@@ -624,7 +624,7 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     A dismissed day does not count as successful, so dependent runs keep waiting. A new result clears the dismissal.
     """
     if not options["reason"].strip() and not options["dry_run"]:
-        fail("expected --reason TEXT, which says why no repair is needed", USAGE)
+        fail("expected --reason TEXT to explain why no repair is needed", USAGE)
     if keys := options.pop("partitions"):
         jobs = [job["name"] for job in members_of(client, project_name(project), jobs, keys, options["namespace"])]
     period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))

@@ -52,8 +52,8 @@ def init(data_dir: Path, secret_key: Path | None) -> None:
 
     with _exit_on_error():
         identity = recovery.init(data_dir, secret_key)
-    click.echo(f"cluster {identity.cluster} is founded, with the agent {identity.agent} alone")
-    click.echo("start it as before; agents that name it in --join and belong to no cluster join it")
+    click.echo(f"cluster {identity.cluster} is initialized, with the agent {identity.agent} alone")
+    click.echo("start it as before; agents without a cluster can then join it with --join")
 
 
 @click.group(cls=LazyGroup)
@@ -154,15 +154,15 @@ def restore(file: str, data_dir: Path, secret_key: Path, *, newest: bool, paused
     from agent.cli import snapshot_places as places
 
     if paused and assume_stopped:
-        fail("--assume-stopped has no effect with --paused; give it to `prime cluster resume`", USAGE)
+        fail("--assume-stopped has no effect with --paused; pass it to `prime cluster resume`", USAGE)
     with _exit_on_error():
         place = places.existing(file)
         contents = None
         if newest:
             place, contents = places.newest_in(place)
-            click.echo(f"{place}: the newest sound snapshot, saved {timestamp(contents.header.time_ms)}")
+            click.echo(f"{place}: the newest intact snapshot, saved {timestamp(contents.header.time_ms)}")
         elif isinstance(place, SnapshotStore):
-            fail(f"{file}: is not a snapshot; add --newest for a store, or list it with `snapshot inspect`", USAGE)
+            fail(f"{file} is not a snapshot; add --newest for a store, or list it with `snapshot inspect`", USAGE)
         restored = recovery.restore(
             place, data_dir, secret_key, _now_ms(), assume_stopped=assume_stopped, paused=paused, contents=contents
         )
@@ -180,7 +180,7 @@ def resume(client: api.Client, assume_stopped: bool) -> None:  # noqa: FBT001  c
     """
     response = client.post(("cluster", "resume"), {"assume_stopped": assume_stopped})
     formatting.advice(
-        "the cluster is resumed; ticks up to now get no run, and `prime problems` lists those that jobs need"
+        "the cluster has resumed; missed ticks will not run, and `prime problems` lists those that need a repair"
     )
     for note in response["notes"]:
         formatting.advice(note)
@@ -219,7 +219,7 @@ def recover(data_dir: Path, confirm: str) -> None:
 
 def _print_recovered(restored: NewCluster, data_dir: Path) -> None:
     _print_next_steps(restored, data_dir)
-    click.echo(f"the earlier files are in {data_dir}/before-generation-{restored.identity.generation}")
+    click.echo(f"the previous files are in {data_dir}/before-generation-{restored.identity.generation}")
 
 
 def _position(restored: NewCluster) -> dict[str, Any]:
@@ -250,12 +250,12 @@ def _print_survivor(summary: dict[str, Any], survivor: Survivor, data_dir: Path)
     click.echo(f"kept: all changes up to then, with {count(summary['unfinished_runs'], 'unfinished run')}")
     click.echo("lost: later changes that were accepted but are not on this disk")
     click.echo(
-        f"given up: {count(summary['open_attempts'], 'attempt')}; `on_agent_lost` of each job decides what follows"
+        f"given up: {count(summary['open_attempts'], 'attempt')}; each job's `on_agent_lost` decides what happens"
     )
     click.echo(f"removed for good: {listed([*summary['others'], survivor.identity.agent])}; this agent gets a new id")
     _warn_missing(survivor.lacking)
     click.echo(
-        f"nothing was changed. To do it: prime cluster recover --data-dir {data_dir} --confirm {summary['cluster']}"
+        f"nothing was changed. To go ahead: prime cluster recover --data-dir {data_dir} --confirm {summary['cluster']}"
     )
 
 
@@ -267,19 +267,19 @@ def _print_next_steps(restored: NewCluster, data_dir: Path) -> None:
     _warn_missing(restored.lacking)
     if rows.pause is not None:
         click.echo("the cluster is paused: it starts, sends, mirrors and deletes nothing until `prime cluster resume`")
-        click.echo("to look at it, start it without the settings and ports of a live agent:")
+        click.echo("to inspect it, start it without the settings and ports of a live agent:")
         click.echo(f'  prime agent start --config="" --data-dir {data_dir} --http HOST:PORT --bind HOST:PORT')
     click.echo("next steps:" if rows.pause is None else "to let it take over:")
-    click.echo("  1. create a new cluster key, which no earlier host has: prime cluster key new --out FILE")
+    click.echo("  1. create a new cluster key, unknown to the old hosts: prime cluster key new --out FILE")
     click.echo(f"  2. prime agent start --data-dir {data_dir} --cluster-key FILE ...")
-    click.echo("  3. start others with the same key, --join, and empty directories (leave keep/ in them)")
+    click.echo("  3. start the other agents with the same key, --join, and empty directories (leave keep/ in them)")
     if rows.pause is not None:
-        click.echo("  4. stop the saved cluster for good, then run: prime cluster resume")
+        click.echo("  4. stop the original cluster permanently, then run: prime cluster resume")
         return
     if rows.hold_ms:
-        click.echo(f"work is assigned {rows.hold_ms / 1000:g} s after the start, when the earlier leases have ended")
-    click.echo("schedules continue with their next tick. Do not start the earlier agents again")
-    click.echo("later applies and repairs are forgotten: run `prime job apply`, and then `prime repair --all`")
+        click.echo(f"work is assigned {rows.hold_ms / 1000:g} s after the start, once the old leases have expired")
+    click.echo("schedules continue with their next tick. Do not restart the old agents")
+    click.echo("later deployments and repairs are lost: run `prime job apply`, and then `prime repair --all`")
 
 
 def _print_keys(summary: dict[str, Any]) -> None:
@@ -291,8 +291,8 @@ def _print_keys(summary: dict[str, Any]) -> None:
 def _warn_missing(lacking: Sequence[str]) -> None:
     if lacking:
         names = listed([digest[:12] for digest in lacking])
-        formatting.note(f"warning: {count(len(lacking), 'file')} of jobs or runs cannot be found: {names}")
-        formatting.note("apply the jobs again; runs that need them fail")
+        formatting.note(f"warning: {count(len(lacking), 'job or run file')} cannot be found: {names}")
+        formatting.note("reapply the jobs; runs that need these files will fail")
 
 
 def _summary_text(summary: dict[str, Any]) -> str:

@@ -61,12 +61,12 @@ def repair(
     """
     all_listed = options.pop("all_listed")
     if all_listed and any((problem, options["match"], options["since"], options["until"])):
-        fail("--all selects by jobs and days; leave out --problem, --match, --since and --until", USAGE)
+        fail("--all can only be narrowed by job and day; omit --problem, --match, --since and --until", USAGE)
     old_code = options.pop("old_code")
     if old_code and all_listed:
         fail("--all does not select days written by old code; run `prime repair JOB --old-code` by itself", USAGE)
     if old_code and not options["jobs"]:
-        fail("--old-code needs a job or a pattern; `prime job code` lists the jobs with days of old code", USAGE)
+        fail("--old-code needs a job or a pattern; `prime job code` lists the affected jobs", USAGE)
     here = project or job_of("")[0]
     ticks = [_named(here, text) for text in tick]
     ticks += [_named_by_day(client, here, text) for text in options.pop("include")]
@@ -109,8 +109,8 @@ def _named_by_day(client: api.Client, here: str, text: str) -> api.RepairTickBod
     day = resolved(DAY.read(written, "--include"), zones_of_job(client, project, name))
     ticks = client.get(("projects", project, "jobs", name, "ticks"), day=day.isoformat(), limit=1, next=0)["of_day"]
     if not ticks:
-        fail(f"--include {text!r}: the schedule of {name} has no run with the data of {day}", USAGE)
+        fail(f"--include {text!r}: the schedule of {name} has no run that covers {day}", USAGE)
     if len(ticks) > 1:
         example = f"--tick {job}@{ticks[0]['scheduled_at']}"
-        fail(f"--include {text!r}: {len(ticks)} runs have data of that day; name one, as in {example}", USAGE)
+        fail(f"--include {text!r}: {len(ticks)} runs cover that day; name one, as in {example}", USAGE)
     return {"project": project, "job": name, "scheduled_at": ticks[0]["scheduled_at"]}

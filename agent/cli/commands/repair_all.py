@@ -113,9 +113,9 @@ def _advise_on_options(
         return
     own_ticks = [f"--tick {_as_argument(tick)}" for tick in still_to_name]
     command = " ".join((repair_all_command(wider), *own_ticks, *named_ticks))
-    formatting.note(f"to run what is left out, if you accept its risks: {command}")
+    formatting.note(f"to run what was left out, if you accept the risks: {command}")
     if unnamed_count:
-        formatting.note(f"that command then names the next of {count(unnamed_count, 'further run')}")
+        formatting.note(f"that command omits {count(unnamed_count, 'more run')}, and prints a follow-up command")
 
 
 def _as_argument(tick: api.RepairTickBody) -> str:

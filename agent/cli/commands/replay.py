@@ -337,7 +337,7 @@ def _after(
         )
         return
     if new:
-        formatting.note(f"replay {response['replay']['id']} is accepted")
+        formatting.note(f"submitted replay {response['replay']['id']}")
     whole = until_ended(client, whole_of(client, response["replay"]))
     final = client.get(("replays", response["replay"]["id"]))["replay"] if "replays" in whole else whole
     formatting.output({"replay": final}, lambda _: _show(client, final))
@@ -453,14 +453,14 @@ def _show_jobs_of_repair(repair: api.ReplayView) -> None:
         days = formatting.day(job) or times
         rows.append((_name(job), days, job["ticks"], job["made"], job["passed"], _counted(job) or None))
     formatting.table(["JOB", "DATA", "PLANNED", "RUNS", "SKIPPED", "ENDED"], rows)
-    click.echo(f"at most {repair['parallel']} at once; by {repair['requested_by']}")
+    click.echo(f"at most {repair['parallel']} in parallel; by {repair['requested_by']}")
 
 
 def _show_jobs_of_replay(replay: api.ReplayView) -> None:
     """Print the progress of each job of a plain replay, and the options of its request."""
     options = [
-        f"{replay['parallel']} at once",
-        *(["the last first"] if replay["reverse"] else []),
+        f"{replay['parallel']} in parallel",
+        *(["in reverse order"] if replay["reverse"] else []),
         *(["stops on failure"] if replay["stop_on_failure"] else []),
         f"reprocess {replay['reprocess']}",
         *(["waits for dependencies"] if replay["check_dependencies"] else []),

@@ -102,7 +102,7 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
         selection["project"] = selection["project"] or project or None
     if pipeline is not None:
         if any(selection[key] for key in FILTERS):
-            fail("--pipeline lists all runs of a pipeline: it cannot be combined with other filters", USAGE)
+            fail("--pipeline lists all of a pipeline's runs, so it cannot be combined with other filters", USAGE)
         pipelines.get(client, pipeline.lower())
         return
     newest_only = _only_last(selection)
@@ -207,7 +207,7 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
             show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])
         except Refused as error:
             if error.code != "invalid":  # an older agent has no values
-                formatting.note(f"note: the values of this run cannot be shown: {error}")
+                formatting.note(f"note: cannot show this run's values: {error}")
     formatting.show_notifications(response)
     show_questions(client, response["run"])
 
@@ -302,7 +302,7 @@ def _with_output(
             one["name"] for one in run["instances"] if one["type"] == "task" and not one.get("item_of")
         )
         if others:
-            fail(f"the run has steps: name the one with attempt {attempt}, as in --instance {instance}", USAGE)
+            fail(f"the run has steps; name the one with attempt {attempt}, as in --instance {instance}", USAGE)
     chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
     members = [member for member in chosen if not member.get("items") and (instance or not _is_generated(member))]
     if not any(member.get("for_each") or member.get("items") for member in chosen):
@@ -310,7 +310,7 @@ def _with_output(
     if attempt is not None:
         members = [member for member in members if any(each["number"] == attempt for each in member["attempts"])]
         if not members or follow:
-            fail(f"{instance} has items: name the item with attempt {attempt}, as in --instance {instance}.0", USAGE)
+            fail(f"{instance} has items; name the item with attempt {attempt}, as in --instance {instance}.0", USAGE)
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
@@ -351,7 +351,7 @@ def cancel(
         pipelines.only_runs(run_id, "cancel --children")
         runs = _cancel_with_children(client, run_id, body)
         lines = [f"{one['id']} of {one['job']} is being cancelled: {one['state']}" for one in runs]
-        formatting.output({"runs": runs}, "\n".join(lines) or f"{run_id} has ended, and has no active children")
+        formatting.output({"runs": runs}, "\n".join(lines) or f"{run_id} has finished and has no active children")
         return
     if pipelines.is_pipeline(run_id):
         pipelines.show_change(client.post(("pipelines", run_id, "cancel"), body), "is being cancelled")
@@ -422,10 +422,10 @@ def retry(
         fail("--config and --param need --latest: a plain retry reuses the original values", USAGE)
     if pipelines.is_pipeline(run_id):
         if downstream:
-            fail("--downstream is for a run: retrying a pipeline always includes downstream jobs", USAGE)
-        pipelines.show_change(client.post(("pipelines", run_id, "retry"), body), "runs again")
+            fail("--downstream is only for runs: retrying a pipeline always includes downstream jobs", USAGE)
+        pipelines.show_change(client.post(("pipelines", run_id, "retry"), body), "will rerun")
         return
-    _after(client.post(("runs", run_id, "retry"), body), "runs again")
+    _after(client.post(("runs", run_id, "retry"), body), "will rerun")
 
 
 def _repeat(
@@ -487,9 +487,9 @@ def clear(
     its other successful instances.
     """
     if latest and job is not None:
-        fail("--latest is for one run; `prime backfill --again` runs a period with the applied job", USAGE)
+        fail("--latest applies to a single run; to rerun a date range, use `prime backfill --again`", USAGE)
     if (run_id is None) == (job is None):
-        fail("expected either the id of a run or --job", USAGE)
+        fail("expected either a run ID or --job", USAGE)
     if (job is None) != (start is None) or (job is None and (end or dry_run or project)):
         fail("--job needs --from; --to, --dry-run and --project are only valid with --job", USAGE)
     body: api.ClearBody = {
@@ -505,7 +505,7 @@ def clear(
         if latest:
             _clear_latest(client, run_id, body)
         else:
-            _after(client.post(("runs", run_id, "clear"), body), "runs again")
+            _after(client.post(("runs", run_id, "clear"), body), "will rerun")
         return
     assert job is not None
     assert start is not None
@@ -539,7 +539,7 @@ def _show_period(response: api.PeriodClearAnswer) -> None:
     ]
     formatting.table(["RUN", "TICK", "STATE", "DATA", "RUNS AGAIN", "LEFT BECAUSE"], rows)
     again = sum(bool(row["instances"]) for row in response["runs"])
-    verb = "would be" if response["index"] is None else "is" if again == 1 else "are"
+    verb = "would be" if response["index"] is None else "was" if again == 1 else "were"
     formatting.note(f"{count(again, 'run')} {verb} cleared, {len(rows) - again} left")
 
 
@@ -753,7 +753,7 @@ def _show_explained(response: api.ExplainAnswer) -> None:
     if trigger := response.get("trigger"):
         click.echo(f"started by {formatting.cell(trigger)}")
     if not response["explanations"]:
-        formatting.note("this run was imported: another scheduler ran it and reported how it ended")
+        formatting.note("this run was imported: another scheduler ran it and reported its result")
     formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], formatting.explained(response))
     root_causes = [root.get("exception") for root in outlook["roots"]] if outlook else []
     for text in formatting.exceptions(response, without=root_causes):

@@ -84,7 +84,7 @@ def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool
             f"{count(elsewhere, 'job')} not taken over from another scheduler: see `prime job enable --help`"
         )
     if len(groups) > limit or more:
-        formatting.note("there are more schedules: use --limit or a filter")
+        formatting.note("there are more schedules; use --limit or a filter")
 
 
 def _likeness(status: api.ScheduleView) -> tuple[object, ...]:
@@ -188,7 +188,7 @@ def _show_record(response: api.RecordAnswer) -> None:
     if not rows:
         formatting.note("the job has no past ticks in this period")
     if response["more"]:
-        formatting.note("there are older ticks: use --until or --limit")
+        formatting.note("there are older ticks; use --until or --limit")
     if not response["complete"]:
         formatting.note("results from before the upgrade are still being recorded")
     for old in response["timetables"][-6:-1]:
@@ -268,7 +268,7 @@ def _selected(
 ) -> tuple[str, ...]:
     """Return the named jobs, or with --all the DAGs and scheduled jobs. Exits with code 2 if neither is given."""
     if every == bool(names) or (namespace is not None and not every):
-        fail("expected either the names of jobs or --all, which --namespace can restrict", USAGE)
+        fail("expected either job names or --all, which --namespace can restrict", USAGE)
     if keys:
         return tuple(job["name"] for job in members_of(client, project, names, keys, namespace) if job["interval"])
     if names:

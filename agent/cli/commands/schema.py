@@ -38,7 +38,7 @@ def schema(kind: str | None, *, save: bool) -> None:
         click.echo(text_of(kind or "job"), nl=False)
         return
     if kind is not None:
-        fail(f"--save writes the schemas of all files of a project; leave out {kind}", USAGE)
+        fail(f"--save writes the schemas for all project files; omit {kind}", USAGE)
     root = find_folder(Path.cwd())
     if root is None:
         fail(no_project("."), USAGE)
@@ -62,7 +62,7 @@ def editor_files() -> dict[str, str]:
 def note_editor_settings(path: Path) -> None:
     """Print what to add to existing settings of VS Code, unless they have it. They may have comments, so they stay."""
     if _file("job") not in path.read_text(errors="replace"):
-        formatting.note(f"note: {path} stays as it is; add this to it:\n{_settings()}".rstrip())
+        formatting.note(f"note: {path} was left unchanged; add this to it:\n{_settings()}".rstrip())
 
 
 def kind_of(path: PurePath) -> str:

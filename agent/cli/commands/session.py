@@ -25,7 +25,7 @@ def list_sessions(client: api.Client, name: str | None, limit: int) -> None:
     response = client.get(("sessions",), name=name, limit=limit)
     formatting.output(response, _show_sessions)
     if response["total"] > limit:
-        formatting.note(f"note: {limit} of {response['total']} sessions; use --name or --limit for the others")
+        formatting.note(f"note: showing {limit} of {response['total']} sessions; use --name or --limit to see others")
 
 
 def _show_sessions(response: api.SessionsAnswer) -> None:

@@ -119,7 +119,7 @@ def selection_of(options: tuple[str, ...], *, full_refresh: bool, is_alone: bool
     """Return what --select and --full-refresh add to the body of a request. is_alone: it is for one applied job."""
     if (options or full_refresh) and not is_alone:
         option = "--select" if options else "--full-refresh"
-        fail(f"{option} is for a run of one applied job, without --file, --upstream and --downstream", USAGE)
+        fail(f"{option} requires a single applied job; omit --file, --upstream and --downstream", USAGE)
     if not all(map(str.split, options)):
         fail("--select: expected the name of a model, got nothing", USAGE)
     body = {"select": [word for option in options for word in option.split()], "full_refresh": full_refresh}
@@ -140,7 +140,7 @@ def submit_once(send: Callable[[str], Accepted], request_id: str | None, kind: s
         raise
     show_applied(response)
     if response["duplicate"]:
-        formatting.note(f"note: this request was accepted before; this is the existing {kind}")
+        formatting.note(f"note: this request was already submitted; this is the existing {kind}")
     return response
 
 
@@ -200,7 +200,7 @@ def _check_new_name(name: str, option: str, names: ConfigNames, *, alone: bool) 
     if not names.more or closest(name, sorted(known)) is not None:
         fail(f"{option}: the task's config has no {name!r}{nearest(name, known)}", USAGE)
     if not alone:
-        fail(f"{option}: the task's config has no {name!r}; give each pair an option of its own", USAGE)
+        fail(f"{option}: the task's config has no {name!r}; pass each pair as a separate option", USAGE)
     formatting.note(f"note: {option}: the task's config has no {name}; its program still receives the value")
 
 

@@ -65,7 +65,7 @@ def list_tables(
             break
     formatting.output({**response, "tables": tables}, lambda _: _show_list(tables, project))
     if response["next_cursor"]:
-        formatting.note("there are more tables; raise --limit, or name a word of those that you want")
+        formatting.note("there are more tables; raise --limit, or add a search word")
 
 
 @table.command()
@@ -92,7 +92,7 @@ def show(client: api.Client, name: str, project: str | None, test: str | None, *
 
 def _show_sql(found: api.TableSqlView) -> None:
     formatting.exact(found["sql"])
-    formatting.note(f"compiled in the run {found['run']}{', and cut after 64 KiB' if found['cut'] else ''}")
+    formatting.note(f"compiled in run {found['run']}{', truncated at 64 KiB' if found['cut'] else ''}")
 
 
 def _project(name: str | None) -> str | None:
@@ -199,7 +199,7 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
         more = {"kind": found.get("kind"), "written": _written(found), "out of date": found.get("outdated")}
         if model.get("old_code"):  # agents before 0.26.0 lack the key
             project_of_job, _slash, job_name = model["job"].partition("/")
-            more["old code"] = f"a macro or a parent has changed; see `prime job code {job_name} -p {project_of_job}`"
+            more["old code"] = f"a macro or parent model changed; see `prime job code {job_name} -p {project_of_job}`"
         facts |= {label: value for label, value in more.items() if value}
     for label, value in facts.items():
         click.echo(f"{label:<18}{formatting.cell(value)}")
@@ -210,10 +210,10 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
     lacking = [job["job"] for job in found["jobs"] if job["state"] in ("open", "stale")]
     causes = [f"{group['project']}/{group['job']}" for group in found.get("grouped_causes", ())]
     for path in causes or [path for path in lacking if path in found.get("causes", found["writers"])]:
-        formatting.note(f"\n`prime problems --job {path}` shows the cause and what repairs it")
+        formatting.note(f"\n`prime problems --job {path}` shows the cause and how to repair it")
     if found.get("uncovered_since"):
         writers = " ".join(f"--job {path}" for path in found["writers"][:NAMES_MAX])
-        formatting.note(f"\n`prime problems {writers}` shows the gaps and what loads them")
+        formatting.note(f"\n`prime problems {writers}` shows the gaps and how to fill them")
 
 
 def _show_parts(found: api.TableAnswer, names: _Names) -> None:
@@ -223,7 +223,7 @@ def _show_parts(found: api.TableAnswer, names: _Names) -> None:
     columns = ((one["name"], one["type"], " ".join(one["description"].split())) for one in found.get("columns", ()))
     _part(["COLUMN", "TYPE", "DESCRIPTION"], [[cell or None for cell in one] for one in columns])
     if found.get("columns_cut"):
-        formatting.note("the table has more columns")
+        formatting.note("some of the table's columns are not shown")
     if model is not None:
         tests = [(one["id"], one["result"], one["failures"]) for one in model.get("tests", ())]
         _part(["TEST", "RESULT", "FAILURES"], tests)
@@ -235,7 +235,7 @@ def _show_parts(found: api.TableAnswer, names: _Names) -> None:
         edges = [(shown[one["from"]], shown[one["to"]], names.jobs([one["job"]])) for one in lineage["edges"]]
         _part(["FROM", "TO", "JOB"], edges)
         if lineage["cut"]:
-            formatting.note("the lineage has only the nearest tables")
+            formatting.note("the lineage shows only the nearest tables")
 
 
 def _part(titles: list[str], rows: Sequence[Sequence[object]]) -> None:

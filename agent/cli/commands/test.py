@@ -123,8 +123,8 @@ def test(
     if runner.kept is not None:
         url = runner.kept.url
         kept = runner.kept.folder
-        formatting.note(f"the agent of the failed tests goes on: see `prime --host {url} run list`")
-        formatting.note(f"to end it: kill {runner.kept.pid} && rm -r {kept}")
+        formatting.note(f"the agent for the failed tests is still running; see `prime --host {url} run list`")
+        formatting.note(f"to stop it: kill {runner.kept.pid} && rm -r {kept}")
     if junit is not None:
         try:
             junit.write_bytes(as_junit(outcomes))
@@ -184,7 +184,7 @@ def _environment(folder: Folder, name: str) -> Environment:
         fail(no_environment(name, environments), USAGE)
     found = environments[name or TEST]
     if found.host and not found.tests_allowed:
-        fail(f"tests may not run at {found.host}; `tests: allowed` in {ENVIRONMENTS_FILE} would allow it", USAGE)
+        fail(f"tests are not allowed at {found.host}; set `tests: allowed` in {ENVIRONMENTS_FILE}", USAGE)
     return found
 
 
@@ -196,7 +196,7 @@ def _folder_of(what: Iterable[str]) -> Folder:
     folder = open_folder(paths[0] if paths else ".")
     for path in paths:
         if find_folder(path) != folder.root:
-            fail(f"{paths[0]} and {path} are in different projects; test each of them alone", USAGE)
+            fail(f"{paths[0]} and {path} are in different projects; test them separately", USAGE)
     return folder
 
 
@@ -237,7 +237,7 @@ def _without_other_teams(chosen: Selected, place: Environment) -> Selected:
     if not kept.cases and not kept.problems:
         fail(f"these tests need the grant {needed}; ask an admin for it", REFUSED)
     if left_out := len(chosen.cases) - len(kept.cases):
-        formatting.note(f"note: left out {count(left_out, 'test')}, for which you lack {needed}")
+        formatting.note(f"note: skipped {count(left_out, 'test')} because you lack {needed}")
     return kept
 
 
@@ -247,7 +247,7 @@ def _check(folder: Folder, chosen: Selected, changed_since: str | None) -> None:
 
     show_problems(chosen.problems, folder)
     if has_errors(chosen.problems):
-        fail("nothing was tested: correct the test files first", USAGE)
+        fail("nothing was tested; fix the test files first", USAGE)
     if not chosen.cases and changed_since is not None:
         formatting.note(f"no job with tests has changed since {changed_since}")
     elif not chosen.cases:
@@ -283,7 +283,7 @@ def _show_gaps(gaps: Coverage | None) -> None:
         return
     click.echo(f"jobs without a test: {', '.join(gaps.untested) or 'none'}")
     click.echo(f"instances that no test really runs: {', '.join(gaps.never_ran) or 'none'}")
-    click.echo(f"instances that no test lets fail: {', '.join(gaps.never_failed) or 'none'}")
+    click.echo(f"instances that no test makes fail: {', '.join(gaps.never_failed) or 'none'}")
 
 
 def _show(folder: Folder, outcome: Outcome) -> None:

@@ -61,13 +61,13 @@ def new(
             out.unlink()
         raise
     show_applied(response)
-    has = f"with {_grants(response)}" if grants else f"of the role {role}"
+    has = f"with {_grants(response)}" if grants else f"with the role {role}"
     if out is not None:
         out.write_text(f"{response['token']}\n")
         formatting.note(f"{out}: created, with the token {name} {has}")
         return
     if not formatting.wants_document():
-        formatting.note(f"the token {name} {has}; it is not shown again:")
+        formatting.note(f"created the token {name} {has}; it will not be shown again:")
     formatting.output(response, response["token"])
 
 

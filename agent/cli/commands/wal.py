@@ -70,10 +70,10 @@ def _report(directory: Path) -> Report:
     except LogError as error:
         fail(str(error), RUN_FAILED)
     except FileNotFoundError as error:
-        fail(f"{error.filename} disappeared while it was read: stop the agent that runs here, or try again", USAGE)
+        fail(f"{error.filename} disappeared while it was being read; stop the agent that uses it, or try again", USAGE)
     files = report.files
     if files.durable_index is None and not files.segments and not report.errors:
-        fail(f"{log_directory}: there is no log here; expected the data directory of an agent, or `log` in it", USAGE)
+        fail(f"{log_directory}: no log found; pass an agent's data directory or its `log` folder", USAGE)
     return report
 
 

@@ -96,7 +96,7 @@ def read() -> Contexts:
     if not os.path.exists(file):  # noqa: PTH110  `Path.exists` raises an error for a closed folder
         return Contexts()
     try:
-        text, _status = read_private(file, BYTES_MAX, "the tokens", "make other tokens")
+        text, _status = read_private(file, BYTES_MAX, "the tokens", "replace the tokens")
         stored = json.loads(text)
         found = {
             name: Context(
@@ -115,7 +115,7 @@ def read() -> Contexts:
     except OSError as error:
         raise ConfigError(f"{file} cannot be read: {error.strerror or error}") from error
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
-        text = f"{file} has no contexts as `prime context add` writes them; correct it, or remove it and add them again"
+        text = f"{file} is not a valid contexts file; fix it, or delete it and run `prime context add` again"
         raise ConfigError(text) from error
 
 

@@ -72,7 +72,7 @@ def of_environment(options: Mapping[str, str], name: str, text: str) -> Target:
     contexts = context_file.read()
     if options.get(HOST):
         source = "--host"
-        cure = "leave it out"
+        cure = "omit it"
     elif not options.get(CONTEXT) and os.environ.get("PRIME_HOST"):
         source = "PRIME_HOST"
         cure = "unset it"

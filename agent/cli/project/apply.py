@@ -89,7 +89,7 @@ def skipped_job_notes(responses: Sequence[api.JobsAppliedView], selection: Selec
     if not skipped:
         return []
     if not stored:
-        return ["no job has changed since the last apply"]
+        return ["no jobs were added or updated"]
     return [f"updated {listed(stored)}; {count(len(skipped), 'job')} unchanged"]
 
 

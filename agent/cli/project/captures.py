@@ -83,11 +83,11 @@ def _dangers(file: Path, project: Path | None) -> Iterator[str]:
     if not file.is_file():  # stdin or a pipe
         return
     if os.name == "posix" and file.stat().st_mode & (stat.S_IRGRP | stat.S_IROTH):
-        yield f"has passwords, and other users can read it; run `chmod 600 {shlex.quote(str(file))}`"
+        yield f"contains passwords, and other users can read it; run `chmod 600 {shlex.quote(str(file))}`"
     root = (project or find_folder(Path.cwd()) or Path.cwd()).resolve()
     repository = next((one for one in (root, *root.parents) if (one / ".git").exists()), root)
     if file.resolve().is_relative_to(repository):
-        yield "has passwords, and lies in the repository; move it out before you commit"
+        yield "contains passwords and is inside the repository; move it out before you commit"
 
 
 def first_steps(file: str) -> list[str]:
@@ -115,7 +115,7 @@ def compared(folder: Folder, capture: Capture) -> dict[str, list[str]]:
 def comparison_lines(dags: dict[str, list[str]]) -> Iterator[str]:
     """Yield the lines of a plan for a comparison."""
     texts = {
-        "only_in_airflow": "! only in Airflow; prime has refused them, or the project lacks their files",
+        "only_in_airflow": "! only in Airflow; prime rejected them, or the project lacks their files",
         "only_in_project": "! only in the project; leave them disabled, or list their files in .airflowignore",
         "paused": "  paused in Airflow",
     }
@@ -132,7 +132,7 @@ def last_steps(file: Path, active: list[str]) -> list[str]:
     enable = "next: take over each DAG that should run, with `prime job enable JOB`"
     if active:
         steps += [
-            f"next: pause these DAGs in Airflow, each after its last run has ended: {', '.join(active)}",
+            f"next: pause these DAGs in Airflow, each after its last run has finished: {', '.join(active)}",
             f"next: capture Airflow again with your first command, such as `{capture_command(str(file))}`",
             f"next: update the Variables that tasks have changed since, with `prime secret import {name}`",
         ]

@@ -112,7 +112,7 @@ def _closed_folder() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="prime-exec-", ignore_cleanup_errors=True) as name:
         yield Path(name).resolve()
     if os.path.lexists(name):
-        formatting.note(f"note: {name} has files of another user, such as a container's root; remove it yourself")
+        formatting.note(f"note: {name} contains another user's files, perhaps from a container; remove it manually")
 
 
 def _variables(execution: Execution, config: Mapping[str, str], directory: Path) -> dict[str, str]:

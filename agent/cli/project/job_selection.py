@@ -80,7 +80,7 @@ class Selection:
         if refused := {
             (one.file, one.key) for one in self.folder.dag_problems(self.below) if one.severity is Severity.ERROR
         }:
-            fail(f"skipped {count(len(refused), 'refused DAG')}; their applied jobs were not changed", RUN_FAILED)
+            fail(f"skipped {count(len(refused), 'rejected DAG')}; their applied jobs were not changed", RUN_FAILED)
 
     def errors(self) -> list[api.ProblemView]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""

@@ -71,4 +71,4 @@ def _warnings(dags: Mapping[str, CapturedDag]) -> Iterator[str]:
             yield f"{dag_id} was not paused, so Airflow may have run it since; pause it, {again}"
         elif dag.unfinished:
             runs = count(dag.unfinished, "unfinished run")
-            yield f"{dag_id} had {runs}, which the pause has stopped; let Airflow finish that work, {again}"
+            yield f"{dag_id} had {runs}, which stopped when it was paused; let Airflow finish that work, {again}"

@@ -403,7 +403,7 @@ def _past_ticks(job: api.PlannedJobView, revision: api.PlannedRevisionView | Non
         own = f"    invalidates {count(revision['ticks'], 'past run')} of {job['name']}"
         yield own + below if revision["jobs_below"] else own
         if revision["command"]:
-            yield f"    after the apply: {completed(plain(revision['command']))}"
+            yield f"    after you apply: {completed(plain(revision['command']))}"
 
 
 def _values(changes: Sequence[api.PlannedValueView]) -> Iterator[str]:

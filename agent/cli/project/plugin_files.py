@@ -30,10 +30,10 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
     programs = folder.root / PLUGINS / new_name
     remedy = "choose another name with --as"
     if new_name in folder.plugins:
-        fail(f"the project has a plugin {new_name} already; {remedy}", REFUSED)
+        fail(f"the project already has a plugin {new_name}; {remedy}", REFUSED)
     for path in (file, programs):
         if path.is_symlink() or path.exists():
-            fail(f"{folder.shown(folder.name(path))} exists already; {remedy}", REFUSED)
+            fail(f"{folder.shown(folder.name(path))} already exists; {remedy}", REFUSED)
     text = shipped_files()[name].read_text(encoding="utf-8").replace(f"\nname: {name}\n", f'\nname: "{new_name}"\n', 1)
     copies = {programs / path: program_file(path) for path in shipped()[name].programs or ()}
     try:

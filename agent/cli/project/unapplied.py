@@ -44,7 +44,7 @@ def wait_for_dev(client: api.Client) -> None:
             with connection.makefile("rb") as stream:
                 answer = json.load(stream)
     except TimeoutError:
-        formatting.note(f"note: `prime dev` has not applied the saved files within {WAIT_S:g} s")
+        formatting.note(f"note: `prime dev` did not apply the saved files within {WAIT_S:g} s")
         return
     except (OSError, ValueError):  # it watches no folder, or it ends
         return
@@ -53,7 +53,7 @@ def wait_for_dev(client: api.Client) -> None:
         click.get_current_context().meta[AWAITS_RENAME] = True
     folder = folder_here()
     if answer["refused"] and folder is not None and str(folder.root) == answer["folder"]:
-        formatting.note(f"note: `prime dev` could not apply {listed(answer['refused'])}; it has printed the errors")
+        formatting.note(f"note: `prime dev` could not apply {listed(answer['refused'])}; see its output for the errors")
 
 
 def note_difference(client: api.Client, project: str, name: str) -> None:

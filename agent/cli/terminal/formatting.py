@@ -191,7 +191,7 @@ def error_line(failure: Mapping[str, Any]) -> str:
 
 def file_text(text: str | None) -> str:
     """Return the text of a file for `exact`, which ends its last line. None: the file is not a text."""
-    return "(not a text)" if text is None else text.removesuffix("\n")
+    return "(binary)" if text is None else text.removesuffix("\n")
 
 
 def clear() -> None:
@@ -242,7 +242,7 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
         if repeated:
             places = [*dict.fromkeys(f"{one['file']}:{one['line']}" for one in repeated)]
             more = f" and {len(places) - PLACES_MAX} more" if len(places) > PLACES_MAX else ""
-            note(f"    the same in {', '.join(places[:PLACES_MAX])}{more} ({len(repeated) + 1} times in all)")
+            note(f"    also in {', '.join(places[:PLACES_MAX])}{more} ({len(repeated) + 1} times in total)")
 
 
 def _cause_of(warning: api.ProblemView) -> tuple[str, str]:
@@ -321,10 +321,10 @@ def show_run(
     origin = f"{run.get('replay_kind') or 'replay'} {run['replay']}" if run.get("replay") else run["origin"]
     request = f"{origin} by {run['requested_by']} via {run['via']} at {cell(run['created_at'])}"
     took = duration(run["started_at"], run["finished_at"])
-    data = f"data of {day(run)}, " if day(run) else ""
+    data = f"data for {day(run)}, " if day(run) else ""
     sentence(f"{data}scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
     if run.get("pipeline"):
-        click.echo(f"of pipeline {run['pipeline']}")
+        click.echo(f"in pipeline {run['pipeline']}")
     if window:
         click.echo(f"window {cell(window['start'])} to {cell(window['end'])}")
     if run.get("batch_size"):
@@ -351,7 +351,7 @@ def show_run(
     for text in dict.fromkeys(text for instance in run["instances"] for text in _remarks(instance)):
         remarks.setdefault(text.partition(": warning: ")[2] or text, []).append(text)
     for text, *repeated in remarks.values():
-        sentence(f"{text} ({len(repeated) + 1} times in all)" if repeated else text)
+        sentence(f"{text} ({len(repeated) + 1} times in total)" if repeated else text)
     show_details(run)
     show_audit(run["audit"])
 

@@ -106,7 +106,7 @@ class TickProgress:
             self._terminal.erase_line()
             self._terminal.write(line[: shutil.get_terminal_size().columns - 1])
             self._terminal.flush()
-        elif (line := f"{ended} of {self._total} runs have ended; {why}") != self._line:
+        elif (line := f"{ended} of {self._total} runs have finished; {why}") != self._line:
             self._line = line
             sys.stderr.write(f"{line}\n")
 

@@ -210,7 +210,7 @@ def report_lost(error: BrokenPipeError | OutputLost) -> int:
         abandon()
         return PIPE_CLOSED
     abandon(error.stream)
-    text = "The request may have been carried out: check before you repeat it"
+    text = "The request may have taken effect, so check before you repeat it"
     with suppress(OSError):  # stderr may be on the same device
         print(f"error: the output cannot be written: {error.strerror}. {text}", file=sys.stderr, flush=True)
     return UNWRITTEN

@@ -107,7 +107,7 @@ async def test_no_parent_sees_the_flag_of_a_refresh_that_the_run_leaves_out(tmp_
 
 
 @only_long
-@pytest.mark.parametrize(("replaces", "words"), [("true", "are replaced"), ("false", "removed rows stay")])
+@pytest.mark.parametrize(("replaces", "words"), [("true", "are replaced"), ("false", "removed rows remain")])
 @in_loop_for(800)
 async def test_a_reload_removes_rows_from_a_microbatch_model_only_with_the_key(
     tmp_path: Path, postgres: Dbt, replaces: str, words: str
@@ -168,7 +168,7 @@ async def test_a_batch_deletes_no_rows_that_its_source_still_has(tmp_path: Path,
         shop.sold[2] = 1
         said = (await shop.typed(RELOAD)).out
         assert shop.counts("micro", "limited", "filtered", "shifted") == [3, 4, 4, 2]
-        assert said.count("removed rows may stay") == 2
+        assert said.count("removed rows may remain") == 2
 
         own = "{{ return(get_incremental_merge_sql(arg_dict)) }}"
         shop.files["dbt/macros/own.sql"] = (
