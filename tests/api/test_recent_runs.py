@@ -33,4 +33,4 @@ async def test_an_old_unfinished_run_is_seen_behind_the_newest_ended_ones(
 
         found = await asyncio.to_thread(OfTask("dag", 2, {}).matching, "dag", None, None)
         assert [run.state for run in found] == ["failed", "failed", "running"]
-        assert "newest 2 others" in capfd.readouterr().err
+        assert "last 2 finished runs" in capfd.readouterr().err
