@@ -281,8 +281,9 @@ def test_a_failed_run_is_repeated_with_the_mended_job_or_marked_by_hand(applied:
     assert "loaded by hand" in shown
     assert applied("run", "note", other, "see ticket 7").out == f"{other} has a new note\n"
     assert applied("run", "retry", other, "--all", "--reason", "the file came").code == 0
-    assert [line.rpartition(": ")[2] for line in applied("run", "show", other).out.splitlines()[-2:]] == [
-        "see ticket 7", "the file came",
+    assert applied("run", "wait", other).code == 1
+    assert [line.rpartition(": ")[2] for line in applied("run", "show", other).out.splitlines()[-3:]] == [
+        "see ticket 7", "the file came", "exit code 3",
     ]  # fmt: skip
 
 

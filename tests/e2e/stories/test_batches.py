@@ -202,8 +202,10 @@ def test_a_late_row_that_arrives_during_a_batch_is_loaded_by_that_nights_lookbac
     shop.command(f"backfill wait {backfill}")
 
     def is_reloaded():
-        found = shop.read(f"problems -p {shop.name}")
-        return (tmp_path / days[2]).read_text() == "2" and not found["stale_ticks"]
+        has_late_row = (tmp_path / days[2]).read_text() == "2"
+        found = shop.read(f"problems -p {shop.name}")  # a day is no longer stale once its reload is queued
+        is_idle = {run["state"] for run in shop.read("run list --job sales")["runs"]} == {"success"}
+        return has_late_row and not found["stale_ticks"] and is_idle
 
     until(is_reloaded, "the automatic repair loads the late row", 120)
     assert [(tmp_path / day).read_text() for day in days] == ["1", "1", "2", "1", "1"]
