@@ -68,6 +68,7 @@ ON_REQUEST = {
     "tick records",
     "stale ticks",
     "problem alerts",
+    "stale alerts",
     "doubts",
     "http gates",
     "notifier",
