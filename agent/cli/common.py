@@ -134,7 +134,7 @@ def refused(error: Refused) -> None:
     if not error.problems:
         fail(f"{error.detail} ({error.code}){_token_advice(error)}{_apply_advice(error)}", REFUSED)
     if any("unknown key 'requires_prime'" in problem["message"] for problem in error.problems):
-        what = "the agent is older than 0.23, which Python functions and jobs with requires_prime need"
+        what = "Python function jobs and `requires_prime` need agent version 0.23 or later"
         fail(f"{what}; upgrade all agents, or use a CLI that matches their version ({error.code})", REFUSED)
     show_problems(error.problems, folder_here())
     errors = sum(problem["severity"] == "error" for problem in placed(error.problems, folder_here()))
@@ -208,9 +208,9 @@ def _check_environment(client: api.Client, folder: Folder, name: str) -> None:
         return
     with suppress(Refused):  # not applied yet, or the caller may not read it
         theirs = client.get(("projects", folder.project.name)).get("environment")
-        text = f"the environment {name} has no host, and at {client.hosts[0]} the project {folder.project.name} has"
+        text = f"environment {name} sets no host, and project {folder.project.name} at {client.hosts[0]} uses"
         if theirs and theirs != name:
-            fail(f"{text} the environment {theirs}; choose the right cluster with --context", REFUSED)
+            fail(f"{text} environment {theirs}; choose the right cluster with --context", REFUSED)
         if not theirs:
             formatting.note(f"note: {text} no environment")
 
@@ -274,7 +274,7 @@ def _token_advice(error: Refused) -> str:
     if error.code == "not_allowed" and of_secrets and context.params.get("namespace") == "":
         return ". For a namespace secret, add --namespace NAME"
     if error.status == UNAUTHORIZED or error.code == "not_allowed":
-        return ". The token comes from PRIME_TOKEN, the file PRIME_TOKEN_FILE, or the context (`prime context list`)"
+        return ". The token is read from PRIME_TOKEN, PRIME_TOKEN_FILE or the context (`prime context list`)"
     return ""
 
 
@@ -401,7 +401,7 @@ def environment_of(folder: Folder | None) -> Environment | None:
     if not name:
         return None
     if folder is None or not folder.is_project:
-        fail(f"the environment {name!r} needs a project, and {no_project(folder.root if folder else '.')}", USAGE)
+        fail(f"environment {name!r} requires a project, but {no_project(folder.root if folder else '.')}", USAGE)
     from agent.jobspec.errors import has_errors
     from agent.project.environments import read_environments
     from agent.project.layout import ENVIRONMENTS_FILE
@@ -521,7 +521,7 @@ def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
     if (line := folder.defining_line(problem["file"])) is None:
         return found
     hint = f"; check the keyword {keyword}=" if (keyword := _keyword_of(problem)) else ""
-    message = f"{problem['message']}{hint} (in the job {problem['file'].rpartition('#')[2]})"
+    message = f"{problem['message']}{hint} (in job {problem['file'].rpartition('#')[2]})"
     return {**found, "line": line, "column": 1, "message": message}
 
 

@@ -158,7 +158,7 @@ class LazyGroup(click.Group):
             if not _is_misspelt(name, self.list_commands(ctx)):  # a job can have the name of another group's command
                 matches += [f"`{root.command_path} {words} {name}`" for words in self.otherwise]
             hint = f"; did you mean {' or '.join(matches)}?" if matches else nearest(name, self.list_commands(ctx))
-            ctx.fail(f"there is no command {name!r}{hint}")
+            ctx.fail(f"unknown command {name!r}{hint}")
         return super().resolve_command(ctx, args)
 
 

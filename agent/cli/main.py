@@ -111,7 +111,7 @@ def _warn_of_shared_files(folder: Path) -> None:
         prefix = f"{package.replace('-', '_')}-"
         if any(name.startswith(prefix) for name in names):
             click.echo(
-                f"warning: the package {package} is installed as well and shares files with prime-engine. Remove both "
+                f"warning: the {package} package is also installed and shares files with prime-engine. Remove both "
                 f"with `pip uninstall {package} prime-engine`, then reinstall prime from its clone or wheel",
                 err=True,
             )
@@ -238,7 +238,7 @@ def _hand_over(words: list[str]) -> None:
     own = [str(Path(program).resolve()) for program in (sys.argv[0], Path(sys.executable).parent / "optimus")]
     following = _next_optimus({*passed, *own})
     if following is None:
-        message = f"prime has no command `optimus {requested}`, and no other `optimus` on PATH can run it"
+        message = f"prime does not support `optimus {requested}`, and no other `optimus` was found on PATH"
         instead = EQUIVALENTS.get(requested) or EQUIVALENTS.get(words[0]) or (words[0] if words[0] in FOREIGN else "")
         hint = f"Use `prime {instead}`" if instead else "`optimus --help` lists the commands of prime"
         click.echo(f"error: {message}. {hint}", err=True)
@@ -247,7 +247,7 @@ def _hand_over(words: list[str]) -> None:
     try:
         os.execv(following, [following, *sys.argv[1:]])  # noqa: S606  the original client, with the user's own arguments
     except OSError as error:
-        click.echo(f"error: {following} cannot be run: {error.strerror}", err=True)
+        click.echo(f"error: cannot run {following}: {error.strerror}", err=True)
         raise SystemExit(USAGE) from error
 
 

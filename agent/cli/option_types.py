@@ -112,7 +112,7 @@ def _seconds(text: str) -> float:
 def _whole_seconds(text: str) -> int:
     seconds = _seconds(text)
     if seconds < 0 or not seconds.is_integer():
-        raise ValueError("expected whole seconds, 0 or more, such as 600 or 10m")
+        raise ValueError("expected a non-negative duration in whole seconds, such as 600 or 10m")
     return int(seconds)
 
 
@@ -137,7 +137,7 @@ def resolved(value: T | RelativeDay, zones: Zones = tuple) -> T | date:
     zone_by_day = {now().astimezone(ZoneInfo(zone)).date() - ago: zone for zone in sorted(zones() or ["UTC"])}
     meaning = f"{value.word} is " + " but ".join(f"{day} in {zone}" for day, zone in sorted(zone_by_day.items()))
     if len(zone_by_day) > 1:
-        fail(f"{meaning}; give a date, or select jobs of one time zone", USAGE)
+        fail(f"{meaning}; pass a date, or select jobs that share a time zone", USAGE)
     noted = click.get_current_context().meta.setdefault(NOTED, set())
     if meaning not in noted:
         noted.add(meaning)
@@ -151,7 +151,7 @@ def read_moment(value: Time) -> datetime:
     try:
         return at.replace(tzinfo=at.tzinfo or UTC).astimezone(UTC)
     except OverflowError:
-        fail(f"{at.isoformat()}: expected a time in the years 1 to 9999 in UTC", USAGE)
+        fail(f"{at.isoformat()}: the time must fall within years 1 to 9999 in UTC", USAGE)
 
 
 def moment(value: Time) -> str:

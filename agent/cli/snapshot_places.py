@@ -25,7 +25,7 @@ def _store_at(place: str) -> SnapshotStore:
     try:
         return SnapshotStore(place)
     except ValueError as error:  # the message leaves the URL out, which may have a password
-        fail(f"the store cannot be used: {error}", USAGE)
+        fail(f"cannot use the snapshot store: {error}", USAGE)
 
 
 def _is_local_file(place: str) -> bool:
@@ -86,7 +86,7 @@ def save(place: str, pieces: Iterable[bytes]) -> tuple[str, snapshot.Contents]:
             checked = iter(partial(copy.read, PIECE_BYTES), b"")
             file = _put_file(place, checked) if names_file else _add(store, contents, checked)
     except OSError as error:
-        fail(f"the snapshot cannot be written to a temporary file: {error.strerror or error}; set TMPDIR", USAGE)
+        fail(f"cannot write the snapshot to a temporary file: {error.strerror or error}; set TMPDIR", USAGE)
     return str(file), contents
 
 
@@ -119,7 +119,7 @@ def _save_file(file: Path, pieces: Iterable[bytes]) -> snapshot.Contents:
         temporary.replace(file)
         sync_directory(file.absolute().parent)
     except OSError as error:
-        fail(f"{file} cannot be written: {error.strerror or error}", USAGE)
+        fail(f"cannot write {file}: {error.strerror or error}", USAGE)
     finally:
         temporary.unlink(missing_ok=True)
     return contents
@@ -136,4 +136,4 @@ def _received(pieces: Iterable[bytes], into: IO[bytes]) -> snapshot.Contents:
     try:
         return snapshot.read(written())
     except SnapshotError as error:
-        raise Unreachable(f"the snapshot was incomplete or damaged, and was not kept: {error}") from error
+        raise Unreachable(f"the snapshot was incomplete or damaged, so it was discarded: {error}") from error

@@ -40,13 +40,13 @@ def typed_words() -> list[str]:
 def refuse_windows(what: str) -> None:
     """Exit on Windows, where no agent runs. what: the subject of the message."""
     if _is_windows():
-        _fail(f"{what} needs Linux: {_WSL}")
+        _fail(f"{what} requires Linux: {_WSL}")
 
 
 def refuse_agent(then: str) -> NoReturn:
     """Exit with the command that runs an agent in a container instead. then: a sentence about its use."""
     refuse_windows("an agent")
-    _fail(f"an agent needs Linux. {then}. {_in_container(['agent', 'start'], None, 0)}")
+    _fail(f"an agent requires Linux. {then}. {_in_container(['agent', 'start'], None, 0)}")
 
 
 def suggest_container(words: Sequence[str], root: Path, port: int = 0) -> None:
@@ -82,8 +82,8 @@ def explained() -> Iterator[None]:
         if is_linux() or not is_missing:
             raise
         if _is_windows():
-            _fail(f"this command does not work on Windows, which has no {error.name}: {_WSL}")
-        _fail(f"this command needs {error.name} of Linux: run it on the agent's host, or in its container")
+            _fail(f"this command does not work on Windows, which lacks {error.name}: {_WSL}")
+        _fail(f"this command requires Linux ({error.name} is missing); run it on the agent's host, or in its container")
 
 
 def _fail(message: str) -> NoReturn:

@@ -44,16 +44,14 @@ NOTHING_DONE: Final = frozenset(
         *("too_many_connections", TOO_OFTEN),
     }
 )
-NO_LOGIN: Final = (
-    "the command line cannot log in there. Ask for a proxy exemption, or set --host to an address without a login"
-)
+NO_LOGIN: Final = "the CLI cannot log in there. Ask for a proxy exemption, or set --host to an address without a login"
 PROXY_ADVICE: Final = {
     401: f"check the password in HTTP_PROXY, if you use it. If this is a browser login, {NO_LOGIN}",
-    403: "it denies access or requires a login. Ask for a proxy exemption, or set --host to another address",
+    403: "access is denied or requires a login. Ask for a proxy exemption, or set --host to another address",
     404: "check the address and its path",
     407: "add USER:PASSWORD@ to the proxy URL",
     413: "raise the proxy's limit for request bodies to 96 MiB (nginx: client_max_body_size 96m)",
-    **dict.fromkeys(UNAVAILABLE, "check that it can reach the agents. The request may have taken effect"),
+    **dict.fromkeys(UNAVAILABLE, "check that the proxy can reach the agents. The request may have taken effect"),
 }
 
 
@@ -62,7 +60,7 @@ class JsonObject(dict[str, Any]):
 
     def __missing__(self, key: str) -> NoReturn:
         """Raise Unreachable."""
-        raise Unreachable(f"the response has no {key!r}, so it is not from an agent of this release")
+        raise Unreachable(f"the response is missing {key!r}, so it is not from an agent of this release")
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +160,7 @@ class Client:
             _raise_problem(response, self._current)
             yield from pieces(response)
         except (urllib3.exceptions.HTTPError, OSError) as error:
-            raise Unreachable(f"{self._current}: the connection broke: {short(error)}") from error
+            raise Unreachable(f"{self._current}: connection lost: {short(error)}") from error
         finally:
             response.close()
 
@@ -192,9 +190,9 @@ class Client:
             except (Unreachable, Refused) as error:
                 if not has_opened or not _is_passing(error):
                     raise
-                failure = Unreachable(f"the connection broke and could not be resumed: {error}")
+                failure = Unreachable(f"the connection was lost and could not be resumed: {error}")
             except (urllib3.exceptions.HTTPError, OSError) as error:
-                failure = Unreachable(f"the connection broke and could not be resumed: {short(error)}")
+                failure = Unreachable(f"the connection was lost and could not be resumed: {short(error)}")
             if opened_s is not None and time.monotonic() - opened_s >= LASTED_S:
                 waits = iter(RESUME_S)
             wait_s = next(waits, None)
@@ -293,7 +291,7 @@ class Client:
             late = began_s + wait_s >= until_s  # counted from the start of the round: a slow response may be retried
             breaks += attempt.broken
             if attempt.refused is None and (late or not attempt.broken or breaks > BREAKS_MAX):
-                raise Unreachable(f"no agent can be reached ({attempt}). {self._remedy(attempt)}")
+                raise Unreachable(f"cannot reach any agent ({attempt}). {self._remedy(attempt)}")
             if attempt.refused is not None:
                 if late:
                     self.hosts.sort(key=attempt.refuser.__ne__)  # messages name the first host
@@ -305,10 +303,10 @@ class Client:
     def _remedy(self, attempt: _Attempt) -> str:
         """Return what to do when no host has responded."""
         if "WRONG_VERSION_NUMBER" in str(attempt):  # the host does not use TLS
-            return "It does not seem to use TLS; use http://HOST:PORT"
+            return "The agent does not seem to use TLS; use http://HOST:PORT"
         if any(map(self._connections.proxy_for, self.hosts)):
             return "Check the proxy and the address. To connect directly, add the host to NO_PROXY"
-        remedy = "Start one with `prime dev` or `prime agent start`, or name another with --host"
+        remedy = "Start one with `prime dev` or `prime agent start`, or connect to another with --host"
         if attempt.broken and not self.hosts[0].startswith("https:"):
             remedy += "; if it has a certificate, use https://HOST:PORT"
         return remedy
@@ -336,7 +334,7 @@ class Client:
             except (urllib3.exceptions.HTTPError, OSError) as error:
                 if not repeatable and not never_sent(error):
                     text = "The request may have taken effect, so check before you repeat it"
-                    raise Unreachable(f"the connection to {shown} broke: {short(error)}. {text}") from error
+                    raise Unreachable(f"the connection to {shown} was lost: {short(error)}. {text}") from error
                 attempt.failures.append(f"{shown}: {short(error)}")
                 attempt.broken |= isinstance(error, urllib3.exceptions.ProtocolError)
                 continue
@@ -375,9 +373,9 @@ class Client:
         if age_ms.isdecimal():
             self._notify_once(f"{host} has no leader; its data may be {-(-int(age_ms) // 1000)} s old")
         elif age_ms:
-            self._notify_once(f"{host} has not found a leader yet; it has no data")
+            self._notify_once(f"{host} has not found a leader yet, so it has no data to show")
         if TIME_AHEAD in response.headers:
-            self._notify_once("the run table's time is ahead, which delays schedules; see `prime cluster clock`")
+            self._notify_once("the scheduler's clock is ahead, which delays schedules; see `prime cluster clock`")
         return response
 
     @contextmanager

@@ -148,7 +148,7 @@ def short(error: BaseException) -> str:
     if isinstance(error, _ProxyFailed):
         return str(error)
     if (distrusted := _distrusted(error)) is not None:
-        return f"its certificate is not trusted: {distrusted}; name the CA with --ca FILE or PRIME_CA"
+        return f"the TLS certificate is not trusted: {distrusted}; pass the CA certificate with --ca FILE or PRIME_CA"
     cause = error.args[-1] if isinstance(error, exceptions.ProtocolError) else error
     text = str(cause)
     return text.rpartition(": ")[2] if "Connection" in text else text or type(error).__name__

@@ -23,5 +23,5 @@ def mcp(client: api.Client, project: str | None, *, allow_runs: bool) -> None:
         from agent.cli.assistant.server import serve
     except ImportError as error:
         remedy = running_source().advice_for("mcp")
-        fail(f"this command needs the package mcp ({error}); {remedy}", USAGE)
+        fail(f"this command requires the `mcp` package ({error}); {remedy}", USAGE)
     serve(client, project or job_of("")[0], allow_runs=allow_runs)

@@ -21,7 +21,7 @@ def as_json(value: object) -> str:
         most = most * 3 // 4
     if len(text.encode()) <= BYTES_MAX:
         return text
-    return _encoded({"omitted": "the whole result, which is too large; use the command line"})
+    return _encoded({"omitted": "the result is too large to return; use the CLI instead"})
 
 
 def fits(value: object) -> bool:

@@ -159,7 +159,7 @@ def delete(client: api.Client, *, dry_run: bool, yes: bool) -> None:
     """Remove the access file, ending all sessions and lifting namespace limits. Tokens keep their grants."""
     if not (dry_run or yes):
         if not sys.stdin.isatty():
-            fail("this ends all sign-ins and lifts all policies; add --yes to confirm without a terminal", USAGE)
-        if not click.confirm("End all sign-ins, and lift the policy of every namespace?", err=True):
+            fail("this signs out all users and removes all policies; add --yes to confirm without a terminal", USAGE)
+        if not click.confirm("Sign out all users and remove all namespace policies?", err=True):
             fail("nothing was changed", RUN_FAILED)
     _show_result(client.delete(FILE, dry_run=dry_run or None), dry_run=dry_run)

@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 READY_S: Final = 10.0
 AGAIN_S: Final = 0.5
-AGENT_IN_CONTAINER: Final = "In a container, `docker exec` reaches it; to develop jobs, use `prime dev` instead"
+AGENT_IN_CONTAINER: Final = "Run it in a container and connect with `docker exec`, or use `prime dev` to develop jobs"
 DISK_FULL_BYTES: Final = 1024 * 1024  # a disk with less free space counts as full
 
 
@@ -93,7 +93,7 @@ def _unready(file: Path | None) -> tuple[str, int] | None:
     except OSError as error:
         return f"no agent has started yet: {file}: {error.strerror}", UNREACHABLE
     except ValueError:
-        return f"no agent has started yet: {file} is incomplete, as after a crash of this host", UNREACHABLE
+        return f"no agent has started yet: {file} is incomplete, possibly because this host crashed", UNREACHABLE
     except Unreachable as error:
         return str(error), UNREACHABLE
     except Refused as error:
@@ -131,7 +131,7 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
     except AgentRemoved as error:
         fail(str(error), REFUSED)
     except (PrimeError, StoreError, LogError, OSError) as error:
-        fail(f"the agent has stopped: {error}{_disk_full_remark(config.data_dir)}", RUN_FAILED)
+        fail(f"the agent stopped: {error}{_disk_full_remark(config.data_dir)}", RUN_FAILED)
 
 
 def _disk_full_remark(folder: Path) -> str:

@@ -159,5 +159,5 @@ def _options(question: api.ApprovalView, given: Sequence[str]) -> Sequence[str]:
     chosen = given or (offered if len(offered) == 1 else [APPROVE])
     if not set(chosen) <= set(offered):
         command = f"prime run approve {question['run']} --option TEXT"
-        fail(f"{question['instance']} has the options {formatting.inline_json(offered)}; use `{command}`", USAGE)
+        fail(f"{question['instance']} accepts only {formatting.inline_json(offered)}; use `{command}`", USAGE)
     return chosen

@@ -36,7 +36,7 @@ from agent.client.errors import ClientError, Refused
 from agent.util.text import file_text
 
 PATH: Final = click.Path(exists=True, path_type=Path)
-NAME_RULE: Final = "at most 100 letters, digits and '_', no digit first"
+NAME_RULE: Final = "at most 100 letters, digits and '_', not starting with a digit"
 
 
 @click.group(cls=LazyGroup)
@@ -207,7 +207,7 @@ def set_secret(
     click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}")
     secrets = client.get(("projects", project, "secrets"))
     if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets.get("external", ())):
-        formatting.note(f"note: the agents get {name} from their secret-sources, which override this value")
+        formatting.note(f"note: agents read {name} from `secret-sources`, which overrides this value")
     for row in secrets["secrets"]:
         if row["namespace"] == namespace and row["name"] != name and row["name"].upper() == name.upper():
             formatting.note(
@@ -226,7 +226,7 @@ def _create_if_missing(client: api.Client, project: str, namespace: str) -> None
             client.put(("projects", project, "namespaces", namespace), {})
         else:
             client.put(("projects", project), {})
-        formatting.note(f"note: the project {project!r} did not exist, so it was created{nearest(project, existing)}")
+        formatting.note(f"note: project {project!r} did not exist, so it was created{nearest(project, existing)}")
 
 
 @secret.command("import")
@@ -267,7 +267,7 @@ def _note_overridden(client: api.Client, project: str, names: Collection[str]) -
     for row in client.get(("projects", project, "secrets"))["secrets"]:
         if row["namespace"] and row["name"] in names:
             formatting.note(
-                f"warning: the namespace {row['namespace']} keeps its own value of {row['name']}; to use the imported "
+                f"warning: namespace {row['namespace']} overrides {row['name']}; to use the imported "
                 f"one, run `prime secret delete {row['name']} --namespace {row['namespace']}`"
             )
 
@@ -363,11 +363,11 @@ def _read_env(text: str, file: str, *, skip_empty: bool) -> dict[str, str]:
         name = binding.key
         value = binding.value
         if binding.error or (name is not None and value is None):
-            problem = "expected NAME=VALUE, with closed quotes"
+            problem = "expected NAME=VALUE, with matching quotes"
         elif name is None:
             continue  # a comment or an empty line
         elif not SECRET_NAME.fullmatch(name):
-            problem = f"expected a name of {NAME_RULE}"
+            problem = f"invalid name: expected {NAME_RULE}"
         elif not value and skip_empty:
             values.pop(name, None)  # the last line for a name counts
             empty.append(name)
@@ -446,5 +446,5 @@ def _near(name: str, secrets: list[api.SecretView], namespace: str) -> str:
             f"with --namespace {namespace_name}" if namespace_name else "without --namespace"
             for namespace_name in namespaces
         )
-        return f"; it exists {' and '.join(options)}"
+        return f"; to delete another secret with this name, retry {' or '.join(options)}"
     return nearest(name, [secret["name"] for secret in secrets if secret["namespace"] == namespace])

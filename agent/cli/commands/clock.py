@@ -54,11 +54,11 @@ def show_troubles(state: api.ClockView) -> None:
     """Print a line for each thing that is wrong with the cluster's time."""
     if state["jump"] is not None:
         click.echo(
-            f"CLOCK JUMP: the hosts' clocks have jumped by {state['jump']:+.0f} s. The cluster keeps its own time, and "
-            f"accepts theirs in {state['jump_accepted_in']:.0f} s. If they are wrong, correct them before then"
+            f"CLOCK JUMP: the host clocks jumped by {state['jump']:+.0f} s. The cluster keeps its own time, and "
+            f"adopts host time in {state['jump_accepted_in']:.0f} s. If the clocks are wrong, correct them before then"
         )
     if state["table_ahead"]:
         formatting.advice(
-            f"TIME AHEAD: the run table is {state['table_ahead']:.0f} s ahead, so schedules, retries and timeouts "
+            f"TIME AHEAD: the scheduler is {state['table_ahead']:.0f} s ahead, so schedules, retries and timeouts "
             "are delayed. If the hosts' clocks are right: `prime cluster clock --accept`"
         )

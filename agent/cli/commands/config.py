@@ -91,7 +91,7 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
         yield Fault(("executors",), f"at least one executor is required{nearest('', available)}")
     for name in config.executors:
         if name not in available:
-            yield Fault(("executors",), f"there is no {name!r}{nearest(name, available)}")
+            yield Fault(("executors",), f"unknown executor {name!r}{nearest(name, available)}")
     checks: dict[str, Callable[[], object]] = {
         "cluster_key": lambda: KeyRing.open(Path(config.cluster_key)),
         "secret_key": lambda: Path(config.secret_key).exists() and keyring.Keyring.open(Path(config.secret_key), False),
@@ -210,8 +210,8 @@ def _locked_out(settings: LoadedSettings) -> list[InvalidSetting]:
         return []
     cause = "run_as" if config.run_as else "http"
     reason = (
-        "every request needs a token, and there is none yet. Create one with `prime token bootstrap --out FILE`, and "
-        f"name the file with {_TOKEN}"
+        "every request requires a token, but none exists yet. Create one with `prime token bootstrap --out FILE`, and "
+        f"pass the file with {_TOKEN}"
     )
     return [InvalidSetting(settings.where(cause), reason)]
 

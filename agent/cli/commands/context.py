@@ -96,7 +96,7 @@ def add(name: str, hosts: str, token_file: str | None, ca_file: str | None, *, r
 
     with exit_on(ConfigError), changing() as contexts:
         if name in contexts.by_name and not replace:
-            fail(f"the context {name} already exists; replace it with --replace", USAGE)
+            fail(f"context {name} already exists; use --replace to overwrite it", USAGE)
         contexts.by_name[name] = Context(tuple(urls), token, ca_file or "")
     click.echo(f"added {name}; `prime context use {name}` makes it the current one")
 
@@ -128,7 +128,7 @@ def _require(contexts: Contexts, name: str) -> None:
     from agent.jobspec.yaml_document import nearest
 
     if name not in contexts.by_name:
-        fail(f"there is no context {name!r}{nearest(name, sorted(contexts.by_name))}", USAGE)
+        fail(f"unknown context {name!r}{nearest(name, sorted(contexts.by_name))}", USAGE)
 
 
 def _names(typed: str) -> list[str]:

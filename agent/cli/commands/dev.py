@@ -262,7 +262,7 @@ def _wait_until_ready(agents: list[AgentProcess], urls: list[str]) -> None:
     waiting = list(urls)
     while waiting:
         if any(agent.poll() is not None for agent in agents):
-            fail("an agent has exited; see its messages above", RUN_FAILED)
+            fail("an agent exited; see its messages above", RUN_FAILED)
         try:
             Client([waiting[0]], limit_s=ANSWER_S).get("/readyz")
             waiting.pop(0)
@@ -309,7 +309,7 @@ def _keep_out_of_git(data_dir: Path) -> None:
         data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         (data_dir / ".gitignore").write_text("*\n")
     except OSError as error:
-        fail(f"{data_dir} cannot be written: {error.strerror}; choose another with --data-dir", USAGE)
+        fail(f"cannot write to {data_dir}: {error.strerror}; choose another directory with --data-dir", USAGE)
 
 
 def _create_token(file: Path) -> None:

@@ -50,8 +50,8 @@ def check_kept_folders(client: api.Client, agent: str, *, refuse: bool) -> None:
         return
     if only := sorted(keys_in(row["labels"]).difference(*(keys_in(other["labels"]) for other in rows.values()))):
         text = (
-            f"only {agent} has the kept folder of {listed(only)}, whose tasks cannot run without it. Copy it to "
-            f"the --keep-dir of another agent, and run: prime cluster move-keep {only[0]} AGENT"
+            f"the persistent folder for {listed(only)} exists only on {agent}, and tasks need it. Copy the folder to "
+            f"another agent's --keep-dir, then run: prime cluster move-keep {only[0]} AGENT"
         )
         if refuse and row["state"] in ("alive", "draining"):
             fail(text, REFUSED)
@@ -66,7 +66,7 @@ def wait_until_idle(client: api.Client, agent: str) -> None:
         if row is None or not (row["running"] or row.get("workspaces")):  # older agents report no workspaces
             return
         if row["state"] == "lost":
-            formatting.note(f"warning: {agent} is lost, and {count(row['running'], 'attempt')} may still run there")
+            formatting.note(f"warning: {agent} is lost, and {count(row['running'], 'attempt')} may be running there")
             return
         runs = f" and {count(row['workspaces'], 'run')} with a workspace" if row.get("workspaces") else ""
         remedy = f", which is unresponsive; if its host is down: prime cluster declare-lost {agent} --assume-stopped"

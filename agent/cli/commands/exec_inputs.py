@@ -68,7 +68,7 @@ class SourceRun:
         values = self.detail["params"]
         own = params_of(but)
         if values is None and declared.keys() - own.keys():
-            fail(f"the params of the run {self.id} are not available; give each with --param", REFUSED)
+            fail(f"the params for run {self.id} are not available; pass each one with --param", REFUSED)
         given = {name: as_given(declared[name], one) for name, one in (values or {}).items() if name in declared}
         texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in given.items()}
         return [f"{name}={text}" for name, text in texts.items() if name not in own]
@@ -98,7 +98,7 @@ class SourceRun:
 
         if not has_items(bundle.job, instance):
             if text is not None:
-                fail(f"--item is for a task with for_each, and {instance} has none", USAGE)
+                fail(f"--item requires `for_each`, which {instance} does not use", USAGE)
             return instance, None
         items = self._items(instance)
         if text is None:
@@ -107,8 +107,8 @@ class SourceRun:
             found = [one for one in items if text in (one["name"], _label(one["item"]))]
             found = found or [one for one in items if one["name"] == f"{instance}.{text}"]
         if len(found) != 1:
-            shown = listed([f"{one['name']} ({_label(one['item'])})" for one in found or items]) or "it has none"
-            fail(plain(f"expected --item with the name or the value of an item of the run {self.id}: {shown}"), USAGE)
+            shown = listed([f"{one['name']} ({_label(one['item'])})" for one in found or items]) or "none found"
+            fail(plain(f"--item must be the name or value of an item in run {self.id}: {shown}"), USAGE)
         return found[0]["name"], json.dumps(found[0]["item"])
 
     def outputs(self, bundle: Bundle, instance: str) -> dict[str, TaskOutputs]:
@@ -130,7 +130,7 @@ class SourceRun:
                 {"item": one["item"], "state": one["state"], "outputs": kept.get(one["name"], {}), "left": {}}
                 for one in self._items(name)
             )
-            note = f"it is {known[name]['state']} in the run {self.id}"
+            note = f"it is {known[name]['state']} in run {self.id}"
             found[name] = TaskOutputs(kept.get(name, {}), note, results if known[name]["for_each"] else None)
         return found
 

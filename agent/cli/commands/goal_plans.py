@@ -180,7 +180,7 @@ def _what_of_model(model: api.PlannedModelView) -> str:
     cause = _CAUSES.get(model["cause"] or "", model["cause"])
     if model["action"] == "refresh":
         return f"full refresh: {cause}"
-    cure = "it needs a run with --full-refresh"
+    cure = "use --full-refresh to rebuild it"
     if not model["refreshable"]:
         cure = "it or an upstream model has `full_refresh: false`, or is built by several steps"
     return f"stays out of date: {cause}; {cure}"

@@ -34,7 +34,7 @@ _QUESTIONS: Final[dict[Literal["older", "full_refresh", "stale"], str]] = {
         "these models, and drops any rows that are no longer in their sources."
     ),
     "stale": (
-        "Left out: {runs} of {jobs}, whose task has succeeded before. If the task appends rows, a rerun duplicates "
+        "Left out: {runs} of {jobs}, whose task already succeeded. If the task appends rows, a rerun duplicates "
         "them. A task that first deletes the rows of its day is always safe to rerun."
     ),
 }

@@ -38,7 +38,7 @@ def show_help(context: click.Context, topic: tuple[str, ...]) -> None:
     elif topic[0] in root.command.list_commands(root):
         root.command.main([*topic, "--help"], root.info_name)
     else:
-        fail(f"the manual has no topic {name!r}{nearest(name, pages) or '; run `prime help` to list them'}", USAGE)
+        fail(f"unknown help topic {name!r}{nearest(name, pages) or '; run `prime help` to list them'}", USAGE)
 
 
 def _pages() -> dict[str, Path]:

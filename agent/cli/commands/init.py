@@ -350,7 +350,7 @@ def _add_source(folder: Path, source: Source) -> None:
             copy.parent.mkdir(exist_ok=True)
             shutil.copyfile(source.wheel, copy)
         except OSError as error:
-            fail(f"{source.wheel} cannot be copied to {copy}: {error.strerror}", USAGE)
+            fail(f"cannot copy {source.wheel} to {copy}: {error.strerror}", USAGE)
         click.echo(f"created {copy}")
 
 
@@ -379,4 +379,4 @@ def _create(folder: Path, files: dict[str, str]) -> None:
                 stream.write(text)
             click.echo(f"created {folder / file}")
     except OSError as error:
-        fail(f"{error.filename} cannot be written: {error.strerror}", USAGE)
+        fail(f"cannot write {error.filename}: {error.strerror}", USAGE)

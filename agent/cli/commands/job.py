@@ -177,7 +177,7 @@ def run(
     body: Any = {} if at is None else {"scheduled_at": moment(at)}
     scope = pipelines.scope_of(upstream=upstream, downstream=downstream, pipeline=pipeline)
     if depth is not None and scope is None:
-        fail("--depth needs --upstream, --downstream or --pipeline", USAGE)
+        fail("--depth requires --upstream, --downstream or --pipeline", USAGE)
     if scope is not None and (since or until or asset):
         fail("--from, --to and --asset apply only to a single job, not to a pipeline", USAGE)
     body |= selection_of(select, full_refresh=full_refresh, is_alone=scope is None and file is None)
@@ -260,7 +260,7 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
     job = _from_stdin(folder) if file == STDIN else folder.job(file)
     if has_errors(folder.problems):
         show_problems(folder.problems, folder)
-        fail(f"{file} cannot be run", USAGE)
+        fail(f"cannot run {file}", USAGE)
     show_problems(folder.ignored, folder)
     project = project or (folder.project.name if folder.project is not None else ADHOC)
     if root is not None:
@@ -275,7 +275,7 @@ def _adhoc_timing(client: api.Client, project: str, job: FolderJob) -> Bundle:
     spec = job.file.parsed.job
     if spec is None:
         show_problems(job.file.parsed.problems, None)
-        fail(f"{job.file.path} cannot be run", REFUSED)
+        fail(f"cannot run {job.file.path}", REFUSED)
     presets = client.get(("projects", project))["presets"] if spec.task.window and spec.task.window.preset else {}
     return timing_bundle(spec, project, job.namespace, presets)
 
@@ -330,7 +330,7 @@ def _show_jobs(response: api.JobsView, namespace: str | None, named: Sequence[st
     formatting.table(["NAME", "NAMESPACE", "TASK", "SCHEDULE", "STATE", "OWNER"], rows)
     show_applied(response)
     if not rows and not response.get("notes"):
-        formatting.note("no jobs are applied" + (f" in the namespace {namespace!r}" if namespace else ""))
+        formatting.note("no jobs are applied" + (f" in namespace {namespace!r}" if namespace else ""))
 
 
 @job.command()
@@ -474,7 +474,7 @@ def graph(
     from agent.cli.terminal import graph as drawings
 
     if name is None and (upstream or downstream):
-        fail("--upstream and --downstream need the name of a job", USAGE)
+        fail("--upstream and --downstream require a job name", USAGE)
     if fold and form == "json":
         fail("--fold only affects diagrams; omit it with -o json", USAGE)
     project = project_name(project)

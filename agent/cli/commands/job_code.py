@@ -31,7 +31,7 @@ def job_code(client: api.Client, name: str | None, diff: int | None, project: st
     project = project_name(project)
     if name is None:
         if diff is not None:
-            fail(f"--diff needs the name of a job, as in `prime job code orders --diff {diff}`", USAGE)
+            fail(f"--diff requires a job name, as in `prime job code orders --diff {diff}`", USAGE)
         formatting.output(client.get(("projects", project, "old-code")), _show_jobs)
     elif diff is None:
         formatting.output(client.get(("projects", project, "jobs", name, "codes")), _show_codes)
@@ -49,14 +49,14 @@ def _show_jobs(found: api.OldCodeAnswer) -> None:
             (_name(job["job"]), job["present"], job["old"]["ticks"], job["old"]["label"] or None) for job in with_days
         )
         formatting.table(("JOB", "CODE", "OLD DAYS", "DATA"), rows)
-        formatting.note(f"to restate the days of a job: {with_days[0]['command']}")
+        formatting.note(f"to rerun a job's old days: {with_days[0]['command']}")
     with_models = [(_name(job["job"]), models) for job in jobs if (models := job["models"])]
     if with_days and with_models:
         click.echo()
     if with_models:
         lines = ((name, models["count"], listed(_model_names(models))) for name, models in with_models)
         formatting.table(("JOB", "OLD MODELS", "NAMES"), lines)
-        formatting.note(f"to see the models of a job, and what rebuilds them: prime job code {with_models[0][0]}")
+        formatting.note(f"to see a job's models and how to rebuild them: prime job code {with_models[0][0]}")
 
 
 def _show_models(job: str, found: api.OldModelsView) -> None:
@@ -88,8 +88,8 @@ def _show_codes(found: api.JobCodesAnswer) -> None:
         _show_models(found["job"], found["models"])
         return
     if not found["recorded"]:
-        kinds = "a rebuild, a dbt job without built incremental models, or a job with state or without a schedule"
-        formatting.note(f"{_name(found['job'])} has no days of its own, so it has no code versions: it is {kinds}")
+        kinds = "full rebuilds, stateful or unscheduled jobs, or dbt jobs with no built incremental models"
+        formatting.note(f"{_name(found['job'])} has no code versions, which are not recorded for {kinds}")
         return
     labels = {found["present"]: " (present)", 0: " (earlier)"}
     are_days = all(code["unit"] == "day" for code in found["codes"] if code["ticks"])
@@ -101,7 +101,7 @@ def _show_codes(found: api.JobCodesAnswer) -> None:
     formatting.table(("CODE", "APPLIED", "DAYS" if are_days else "TICKS", "DATA"), rows)
     if found["command"]:
         old = found["old"]
-        formatting.note(f"to restate {count(old['ticks'], old['unit'])} written by old code: {found['command']}")
+        formatting.note(f"to rerun {count(old['ticks'], old['unit'])} written by old code: {found['command']}")
     for days in found.get("overridden", ()):  # agents before 0.27.0 lack the key
         which = days["label"] or count(days["ticks"], days["unit"])
         formatting.note(f"{which} ran with overridden {', '.join(days['keys'])}; to reload: {days['command']}")

@@ -51,9 +51,7 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob
 
 TICK_KEYS: Final = ("results", "note")  # that only some ticks in `.inputs.json` have
-NOT_GIVEN: Final = (
-    "`job exec` runs one instance; give the outputs of earlier ones with --outputs FILE or --from-run RUN"
-)
+NOT_GIVEN: Final = "`job exec` runs one instance; pass earlier instances' outputs with --outputs FILE or --from-run RUN"
 
 
 @click.command("exec", cls=Command)
@@ -170,7 +168,7 @@ def exec_(
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
     window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
     window = f"{data['label']} ({window})" if (data := local_data(bundle, moment)) else window
-    values = f"the environment {environment.name}" if environment else "optimus.yaml"
+    values = f"environment {environment.name}" if environment else "optimus.yaml"
     formatting.note(plain(f"running {name}/{label} here for {window} with values from {values}; it writes real data"))
     in_container = _in_container(bundle, instance, environment)
     formatting.note(f"note: nothing is recorded; {listed(list(_left_out(bundle)))} do not apply")
@@ -213,7 +211,7 @@ def _show(blob: bytes) -> None:
 
 
 def _confirm(environment: Environment) -> None:
-    text = plain(f"the environment {environment.name} belongs to the cluster {environment.host}")
+    text = plain(f"environment {environment.name} belongs to the cluster at {environment.host}")
     if not sys.stdin.isatty():
         fail(f"{text}: add --yes to use its values without a prompt", USAGE)
     if not click.confirm(f"{text}. Run with its values?", err=True):
@@ -320,8 +318,8 @@ def _with_debugger(bundle: Bundle, compiled: Compiled) -> Compiled:
     from agent.jobspec.python_calls import Kind, step_kind
 
     if step_kind(compiled.environment).kind is Kind.OTHER:
-        what = "a Python function or the task of a DAG"
-        fail(f"--debug is for {what}, and {compiled.instance} of {bundle.job.name} is neither", USAGE)
+        what = "a Python function or a DAG task"
+        fail(f"--debug requires {what}, but {compiled.instance} of {bundle.job.name} is neither", USAGE)
     return replace(compiled, environment={**compiled.environment, DEBUGGER: "pdb"})
 
 
@@ -357,7 +355,7 @@ def _item(
 
     if not has_items(bundle.job, instance):
         if text is not None:
-            fail(f"--item is for a task with for_each, and {instance} has none", USAGE)
+            fail(f"--item requires `for_each`, which {instance} does not use", USAGE)
         return instance, None
 
     def values() -> tuple[str, ...] | None:
@@ -367,18 +365,18 @@ def _item(
     items = checked(folder, values)
     if items is None:
         if not isinstance(text, str):
-            cure = f"give one with --instance {instance} --item VALUE, or add --from-run RUN"
-            fail(f"the values of for_each come from an earlier instance; {cure}", USAGE)
+            cure = f"choose one with --instance {instance} --item VALUE, or add --from-run RUN"
+            fail(f"the `for_each` values come from an earlier instance; {cure}", USAGE)
         return f"{instance}.0", json.dumps(_parsed(text))
     if isinstance(text, int):
         if text >= len(items):
-            fail(f"there is no item {instance}.{text}: numbering starts at 0, and this run has {len(items)}", USAGE)
+            fail(f"item {instance}.{text} does not exist: numbering starts at 0, and this run has {len(items)}", USAGE)
         return f"{instance}.{text}", items[text]
     known = [json.loads(item) for item in items]
     wanted = known if text is None else [value for value in known if value in (text, _parsed(text))][:1]
     if len(wanted) != 1:
         shown = listed([value if isinstance(value, str) else item for value, item in zip(known, items, strict=True)])
-        fail(plain(f"expected --item with a value of the task's for_each: {shown or 'this run has none'}"), USAGE)
+        fail(plain(f"--item must be one of the task's `for_each` values: {shown or 'this run has none'}"), USAGE)
     number = known.index(wanted[0])
     return f"{instance}.{number}", items[number]
 
@@ -443,5 +441,5 @@ def _advised(problem: Problem, environment: Environment | None) -> Problem:
     elif secret is None or isinstance(secret, str):
         advice = f"add it to {environment.name}.secrets in environments.yaml"
     else:
-        advice = f"it comes from the environment variable {secret.name}, which is not set"
-    return replace(problem, message=f"there is no secret {problem.name}; {advice}")
+        advice = f"set the {secret.name} environment variable, which supplies its value"
+    return replace(problem, message=f"secret {problem.name} is not set; {advice}")

@@ -42,7 +42,7 @@ def install(target: Path) -> None:
     from agent.project.checks.offline_checks import bundle_of, folder_problems
 
     if target.exists() and any(target.iterdir()):
-        fail(f"{target} is not empty; name a new folder", USAGE)
+        fail(f"{target} is not empty; choose a new folder", USAGE)
     folder = open_folder()
     jobs = list(folder.jobs())
     problems = [*folder_problems(folder), *folder.dag_problems()]
@@ -54,7 +54,7 @@ def install(target: Path) -> None:
     try:
         target.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        fail(f"{target} cannot be created: {error.strerror}", USAGE)
+        fail(f"cannot create {target}: {error.strerror}", USAGE)
     seen: set[str] = set()
     for job in jobs:
         spec = job.file.parsed.job
@@ -76,7 +76,7 @@ def _has_packages(folder: Folder, job: FolderJob) -> bool:
     if names.isdisjoint(shipped()):
         return False
     if unknown := names - {*BUILTIN, *shipped(), *folder.plugins}:
-        formatting.note(f"warning: skipped {job.file.path} because the folder lacks its plugin {min(unknown)}")
+        formatting.note(f"warning: skipped {job.file.path} because plugin {min(unknown)} is not in the project")
     return not unknown
 
 
@@ -115,7 +115,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
             if code == WRONG_CONFIG:  # such as a FILE that only a run knows
                 formatting.note(f"warning: skipped {bundle.job.name}/{name} because of the error above")
             elif code:
-                fail(f"the packages of {bundle.job.name}/{name} cannot be installed; see the error above", RUN_FAILED)
+                fail(f"cannot install the packages for {bundle.job.name}/{name}; see the error above", RUN_FAILED)
 
 
 def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: Path) -> Iterator[Compiled]:

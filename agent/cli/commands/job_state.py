@@ -49,7 +49,7 @@ def job_state(
 
 def _show(found: api.StateValueAnswer) -> None:
     click.echo(formatting.inline_json(found["value"]))
-    writer = f"the run {found['run']}" if found["run"] else "a user"
+    writer = f"run {found['run']}" if found["run"] else "a user"
     origin = f"set by {writer} at {found['updated_at']}" if found["version"] else "the initial values"
     formatting.note(f"version {found['version']}, {origin}")
 
@@ -68,7 +68,7 @@ def starting_from(bundle: Bundle, loaded: dict[str, Any], text: str | None) -> B
     from agent.jobspec import state
 
     if not bundle.job.state:
-        return bundle if text is None else fail(f"--state: the job {bundle.job.name} has no `state`", USAGE)
+        return bundle if text is None else fail(f"--state: job {bundle.job.name} declares no `state`", USAGE)
     try:
         first = state.changed(state.present(bundle.job, loaded), _object("--state", text))
     except ValueError as error:
@@ -83,7 +83,7 @@ def show_new_state(before: dict[str, Any], written: CollectedOutputs, *, is_item
     try:
         changes = state.changes_in(written.data, dropped=written.dropped)
         if changes and is_item:
-            fail(f"an item of for_each {state.READ_ONLY}", RUN_FAILED)
+            fail(f"a `for_each` item {state.READ_ONLY}", RUN_FAILED)
         click.echo(f"state: {formatting.inline_json(state.changed(before, changes))}")
     except ValueError as error:
         fail(plain(str(error)), RUN_FAILED)

@@ -18,9 +18,9 @@ OF: Final = {
     "held_max": "waiting runs of one job (max_active_runs)",
     "bytes_max": "size of the run table",
     "finished_max": "finished runs in the run table",
-    "finished_keep": "how long these are kept",
+    "finished_keep": "retention of finished runs",
     "requests_max": "stored request keys",
-    "request_keep": "how long these are kept, at least",
+    "request_keep": "minimum retention of request keys",
     "agents_max": "agents",
     "removed_max": "IDs of removed agents",
     "replay_percent": "share of all slots that replays may take",
@@ -62,7 +62,7 @@ def _change(text: str) -> tuple[str, int]:
     if not equals:
         fail(f"{text!r}: expected NAME=VALUE, such as replay_percent=30", USAGE)
     if name not in OF:
-        fail(f"there is no limit {name!r}{nearest(name, OF)}", USAGE)
+        fail(f"unknown limit {name!r}{nearest(name, OF)}", USAGE)
     if name == "mask_secrets":
         try:
             return name, booleans.parse(value)
@@ -70,7 +70,7 @@ def _change(text: str) -> tuple[str, int]:
             fail(f"{text!r}: expected on or off", USAGE)
     is_time = name.endswith("_keep")
     is_size = name == "bytes_max"
-    expected = "a time such as 720h" if is_time else "a size such as 512Mi" if is_size else "a whole number"
+    expected = "a duration such as 720h" if is_time else "a size such as 512Mi" if is_size else "a whole number"
     try:
         if is_time:
             return name, int(duration.parse(value).total_seconds())

@@ -60,12 +60,12 @@ def instance_of(folder: Folder, bundle: Bundle, name: str | None) -> str:
     from agent.jobspec.yaml_document import nearest
 
     if name is None and len(tasks := list(tasks_of(bundle.job))) > 1:
-        fail(f"the job {bundle.job.name} has steps; choose one with --instance: {listed(tasks)}", USAGE)
+        fail(f"job {bundle.job.name} has steps; choose one with --instance: {listed(tasks)}", USAGE)
     if name is None:
         return tasks[0]
     names = [planned.name for planned in checked(folder, lambda: plan(bundle))]
     if name not in names:
-        fail(f"the job {bundle.job.name} has no instance {name!r}{nearest(name, names)}", USAGE)
+        fail(f"job {bundle.job.name} has no instance {name!r}{nearest(name, names)}", USAGE)
     return name
 
 

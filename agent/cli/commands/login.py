@@ -93,7 +93,7 @@ def _check_context(target: Target) -> None:
 
     context = context_file.read().by_name.get(target.context)
     if context is not None and not set(target.hosts) <= set(context.hosts):
-        fail(f"the context {target.context} and --host name different agents; use only one of them", USAGE)
+        fail(f"context {target.context} and --host point to different agents; use only one of them", USAGE)
 
 
 def _read_jwt(file: BinaryIO) -> str:
@@ -163,4 +163,4 @@ def _store(target: Target, token: str) -> None:
     except ConfigError as error:
         fail(f"{error}. Without a home directory, use `export PRIME_TOKEN=$(prime login --print ...)`", USAGE)
     if token and not target.context:
-        formatting.note(f"added the context {name}; `prime context use {name}` makes it the current one")
+        formatting.note(f"added context {name}; `prime context use {name}` makes it the current one")

@@ -61,7 +61,7 @@ def pasted(redirects: Sequence[str], port: int) -> Iterator[Way]:
             formatting.note("Your browser will end up on a 127.0.0.1 page that fails to load. Copy its address.")
         response = _parameters(click.prompt("Paste the code" if use_console else "Paste the address", err=True))
         if response.get("state") != state:
-            fail("this is incomplete, or belongs to another sign-in; run `prime login` again", USAGE)
+            fail("the pasted value is incomplete or belongs to another sign-in; run `prime login` again", USAGE)
         return response
 
     yield Way(redirect, wait)
@@ -89,7 +89,7 @@ class _Listener(ThreadingTCPServer):
         try:
             return self.responses.get(timeout=60 * WAIT_MINUTES)
         except queue.Empty:
-            fail(f"no sign-in within {WAIT_MINUTES} minutes; for a browser on another machine, use --paste", USAGE)
+            fail(f"sign-in timed out after {WAIT_MINUTES} minutes; for a remote browser, use --paste", USAGE)
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -120,7 +120,7 @@ def _listen(redirects: Sequence[str], port: int) -> tuple[_Listener, str]:
                 return _Listener(int(listed[1])), listed[0]
             except OSError as error:  # it may be the address of a console
                 formatting.note(
-                    f"note: cannot listen at {listed[0]}: {error.strerror}. The provider may reject other ports"
+                    f"note: cannot listen on {listed[0]}: {error.strerror}. The provider may reject other ports"
                 )
     try:
         listener = _Listener(port)

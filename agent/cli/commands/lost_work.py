@@ -24,7 +24,7 @@ def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView
                 for fact, warning in formatting.lost_work(instance).items():
                     newest.setdefault((run["project"], run.get("family") or run["job"], fact), (warning, run["id"]))
     except ClientError as error:  # the work has ended, and its result decides the exit code
-        formatting.note(f"note: the runs could not be checked for warnings: {error}")
+        formatting.note(f"note: cannot check the runs for warnings: {error}")
     by_warning: dict[str, dict[str, str]] = {}
     for (_project, job, _fact), (warning, run_id) in sorted(newest.items()):
         by_warning.setdefault(warning, {})[job] = run_id

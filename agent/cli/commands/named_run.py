@@ -75,7 +75,7 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
         of_day = client.get(("projects", project, "jobs", name, "ticks"), day=str(day), limit=1, next=0)["of_day"]
         runs = [client.get(("runs", tick["run"]))["run"] for tick in of_day[:SEARCHED] if tick["run"]]
     if not runs:
-        none = f"the job {name} has no run on record for {day}; see `prime job ticks {name}`"
+        none = f"job {name} has no recorded run for {day}; see `prime job ticks {name}`"
         fail("; ".join(response["notes"]) or none, REFUSED)
     latest = {run["scheduled_at"]: run for run in reversed(runs)}
     ticks = {run["scheduled_at"] for run in runs if run["origin"] in _OF_TICKS}
@@ -88,8 +88,8 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
     job = f"{runs[0]['project']}/{name}"
     own = next((run for run in runs if run["origin"] in _OF_TICKS), runs[0]) if of_tick else runs[0]
     if own is not runs[0]:
-        passed = f"the later manual run {runs[0]['id']} does not count for the tick and is left unchanged"
-        formatting.note(f"run {own['id']} belongs to the tick of {job}, for {formatting.day(own) or day}; {passed}")
+        passed = f"the later manual run {runs[0]['id']} does not count as the scheduled run and is left unchanged"
+        formatting.note(f"run {own['id']} is the scheduled run of {job} for {formatting.day(own) or day}; {passed}")
         return own["id"]
     formatting.note(f"run {runs[0]['id']} is the latest run of {job}, for {formatting.day(runs[0]) or day}")
     return runs[0]["id"]
@@ -97,10 +97,10 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
 
 def _refuse_ambiguous(runs: list[api.RunView], name: str) -> None:
     if any(run["job"] != name for run in runs):
-        fail(f"{name} runs once per partition key; name one key's job, such as {runs[0]['job']}", REFUSED)
+        fail(f"{name} runs once per partition key; choose a single partition, such as {runs[0]['job']}", REFUSED)
     projects = sorted({run["project"] for run in runs})
     if len(projects) > 1:
-        fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
+        fail(f"{name!r} is in several projects; use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
 
 
 def find(client: api.Client, text: str, project: str | None = None) -> str:
@@ -130,7 +130,7 @@ def _latest(client: api.Client, text: str, default_project: str | None) -> api.R
     runs = response["runs"]
     _refuse_ambiguous(runs, name)
     if not runs and not _PREFIX.fullmatch(text) and "notes" in response:  # older agents send no notes
-        none = f"the job {name} has no runs on record; `prime job run {name}` starts one"
+        none = f"job {name} has no recorded runs; `prime job run {name}` starts one"
         fail("; ".join(response["notes"]) or none, REFUSED)
     return runs[0] if runs else None
 

@@ -41,7 +41,7 @@ def _screen(client: api.Client, name: str, project: str | None) -> str:
         return f"replays/{client.get(('replays', name))['replay']['id']}"
     jobs = client.get(("jobs",), job=name, project=project)["jobs"]
     if len(jobs) > 1:
-        fail(f"several projects have a job {name}: {', '.join(job['project'] for job in jobs)}; use --project", USAGE)
+        fail(f"job {name} is in several projects: {', '.join(job['project'] for job in jobs)}; use --project", USAGE)
     if jobs:
         return f"jobs/{quote(jobs[0]['project'], safe='')}/{quote(name, safe='')}"
     return f"runs/{client.get(('runs', name.lower()))['run']['id']}"

@@ -134,7 +134,7 @@ class _Set:
         found = [one["namespace"] for one in sets if one["name"] == self._name]
         found = found or list(self._client.get(("projects", self._project))["namespaces"])
         if len(found) != 1:
-            fail(f"cannot tell which namespace has the set {self._name}; add --namespace ({listed(found)})", REFUSED)
+            fail(f"cannot tell which namespace contains set {self._name}; add --namespace ({listed(found)})", REFUSED)
         return found[0]
 
     def day(self, day: Day) -> str:

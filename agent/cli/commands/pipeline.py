@@ -254,4 +254,4 @@ def _show_change(pipeline: api.PipelineView, outcome: str) -> None:
 def only_runs(run_id: str, verb: str) -> None:
     """Exit with code 2 if the id belongs to a pipeline, not to a run."""
     if is_pipeline(run_id):
-        fail(f"{run_id} is a pipeline: `prime run {verb}` needs a run, see `prime run show {run_id}`", USAGE)
+        fail(f"{run_id} is a pipeline, but `prime run {verb}` requires a run; see `prime run show {run_id}`", USAGE)

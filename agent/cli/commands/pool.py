@@ -49,7 +49,7 @@ def _show_pools(response: api.PoolsAnswer) -> None:
     formatting.table(["POOL", "SLOTS", "TAKEN", "WAITING", "CONFIGURED", "SET BY", "AT", "REASON"], rows)
     for row in response["pools"]:
         if row["slots"] is None:
-            formatting.note(f"the project has no pool {row['name']}, so jobs that use it cannot start")
+            formatting.note(f"pool {row['name']} is not defined in the project, so jobs that use it cannot start")
 
 
 @pool.command("set")

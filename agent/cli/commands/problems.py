@@ -680,7 +680,7 @@ def _show_dismissed_gaps(response: api.DismissalView, *, dry_run: bool) -> None:
 def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
     if not response["ticks"]:
         click.echo(
-            "nothing was dismissed, because no such day is listed; see `prime problems`. A gap needs --uncovered"
+            "nothing was dismissed, because no such day is listed; see `prime problems`. For a gap, add --uncovered"
         )
         return
     rows = [

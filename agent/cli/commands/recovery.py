@@ -125,7 +125,7 @@ def _contents_of(file: Path | StoredFile) -> Contents:
 
 
 def _print_snapshot(summary: dict[str, Any], lacking: Sequence[str]) -> None:
-    click.echo(f"{summary['snapshot']}: sound; {_summary_text(summary)}")
+    click.echo(f"{summary['snapshot']}: intact; {_summary_text(summary)}")
     click.echo(f"saved {summary['saved_at']} by {summary['agent']}, version {summary['version']}")
     click.echo(f"agents: {listed(summary['agents']) or 'none'}; projects: {listed(summary['projects']) or 'none'}")
     _print_keys(summary)
@@ -250,7 +250,7 @@ def _print_survivor(summary: dict[str, Any], survivor: Survivor, data_dir: Path)
     click.echo(f"kept: all changes up to then, with {count(summary['unfinished_runs'], 'unfinished run')}")
     click.echo("lost: later changes that were accepted but are not on this disk")
     click.echo(
-        f"given up: {count(summary['open_attempts'], 'attempt')}; each job's `on_agent_lost` decides what happens"
+        f"abandoned: {count(summary['open_attempts'], 'attempt')}; each job's `on_agent_lost` decides what happens"
     )
     click.echo(f"removed for good: {listed([*summary['others'], survivor.identity.agent])}; this agent gets a new id")
     _warn_missing(survivor.lacking)
@@ -291,7 +291,7 @@ def _print_keys(summary: dict[str, Any]) -> None:
 def _warn_missing(lacking: Sequence[str]) -> None:
     if lacking:
         names = listed([digest[:12] for digest in lacking])
-        formatting.note(f"warning: {count(len(lacking), 'job or run file')} cannot be found: {names}")
+        formatting.note(f"warning: cannot find {count(len(lacking), 'job or run file')}: {names}")
         formatting.note("reapply the jobs; runs that need these files will fail")
 
 

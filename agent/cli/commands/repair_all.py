@@ -56,7 +56,7 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
     while risk := _first_unasked(planned["plan"], asked):
         asked.add((risk["risk"], risk["needs"]))
         words = RiskWords(planned["plan"])
-        formatting.note(f"Left out of {words.jobs(risk)}: {words.description(risk)}.")
+        formatting.note(f"Left out for {words.jobs(risk)}: {words.description(risk)}.")
         if click.confirm(f"Add {words.needs(risk)}?", default=False, err=True):
             _accept(body, risk)
             planned = goals.plan_for(client, body)

@@ -62,7 +62,7 @@ def report(client: api.Client, out: Path | None) -> None:
     try:
         out.write_text(text + "\n")
     except OSError as error:
-        fail(f"{out} cannot be written: {error.strerror or error}", USAGE)
+        fail(f"cannot write {out}: {error.strerror or error}", USAGE)
     click.echo(f"wrote {out}; it names your jobs, tables and hosts, so read it before you send it")
 
 

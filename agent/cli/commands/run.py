@@ -302,7 +302,7 @@ def _with_output(
             one["name"] for one in run["instances"] if one["type"] == "task" and not one.get("item_of")
         )
         if others:
-            fail(f"the run has steps; name the one with attempt {attempt}, as in --instance {instance}", USAGE)
+            fail(f"the run has steps; choose one for --attempt {attempt}, as in --instance {instance}", USAGE)
     chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
     members = [member for member in chosen if not member.get("items") and (instance or not _is_generated(member))]
     if not any(member.get("for_each") or member.get("items") for member in chosen):
@@ -310,7 +310,7 @@ def _with_output(
     if attempt is not None:
         members = [member for member in members if any(each["number"] == attempt for each in member["attempts"])]
         if not members or follow:
-            fail(f"{instance} has items; name the item with attempt {attempt}, as in --instance {instance}.0", USAGE)
+            fail(f"{instance} has items; choose one for --attempt {attempt}, as in --instance {instance}.0", USAGE)
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
@@ -419,7 +419,7 @@ def retry(
         _repeat(client, run_id, body, config, param)
         return
     if config or param:
-        fail("--config and --param need --latest: a plain retry reuses the original values", USAGE)
+        fail("--config and --param require --latest: a plain retry reuses the original values", USAGE)
     if pipelines.is_pipeline(run_id):
         if downstream:
             fail("--downstream is only for runs: retrying a pipeline always includes downstream jobs", USAGE)
@@ -491,7 +491,7 @@ def clear(
     if (run_id is None) == (job is None):
         fail("expected either a run ID or --job", USAGE)
     if (job is None) != (start is None) or (job is None and (end or dry_run or project)):
-        fail("--job needs --from; --to, --dry-run and --project are only valid with --job", USAGE)
+        fail("--job requires --from; --to, --dry-run and --project are only valid with --job", USAGE)
     body: api.ClearBody = {
         "instances": list(instance),
         "task": task,
@@ -615,7 +615,7 @@ def _show_diff(response: api.DiffAnswer) -> None:
     for text, names in names_of.items():
         formatting.exact(f"\n--- {', '.join(names)}\n{text}")
     for part, reason in response["untold"].items():
-        formatting.note(f"note: {part} cannot be compared: {reason}")
+        formatting.note(f"note: cannot compare {part}: {reason}")
 
 
 def _changes(changes: Sequence[api.ChangeView]) -> list[tuple[Any, ...]]:

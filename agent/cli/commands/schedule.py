@@ -80,9 +80,7 @@ def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool
     if not found:
         formatting.note("no schedules match" if filtered else "no applied job has a schedule")
     if elsewhere := sum(status["reason"] == "not_taken_over" for status in found):
-        formatting.note(
-            f"{count(elsewhere, 'job')} not taken over from another scheduler: see `prime job enable --help`"
-        )
+        formatting.note(f"{count(elsewhere, 'job')} still on another scheduler; see `prime job enable --help`")
     if len(groups) > limit or more:
         formatting.note("there are more schedules; use --limit or a filter")
 

@@ -79,7 +79,7 @@ def assets_of(options: tuple[str, ...]) -> dict[str, bytes]:
         if not equals or not name or not file:
             fail(f"--asset {option!r}: expected PATH=FILE, such as query.sql=other.sql", USAGE)
         if name in assets:
-            fail(f"--asset {name} is given twice", USAGE)
+            fail(f"--asset {name} was passed more than once", USAGE)
         try:
             assets[name] = Path(file).read_bytes()
         except OSError as error:
@@ -111,7 +111,7 @@ def _note_bounds(interval: Interval, zones: Zones) -> None:
         if cut := sorted({f"{at:%F}" for at in bounds if at.time() != time()}):
             formatting.note(
                 f"warning: the window covers only part of {' and '.join(cut)}; if the task replaces whole days, "
-                "it loses the other rows, so give --from and --to as dates"
+                "the other rows are lost, so pass --from and --to as dates"
             )
 
 
@@ -198,10 +198,10 @@ def _check_new_name(name: str, option: str, names: ConfigNames, *, alone: bool) 
     if name in COMPUTED:
         fail(f"{option}: {name} is computed for each run; its value cannot be set", USAGE)
     if not names.more or closest(name, sorted(known)) is not None:
-        fail(f"{option}: the task's config has no {name!r}{nearest(name, known)}", USAGE)
+        fail(f"{option}: the task's config has no key {name!r}{nearest(name, known)}", USAGE)
     if not alone:
-        fail(f"{option}: the task's config has no {name!r}; pass each pair as a separate option", USAGE)
-    formatting.note(f"note: {option}: the task's config has no {name}; its program still receives the value")
+        fail(f"{option}: the task's config has no key {name!r}; pass each pair as a separate option", USAGE)
+    formatting.note(f"note: {option}: {name} is not in the task's config, but is still passed to the task")
 
 
 def params_of(texts: tuple[str, ...]) -> dict[str, str]:
@@ -212,7 +212,7 @@ def params_of(texts: tuple[str, ...]) -> dict[str, str]:
         if not equals or not name.strip():
             fail(f"--param {text!r}: expected NAME=VALUE", USAGE)
         if name.strip() in pairs:
-            fail(f"--param {name.strip()} is given twice", USAGE)
+            fail(f"--param {name.strip()} was passed more than once", USAGE)
         pairs[name.strip()] = value
     return pairs
 

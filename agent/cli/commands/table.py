@@ -79,7 +79,7 @@ def list_tables(
 def show(client: api.Client, name: str, project: str | None, test: str | None, *, lineage: bool, sql: bool) -> None:
     """Show a table's columns, tests, direct upstream and downstream tables, and last 20 ticks."""
     if test is not None and not sql:
-        fail("--test needs --sql", USAGE)
+        fail("--test requires --sql", USAGE)
     if sql and lineage:
         fail("--sql prints only the SQL; leave out --lineage", USAGE)
     project = _project(project)

@@ -129,7 +129,7 @@ def test(
         try:
             junit.write_bytes(as_junit(outcomes))
         except OSError as error:
-            fail(f"{junit} cannot be written: {error.strerror}", USAGE)
+            fail(f"cannot write {junit}: {error.strerror}", USAGE)
     if any(outcome.state in ("failed", "error") for outcome in outcomes):
         raise SystemExit(RUN_FAILED)
 
@@ -165,7 +165,7 @@ def _make_room(file: Path) -> None:
             file.parent.mkdir(parents=True, exist_ok=True)
             tempfile.TemporaryFile(dir=file.parent).close()
     except OSError as error:
-        fail(f"{file} cannot be written: {error.strerror}", USAGE)
+        fail(f"cannot write {file}: {error.strerror}", USAGE)
 
 
 def _environment(folder: Folder, name: str) -> Environment:
@@ -212,7 +212,7 @@ def _select(folder: Folder, selection: Selection, changed_since: str | None) -> 
         if changed_since is not None:
             affected = affected_tests(chosen.suite.index, chosen.cases, changed_since)
             if affected.unassigned:
-                formatting.note(f"{folder.shown(affected.unassigned)} has changed, which can affect every test")
+                formatting.note(f"{folder.shown(affected.unassigned)} changed, which can affect every test")
             chosen = replace(chosen, cases=affected.cases)
     except NothingNamed as error:
         fail(str(error), USAGE)
@@ -235,7 +235,7 @@ def _without_other_teams(chosen: Selected, place: Environment) -> Selected:
     kept, others = in_namespaces(chosen, own)
     needed = listed([f"user@{project}/{name}" for name in sorted(others)])
     if not kept.cases and not kept.problems:
-        fail(f"these tests need the grant {needed}; ask an admin for it", REFUSED)
+        fail(f"these tests require the {needed} grant; ask an admin for it", REFUSED)
     if left_out := len(chosen.cases) - len(kept.cases):
         formatting.note(f"note: skipped {count(left_out, 'test')} because you lack {needed}")
     return kept

@@ -48,7 +48,7 @@ def new(
 ) -> None:
     """Create a token. It is shown only once, because only a hash of it is stored."""
     if role is None and not grants:
-        fail("a token needs --role ROLE or --grant ROLE@PROJECT/NAMESPACE", USAGE)
+        fail("a token requires --role ROLE or --grant ROLE@PROJECT/NAMESPACE", USAGE)
     sent: api.TokenBody = {"name": name, "role": role, "expires_in": expires}
     if grants:  # older agents refuse the key
         sent["grants"] = grants
@@ -61,13 +61,13 @@ def new(
             out.unlink()
         raise
     show_applied(response)
-    has = f"with {_grants(response)}" if grants else f"with the role {role}"
+    has = f"with {_grants(response)}" if grants else f"with role {role}"
     if out is not None:
         out.write_text(f"{response['token']}\n")
-        formatting.note(f"{out}: created, with the token {name} {has}")
+        formatting.note(f"wrote token {name} {has} to {out}")
         return
     if not formatting.wants_document():
-        formatting.note(f"created the token {name} {has}; it will not be shown again:")
+        formatting.note(f"created token {name} {has}; it will not be shown again:")
     formatting.output(response, response["token"])
 
 

@@ -54,7 +54,7 @@ def _show_verdict(verdict: dict[str, Any], report: Report) -> None:
         files = report.files
         records = sum(segment.last_index - segment.first_index + 1 for segment in files.segments)
         snapshots = count(len(files.snapshots), "snapshot")
-        click.echo(f"{files.directory}: sound; {count(records, 'record')}, {snapshots}")
+        click.echo(f"{files.directory}: intact; {count(records, 'record')}, {snapshots}")
     _show_torn(report)
 
 
@@ -155,7 +155,7 @@ def _show(report: Report) -> None:
     if report.identity is not None:
         click.echo(report.identity)
     elif report.plain:
-        click.echo("a log without an identity; its records are not those of a Raft log")
+        click.echo("not a Raft log: the agent identity file is missing")
     if report.vote is not None:
         click.echo(f"term {described['term']}, vote {described['vote'] or 'none'}", nl=False)
         click.echo(f", committed {described['commit']}" if report.log else "")

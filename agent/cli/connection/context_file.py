@@ -113,7 +113,7 @@ def read() -> Contexts:
     except NotPrivate as error:
         raise ConfigError(str(error)) from error
     except OSError as error:
-        raise ConfigError(f"{file} cannot be read: {error.strerror or error}") from error
+        raise ConfigError(f"cannot read {file}: {error.strerror or error}") from error
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         text = f"{file} is not a valid contexts file; fix it, or delete it and run `prime context add` again"
         raise ConfigError(text) from error
@@ -139,7 +139,7 @@ def changing() -> Iterator[Contexts]:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock = os.open(file.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
-        raise ConfigError(f"{file} cannot be written: {error.strerror or error}") from error
+        raise ConfigError(f"cannot write {file}: {error.strerror or error}") from error
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
         contexts = read()
@@ -150,6 +150,6 @@ def changing() -> Iterator[Contexts]:
         }
         write_whole(file, json.dumps(stored, indent=2) + "\n", replace=True)
     except OSError as error:
-        raise ConfigError(f"{file} cannot be written: {error.strerror or error}") from error
+        raise ConfigError(f"cannot write {file}: {error.strerror or error}") from error
     finally:
         os.close(lock)

@@ -65,7 +65,7 @@ def find(options: Mapping[str, str], host_of_folder: Callable[[], str]) -> Targe
 
 def of_environment(options: Mapping[str, str], name: str, text: str) -> Target:
     """Return the agents at the `host` of an environment. Raises ConfigError if the user names another cluster."""
-    hosts = read_hosts(text, f"the host of the environment {name}: ")
+    hosts = read_hosts(text, f"`host` in environment {name}: ")
     target = find(options, lambda: text)
     if not set(target.hosts).isdisjoint(hosts):
         return target
@@ -77,9 +77,9 @@ def of_environment(options: Mapping[str, str], name: str, text: str) -> Target:
         source = "PRIME_HOST"
         cure = "unset it"
     else:
-        source = f"the context {target.context}"
+        source = f"context {target.context}"
         cure = f"use --context {contexts.name_of(contexts.of(hosts)) or DEFAULT}"
-    raise ConfigError(f"the environment {name} is at {text}, but {source} names {','.join(target.hosts)}; {cure}")
+    raise ConfigError(f"environment {name} uses {text}, but {source} points to {','.join(target.hosts)}; {cure}")
 
 
 def of_project(options: Mapping[str, str], text: str) -> Target:
@@ -97,7 +97,7 @@ def _context(contexts: Contexts, name: str) -> Context | None:
     """Return a context by its name, None for the default one."""
     if name != DEFAULT and name not in contexts.by_name:
         names = ", ".join([DEFAULT, *sorted(contexts.by_name)])
-        raise ConfigError(f"there is no context {name!r}; choose one with `prime context use` or --context: {names}")
+        raise ConfigError(f"unknown context {name!r}; choose one with `prime context use` or --context: {names}")
     return contexts.by_name.get(name)
 
 

@@ -229,7 +229,7 @@ def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Seque
     applied = client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
     missing = folder.plugins.keys() - {plugin["name"] for plugin in applied}
     positions = {position for position, plugin in _plugins_named(jobs).items() if plugin in missing}
-    remedy = "; it is in plugins/: run `prime plugin apply` first"
+    remedy = "; the plugin is in plugins/, so run `prime plugin apply` first"
     problems = [
         {**problem, "message": problem["message"] + remedy}
         if (problem["file"], problem["key"]) in positions

@@ -49,7 +49,7 @@ def open_capture(file: Path, project: Path | None = None) -> Capture:
         with file.open("rb") as stream:
             data = stream.read(BYTES_MAX + 1)
     except OSError as error:
-        fail(plain(f"{file} cannot be read: {error.strerror}"), USAGE)
+        fail(plain(f"cannot read {file}: {error.strerror}"), USAGE)
     return capture_in(data, file, project)
 
 

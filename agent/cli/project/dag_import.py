@@ -101,7 +101,7 @@ def _ended(client: api.Client, run: api.RunView) -> api.RunView:
             run = client.patient(lambda: client.poll(("runs", run_id, "wait"), _WAIT_S))["run"]
             if run["state"] == "queued" and not is_noted:
                 is_noted = True
-                formatting.note(f"the import has not started yet; `prime run explain {run_id}` shows what it waits for")
+                formatting.note(f"the import has not started yet; `prime run explain {run_id}` shows why")
     except KeyboardInterrupt:
         with suppress(ClientError):
             client.post(("runs", run_id, "cancel"))

@@ -60,7 +60,7 @@ class EditLoop:
             self._applier.apply(self._watch)
         except (ClientError, OSError) as error:
             if str(error) != self._failure:
-                formatting.note(f"the project was not applied, and will be tried again: {error}")
+                formatting.note(f"failed to apply the project, will retry: {error}")
             self._failure = str(error)
         else:
             self._failure = ""

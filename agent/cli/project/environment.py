@@ -36,7 +36,7 @@ def take_dev_environment() -> None:
     folder = folder_here()
     if ENVIRONMENT not in meta and folder is not None and DEV in read_environments(folder)[0]:
         meta[ENVIRONMENT] = DEV
-        formatting.note(f"note: using the environment {DEV}, as `prime dev` does; --environment '' uses none")
+        formatting.note(f"note: using the {DEV} environment, as `prime dev` does; --environment '' uses none")
 
 
 def applying_options(command: F) -> F:
@@ -107,5 +107,5 @@ def refuse_run(applied: api.ProjectView | None) -> None:
 
 
 def _differing(project: str, theirs: str, ours: str) -> str:
-    there, here = (f"the environment {name!r}" if name else "no environment" for name in (theirs, ours))
+    there, here = (f"environment {name!r}" if name else "no environment" for name in (theirs, ours))
     return f"project {project} uses {there} in this cluster, but this command uses {here}"

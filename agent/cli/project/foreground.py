@@ -145,7 +145,7 @@ def _kept_folder(execution: Execution, root: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     if execution.in_container:
         folder.chmod(0o777)
-    formatting.note(f"note: the folders of airflow.keep are in {folder}")
+    formatting.note(f"note: the `airflow.keep` folders are in {folder}")
     return folder
 
 
@@ -202,7 +202,7 @@ def _run(words: Sequence[str], environment: Mapping[str, str], directory: Path) 
     try:
         child = subprocess.Popen(words, env=environment, cwd=directory)
     except OSError as error:
-        formatting.note(f"error: {words[0]} cannot be started: {error.strerror}")
+        formatting.note(f"error: cannot start {words[0]}: {error.strerror}")
         return NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
     else:
         for received in early:

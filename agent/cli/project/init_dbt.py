@@ -122,7 +122,7 @@ class _Project:
         """Add the job, the list of the files that it leaves out, and notes."""
         name = re.sub(r"[^\w.-]+", "-", str(self._settings.get("name")), flags=re.ASCII)
         if not self._settings.get("name") or (job := f"jobs/{name}/job.yaml") in self._files:
-            raise ValueError(f"{self._shown(self.folder / PROJECT_FILE)}: expected a `name` that no other project has")
+            raise ValueError(f"{self._shown(self.folder / PROJECT_FILE)}: expected a unique project `name`")
         profiles, target = self._target()
         folder = self._shown(self.folder)
         packages = DbtPackages(self._repository, folder, job, _with_defaults(target.get("type", "")))
@@ -212,12 +212,10 @@ class _Project:
             file = (self._root / job).with_name(PROFILES)
             profile = {"target": "prod", "outputs": {"prod": target}}
             self._files[self._shown(file)] = yaml.safe_dump({wanted: profile}, sort_keys=False)
-            self._note(
-                f"the repository has no profile {wanted!r}; created one with a prod target in {self._shown(file)}"
-            )
+            self._note(f"profile {wanted!r} was not found; created one with a `prod` target in {self._shown(file)}")
             return file, target
         self._note(
-            f"the repository has no profile {wanted!r}, and prime never copies ~/.dbt/{PROFILES}. Add it to "
+            f"profile {wanted!r} is not in the repository, and prime never copies ~/.dbt/{PROFILES}. Add it to "
             f"{self._shown(self.folder / PROFILES)}, with password: \"{{{{ env_var('DBT_ENV_SECRET_PASSWORD') }}}}\". "
             f'Then add DBT_ENV_SECRET_PASSWORD: "{{{{ .secret.WAREHOUSE }}}}" to the config in {job}, '
             "and run `prime secret set WAREHOUSE`"
@@ -227,7 +225,7 @@ class _Project:
     def _note_on_target(self, file: Path, target: Mapping[str, Any]) -> None:
         if target.get("type") == "duckdb" and not re.match(r"/|~|\w+:|\{\{", str(target.get("path", ""))):
             self._note(
-                f"DuckDB's tables are deleted after each run; to keep them, give {self._shown(file)} an absolute path"
+                f"DuckDB tables are deleted after each run; to keep them, set an absolute `path` in {self._shown(file)}"
             )
 
     def _sources(self) -> Iterator[str]:
@@ -298,7 +296,7 @@ def _text(file: Path) -> str:
     try:
         data = file.read_bytes() if file.is_file() else b""
     except OSError as error:
-        raise ValueError(f"{file} cannot be read: {error.strerror}") from error
+        raise ValueError(f"cannot read {file}: {error.strerror}") from error
     return data.decode("utf-16" if data.startswith(b"\xff\xfe") else "utf-8-sig", errors="replace")
 
 

@@ -77,7 +77,7 @@ class DbtPackages:
         minor = int(found[2])
         if minor == sys.version_info.minor or (minor >= 10 and children.has_python(found[1])):
             return found[1]
-        self._note(f"{file} asks for Python {found[1]}, which is unavailable; dbt will use prime's Python")
+        self._note(f"{file} requires Python {found[1]}, which is unavailable; dbt will use prime's Python")
         return ""
 
     def _read(self) -> Declared:
@@ -173,7 +173,7 @@ class DbtPackages:
 
     def _note_on_second(self, asker: str) -> None:
         self._note(
-            f"{asker} asks for dbt 2, which the dbt task cannot run. {self._job} uses dbt 1 instead; "
+            f"{asker} requires dbt 2, which the dbt task cannot run. {self._job} uses dbt 1 instead; "
             "if the project needs dbt 2, run it in a shell task"
         )
 
@@ -183,7 +183,7 @@ class DbtPackages:
         try:
             return SpecifierSet(",".join(re.sub(r"^\s*=?\s*(?=\d)", "==", part) for part in parts))
         except InvalidSpecifier:
-            self._note(f"require-dbt-version cannot be read; check the dbt version in {self._job}")
+            self._note(f"cannot parse `require-dbt-version`; check the dbt version in {self._job}")
             return SpecifierSet()
 
     def _core(self, required: SpecifierSet) -> str:

@@ -92,7 +92,7 @@ def of_wheel(place: str) -> Source:
     if is_url:
         return _of_url(shown)
     if not Path(place).is_file():
-        raise ValueError(f"there is no file {name} at the given path")
+        raise ValueError(f"{name} was not found at the given path")
     return Source(f"{VENDOR}/{name}", f"CI installs prime from {VENDOR}/{name}; commit that file", Path(place))
 
 

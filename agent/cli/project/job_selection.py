@@ -176,7 +176,7 @@ def _leave_out_others(selection: Selection, project: str, own: Own) -> None:
     needed = listed([f"user@{project}/{name}" for name in sorted(others)])
     kept = [job for job in selection.jobs if job.namespace not in others]
     if not kept:
-        fail(f"these jobs need the grant {needed}; ask an admin for it", REFUSED)
+        fail(f"these jobs require the {needed} grant; ask an admin for it", REFUSED)
     formatting.note(f"note: skipped {count(len(selection.jobs) - len(kept), 'job')} because you lack {needed}")
     selection.jobs = kept
 

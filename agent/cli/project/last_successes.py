@@ -25,11 +25,11 @@ def import_successes(client: api.Client, project: str, file: Path, only: str | N
     if only is not None:
         captured = {dag_id: dag for dag_id, dag in captured.items() if only in (dag_id, job_name(dag_id))}
         if not captured:
-            fail(plain(f"{file} has no DAG {only}"), USAGE)
+            fail(plain(f"DAG {only} was not found in {file}"), USAGE)
     applied = {job["name"] for job in client.get(("projects", project, "jobs"), consistent=True)["jobs"]}
     dags = {dag_id: dag for dag_id, dag in captured.items() if job_name(dag_id) in applied}
     if not dags:
-        fail(plain(f"the project {project} has no job for these DAGs of {file}; run `prime job apply` first"), USAGE)
+        fail(plain(f"no selected DAG in {file} is applied to project {project}; run `prime job apply` first"), USAGE)
     imported = []
     for dag_id, dag in dags.items():
         tick = _tick(client, project, job_name(dag_id), dag.last_success or Success())

@@ -93,7 +93,7 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     _warn(further)
     planned = sorted([*planned, *_unchanged(selection)], key=lambda job: job["name"])
     ending = unlisted_members(client, selection) if prune else []
-    job_notes += [f"--prune ends the unlisted keys of {listed(ending)}"] if ending else []
+    job_notes += [f"--prune stops the unlisted partition keys of {listed(ending)}"] if ending else []
     changed = bool(ending or before is None or settings or between["dependencies"] or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
@@ -140,7 +140,7 @@ def _check(client: api.Client, selection: Selection) -> None:
     folder = selection.folder
     if errors := selection.errors():
         show_problems(errors, folder)
-        fail(f"the jobs cannot be applied: {count(len(errors), 'error')}", REFUSED)
+        fail(f"cannot apply the jobs: {count(len(errors), 'error')}", REFUSED)
     unapplied = unapplied_problems(client, folder.valid_project.name, folder, selection.jobs)
     show_problems([{**problem, "severity": "warning"} for problem in unapplied], folder)
 
@@ -473,7 +473,7 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
 
 def _refuse_unread(folder: Folder) -> None:
     if folder.unread:
-        fail(f"{folder.shown(folder.unread[0])} cannot be read, so prime cannot tell which jobs were removed", REFUSED)
+        fail(f"cannot read {folder.shown(folder.unread[0])}, so prime cannot tell which jobs were removed", REFUSED)
 
 
 def delete_jobs(

@@ -21,7 +21,7 @@ from agent.project.layout import PLUGINS
 def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
     """Copy a shipped plugin into a project, and return the new files. Exits if it would replace anything."""
     if name not in shipped_files():
-        fail(f"no plugin {name!r} ships with prime; expected one of {listed(list(shipped_files()))}", USAGE)
+        fail(f"prime does not include a plugin named {name!r}; expected one of {listed(list(shipped_files()))}", USAGE)
     if not INSTANCE_NAME.fullmatch(new_name):
         fail(f"--as {new_name!r}: expected {INSTANCE_EXPECTED}", USAGE)
     if new_name in BUILTIN:
@@ -30,7 +30,7 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
     programs = folder.root / PLUGINS / new_name
     remedy = "choose another name with --as"
     if new_name in folder.plugins:
-        fail(f"the project already has a plugin {new_name}; {remedy}", REFUSED)
+        fail(f"the project already has a plugin named {new_name}; {remedy}", REFUSED)
     for path in (file, programs):
         if path.is_symlink() or path.exists():
             fail(f"{folder.shown(folder.name(path))} already exists; {remedy}", REFUSED)
@@ -43,7 +43,7 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
         file.write_text(text, encoding="utf-8")
     except OSError as error:
         shutil.rmtree(programs, ignore_errors=True)
-        fail(f"{error.filename or file} cannot be written: {error.strerror}", USAGE)
+        fail(f"cannot write {error.filename or file}: {error.strerror}", USAGE)
     return [file, *copies]
 
 

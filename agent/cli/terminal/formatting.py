@@ -420,7 +420,7 @@ def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
         kind = f"for {value if isinstance(value, str) else inline_json(value)}"
         kind += ", dropped" if instance.get("dropped") else ""
     elif not instance.get("decides", True):
-        kind += ", does not decide"
+        kind += ", does not affect the result"
     state, reason = (ASKING, None) if asks(instance) else (instance["state"], instance["reason"])
     own: list[object] = [instance["name"], kind, state, None, None, None, None, None, reason]
     return [own, *(_attempt_row(attempt) for attempt in instance["attempts"])]

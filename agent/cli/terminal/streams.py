@@ -212,7 +212,7 @@ def report_lost(error: BrokenPipeError | OutputLost) -> int:
     abandon(error.stream)
     text = "The request may have taken effect, so check before you repeat it"
     with suppress(OSError):  # stderr may be on the same device
-        print(f"error: the output cannot be written: {error.strerror}. {text}", file=sys.stderr, flush=True)
+        print(f"error: cannot write the output: {error.strerror}. {text}", file=sys.stderr, flush=True)
     return UNWRITTEN
 
 

@@ -21,7 +21,7 @@ def show_values(outputs: Sequence[api.OutputsView]) -> None:
     for instance, value in sorted(values, key=lambda pair: not pair[1]["gone"])[:VALUES_MAX]:
         formatting.sentence(formatting.cell(f"{instance} returned {described(value)}"))
     if len(values) > VALUES_MAX:
-        formatting.sentence(f"and {len(values) - VALUES_MAX} more values; `prime run outputs -o json` has all")
+        formatting.sentence(f"and {len(values) - VALUES_MAX} more values; `prime run outputs -o json` lists them all")
 
 
 def described(value: api.ValueView) -> str:
