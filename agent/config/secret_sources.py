@@ -25,7 +25,7 @@ DIRECTORY: Final = "directory"
 _SCOPE: Final = re.compile(r"[^/]+(/[^/]+)?")
 _SHAPE: Final = 'expected {file = "PATH"}, {env = "VARIABLE"} or {command = ["PROGRAM", "ARGUMENT"]}'
 _NAME_SHAPE: Final = "letters, digits and '_', not starting with a digit"
-_ALL_SHAPE: Final = 'expected {directory = "PATH"}, whose files are the secrets'
+_ALL_SHAPE: Final = 'expected {directory = "PATH"}, with one file per secret'
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,7 @@ def sources_of(sources: Sources, scope: str) -> tuple[dict[str, SecretSource], l
     for file, is_file in files.items():
         if not is_file:
             if not any(path.is_relative_to(file) for path in named):
-                left_out.append(f"{file} was skipped: it is not a file; give each of its secrets a source")
+                left_out.append(f"{file} was skipped: it is not a file; add a separate source for each secret in it")
         elif SECRET_NAME.fullmatch(file.name):
             found[file.name] = SecretSource(FILE, (str(file),))
         elif file not in named:

@@ -385,9 +385,9 @@ class AgentConfig:
         yield from self._backup_faults()
         if bool(self.tls_cert) != bool(self.tls_key):
             name, other = ("tls_cert", "tls_key") if self.tls_cert else ("tls_key", "tls_cert")
-            yield Fault((name, other), f"needs {SETTINGS[other].flag} too: TLS requires a certificate and its key")
+            yield Fault((name, other), f"also requires {SETTINGS[other].flag}: TLS needs both a certificate and a key")
         if self.http_connections < 1:
-            yield Fault(("http_connections",), "expected a number above 0")
+            yield Fault(("http_connections",), "expected a positive number")
         if self.http_rate < 0:
             yield Fault(("http_rate",), "expected a number of requests per second, or 0 for no limit")
         if self.slots < 0:
@@ -410,7 +410,7 @@ class AgentConfig:
         if not port or not re.fullmatch(r"[\w.:-]+", host) or host in WILDCARDS:
             yield Fault(("kubernetes_task_address",), "expected HOST:PORT, such as prime-tasks.prime.svc:9102")
         elif reached_at is not None and is_loopback(reached_at[0]) and not is_loopback(host):
-            yield Fault(("kubernetes_task_address", "bind"), "needs --bind with an address that pods can reach")
+            yield Fault(("kubernetes_task_address", "bind"), "requires --bind with an address that pods can reach")
 
     def _template_faults(self) -> Iterator[Fault]:
         if not all(pod_templates.NAME.fullmatch(name) for name, _path in self.kubernetes_pod_templates):
@@ -452,26 +452,24 @@ class AgentConfig:
         if bind is not None and not is_loopback(bind[0]) and not self.cluster_key:  # P8
             yield Fault(
                 ("bind", "cluster_key"),
-                "an address that other hosts can reach needs a cluster key; create one with `prime cluster key new "
+                "an externally reachable address requires a cluster key; create one with `prime cluster key new "
                 "--out FILE`, copy it to all hosts and pass it as --cluster-key FILE",
             )
         if self.join and not self.cluster_key:
-            yield Fault(
-                ("join", "cluster_key"), "needs --cluster-key FILE, the same key on all agents: `prime cluster key new`"
-            )
+            yield Fault(("join", "cluster_key"), "requires a shared --cluster-key FILE; see `prime cluster key new`")
         if bind is not None and bind[0] in WILDCARDS and not self.advertise:
-            yield Fault(("bind", "advertise"), "needs --advertise HOST:PORT too, so other agents can reach this one")
+            yield Fault(("bind", "advertise"), "requires --advertise HOST:PORT so that other agents can reach this one")
         if not 1 <= self.lease_ttl_s <= 86400:
             yield Fault(("lease_ttl_s",), "expected a duration from 1s to 24h")
         if not election_time.DEFAULT_S <= self.election_time_s <= election_time.MAX_S:
             yield Fault(("election_time_s",), "expected a duration from 300ms to 5s")
         elif self.lease_ttl_s < (least_s := election_time.shortest_lease_s(self.election_time_s)):
-            reason = f"needs --lease-ttl {least_s:g}s or more, or a lease could expire during an election"
+            reason = f"requires a --lease-ttl of at least {least_s:g}s, or a lease could expire during an election"
             yield Fault(("election_time_s", "lease_ttl_s"), reason)
         if self.bootstrap_expect < 0 or (self.bootstrap_expect > 1 and not self.join):
-            yield Fault(("bootstrap_expect", "join"), "needs --join, the addresses of all agents")
+            yield Fault(("bootstrap_expect", "join"), "requires --join with the addresses of all agents")
         if self.ephemeral and not self.join:
-            yield Fault(("ephemeral", "join"), "needs --join, the addresses of agents that are not ephemeral")
+            yield Fault(("ephemeral", "join"), "requires --join with the addresses of non-ephemeral agents")
         if self.ephemeral and self.bootstrap_expect:
             yield Fault(("ephemeral", "bootstrap_expect"), "cannot bootstrap a cluster; set --bootstrap-expect 0")
 

@@ -179,7 +179,7 @@ def _unrecognized(environment: Mapping[str, str]) -> Iterator[InvalidSetting]:
     for name, text in sorted(environment.items()):
         known = not name.startswith("PRIME_") or name in known_names
         if not known and not _KUBERNETES.fullmatch(f"{name}={text}"):
-            yield InvalidSetting(name, f"there is no such setting{nearest(name, known_names)}")
+            yield InvalidSetting(name, f"unknown setting{nearest(name, known_names)}")
 
 
 def _build(values: Mapping[str, Any], excluded: frozenset[str]) -> tuple[AgentConfig, list[Fault], frozenset[str]]:
@@ -223,7 +223,7 @@ def read_toml(path: Path) -> tuple[dict[str, Any], str]:
             text = text.replace("\r", "\n")  # old editors end lines with CR alone
         return tomllib.loads(text), text
     except OSError as error:
-        raise TomlError(str(path), f"cannot be read: {error.strerror}") from error
+        raise TomlError(str(path), f"cannot read the file: {error.strerror}") from error
     except UnicodeDecodeError as error:
         line = data[: error.start].count(10) + 1
         raise TomlError(f"{path}:{line}", _NOT_UTF8) from error
@@ -250,9 +250,7 @@ def _read(path: Path) -> tuple[dict[str, GivenText] | None, list[InvalidSetting]
         if setting is None:
             section = "; this file does not use sections" if isinstance(value, dict) else ""
             errors.append(
-                InvalidSetting(
-                    where, f"there is no such setting{section}{nearest(key.replace('_', '-'), BY_KEY)}", line
-                )
+                InvalidSetting(where, f"unknown setting{section}{nearest(key.replace('_', '-'), BY_KEY)}", line)
             )
         elif given is None or type(value) not in setting.kind.types:
             errors.append(

@@ -48,7 +48,7 @@ def pairs(text: str) -> tuple[tuple[str, str], ...]:
         if not (equals and name and value):
             raise ValueError("expected NAME=VALUE, such as gpu=yes")
         if name in found:
-            raise ValueError(f"{name} is given twice")
+            raise ValueError(f"{name} is set more than once")
         found[name] = value
     return tuple(sorted(found.items()))
 
@@ -74,7 +74,7 @@ def text_of(value: object) -> str | None:
 
 def _number(text: str) -> int:
     if not text.isdecimal():
-        raise ValueError("expected a whole number, 0 or more")
+        raise ValueError("expected a non-negative integer")
     return int(text)
 
 
@@ -108,7 +108,7 @@ def _size_text(value: int) -> str:
 def _time(text: str) -> float:
     found_s = duration.parse(text).total_seconds()
     if found_s <= 0:
-        raise ValueError("expected a duration above zero, such as 90s, 15m or 30d")
+        raise ValueError("expected a positive duration, such as 90s, 15m or 30d")
     return found_s
 
 

@@ -78,6 +78,6 @@ def _collect(check: Check, found: list[Finding]) -> None:
         for finding in check.run():
             found.append(finding)  # noqa: PERF402  each at once, because the check may hang later
     except OSError as error:
-        found.append(Finding(check.where, f"cannot be checked: {error}; run this check as the agent's user"))
+        found.append(Finding(check.where, f"cannot run this check: {error}; run it as the agent's user"))
     except Exception as error:  # of a library or of another package's executor; its text may quote a password
-        found.append(Finding(check.where, f"cannot be checked: {type(error).__name__}; start the agent to see why"))
+        found.append(Finding(check.where, f"check failed with {type(error).__name__}; start the agent to see why"))

@@ -35,7 +35,7 @@ def data(settings: LoadedSettings) -> Iterator[Finding]:
     folder = config.data_dir
     existing = nearest_existing(config.data_dir)
     if _is_of_another_user(folder):
-        text = f"belongs to user {folder.stat().st_uid}; run this check as that user, whose access and limits differ"
+        text = f"belongs to user {folder.stat().st_uid}; run this check as that user for accurate results"
         yield Finding(where, f"{folder} {text}", Level.NOTE)
     if why := unwritable(folder):
         yield Finding(where, why)
@@ -50,14 +50,14 @@ def data(settings: LoadedSettings) -> Iterator[Finding]:
         yield Finding(where, str(error))
     if why := _why_no_hard_links(existing):
         text = "the agent needs them to create its files; use a file system such as ext4 or XFS"
-        yield Finding(where, f"the disk of {existing} has no hard links ({why}); {text}")
+        yield Finding(where, f"the file system at {existing} does not support hard links ({why}); {text}")
     disk = os.statvfs(existing)
     size = disk.f_blocks * disk.f_frsize
     kept = config.log_max_bytes + config.history_max_bytes
     if why := shortage(existing):
-        yield Finding(where, f"the agent would get no work: {why}; free some space")
+        yield Finding(where, f"the agent would not be assigned work: {why}; free some space")
     elif size < kept:
-        text = f"its disk has {size / _GIB:.1f} GiB, but the agent may store up to {kept / _GIB:.1f} GiB"
+        text = f"the disk is {size / _GIB:.1f} GiB, but the agent may store up to {kept / _GIB:.1f} GiB"
         yield Finding(where, f"{text}; lower --log-max and --history-max", Level.NOTE)
 
 
@@ -93,7 +93,7 @@ def keys(settings: LoadedSettings) -> Iterator[Finding]:
         elif left < EXPIRY_NOTICE:
             yield Finding(settings.where("tls_cert"), f"expires on {when}; renew it before then", Level.NOTE)
     if config.secret_key and not (key := Path(config.secret_key)).exists() and (why := unwritable(key.parent)):
-        yield Finding(settings.where("secret_key"), f"the key cannot be created: {why}")
+        yield Finding(settings.where("secret_key"), f"cannot create the key: {why}")
     if _is_of_another_user(config.data_dir):
         return
     own = (

@@ -37,7 +37,7 @@ _UNLIMITED: Final = {
 def kernel(settings: LoadedSettings) -> Iterator[Finding]:
     """Check the system calls that the agent needs."""
     if not _IS_LINUX:
-        yield Finding("kernel", "an agent needs Linux; run this check on the agent's host, or in its container")
+        yield Finding("kernel", "an agent requires Linux; run this check on the agent's host, or in its container")
         return
     try:
         check_kernel(settings.config)
@@ -53,13 +53,13 @@ def limits(config: AgentConfig) -> Iterator[Finding]:
     needed = FILES + FILES_PER_SLOT * slots
     raise_it = "raise the limit (ulimit -n; systemd: LimitNOFILE=)"
     if files - connections < needed:
-        text = f"HTTP leaves {files - connections} of {files} open files, but {slots} slots need about {needed}"
+        text = f"{files - connections} of {files} open files remain after HTTP, but {slots} slots need about {needed}"
         yield Finding("RLIMIT_NOFILE", f"{text}; {raise_it} or lower --slots")
     elif connections < config.http_connections:
-        text = f"{files} open files allow only {connections} of {config.http_connections} HTTP connections"
+        text = f"the open file limit of {files} allows only {connections} of {config.http_connections} HTTP connections"
         yield Finding("RLIMIT_NOFILE", f"{text}; for more, {raise_it}", Level.NOTE)
     if config.join and (agents := agents_allowed(slots)) < AGENTS_MAX:
-        text = f"the hard limit on open files allows a cluster of {agents} agents"
+        text = f"the hard open file limit allows at most {agents} agents in the cluster"
         yield Finding("RLIMIT_NOFILE", f"{text}; for more, raise it (ulimit -Hn; systemd: LimitNOFILE=)", Level.NOTE)
     processes = {str(file): (limit, "systemd: TasksMax=") for file, limit in process_limits().items()}
     if os.geteuid() != 0 or config.run_as:  # it does not hold for root
@@ -67,7 +67,7 @@ def limits(config: AgentConfig) -> Iterator[Finding]:
     needed = THREADS + THREADS_PER_SLOT * slots
     for where, (limit, how) in processes.items():
         if limit != resource.RLIM_INFINITY and limit < needed:
-            text = f"{limit} processes and threads are allowed, but {slots} slots need about {needed}"
+            text = f"the process and thread limit is {limit}, but {slots} slots need about {needed}"
             yield Finding(where, f"{text}; raise the limit ({how}) or lower --slots")
     for name, (effect, option, key) in _UNLIMITED.items():
         if (limit := resource.getrlimit(getattr(resource, name))[0]) != resource.RLIM_INFINITY:
@@ -80,12 +80,12 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
     if "process" not in config.executors or not _IS_LINUX:
         return
     if procfs.limit_mark(0) == procfs.NO_LIMIT_MARK:
-        text = "is too small to mark local tasks, so only their session and JOB_DIR identify them"
+        text = "is too low to tag task processes, so they are tracked only by session ID and JOB_DIR"
         yield Finding("RLIMIT_RTTIME", f"{text}; a systemd service has no such limit", Level.NOTE)
     try:
         find_parent(enable=False)
     except NoCgroups as error:
-        text = "memory limits of local tasks would be measured, not enforced by the kernel"
+        text = "memory limits for local tasks would be monitored by the agent, not enforced by the kernel"
         yield Finding("cgroups", f"{text}: {error}; see docs/reference/executors.md", Level.NOTE)
     if sys.platform == "linux" and os.statvfs(nearest_existing(config.data_dir / ATTEMPTS)).f_flag & os.ST_NOEXEC:
         text = "is mounted with noexec, so tasks cannot run their own programs; mount it with exec"
@@ -93,7 +93,7 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
     if config.python_cache and (why := unwritable(Path(config.python_cache))):
         yield Finding(settings.where("python_cache"), f"Python tasks would have no cache: {why}")
     if config.keep_dir and (why := unwritable(Path(config.keep_dir))):
-        yield Finding(settings.where("keep_dir"), f"airflow.keep folders cannot be created: {why}")
+        yield Finding(settings.where("keep_dir"), f"cannot create the `airflow.keep` folders: {why}")
     if config.run_as:
         yield from _task_user(settings)
     if exposed := exposed_keys(config):

@@ -84,7 +84,7 @@ def backups(settings: LoadedSettings, *, connect: bool) -> Iterator[Finding]:
     where = settings.where("backup_to")
     folder = config.backup_folder
     if folder is not None and folder.exists() and _disk_of(folder) == _disk_of(config.data_dir):
-        text = "a disk failure would lose both, and backups can fill it; mount another disk there, or use a bucket"
+        text = "one failure would lose both, and backups can fill the disk; use another disk or a bucket"
         yield Finding(where, f"{folder} is on the same disk as the data directory; {text}")
     if not connect:
         return

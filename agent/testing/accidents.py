@@ -69,7 +69,7 @@ def unexpected_failure(case: Case, state: str) -> list[Difference]:
     names_state = any(one.address is None and one.key == "state" for one in case.expect)  # which has been compared
     if state not in RUN_UNSUCCESSFUL or names_state or any(map(_is_failure, case.expect)):
         return []
-    message = f'got "{state}", and the test expects no failure; if it should, add `state: {state}`'
+    message = f'got "{state}", but the test does not expect a failure; if this is intended, add `state: {state}`'
     return [Difference(case.position, "state", message)]
 
 

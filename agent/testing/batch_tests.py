@@ -45,7 +45,7 @@ class BatchTest:
     def run_together(self, sandbox: Sandbox) -> Ended:
         """Run all ticks as one batch."""
         if World.REAL not in sandbox.given.values():
-            raise NotPossible("with.batch: no task really runs; add `given: {all: real}`")
+            raise NotPossible("with.batch: every task is mocked; add `given: {all: real}`")
         state, runs = self._run(sandbox, self._ticks, sandbox.given, {BATCH: str(len(self._ticks))})
         tasks = (one for run in runs.values() for one in run["instances"] if one["type"] == "task")
         if state == "skipped" or any(attempt["state"] == "skipped" for one in tasks for attempt in one["attempts"]):
@@ -61,7 +61,9 @@ class BatchTest:
                 state, runs = self._run(single, [tick_ms], single.given, {})
                 results = self._results(single, state, runs)
                 if state not in ("success", "skipped"):
-                    return [self._difference("\n".join([f"{timestamp(tick_ms)} failed alone", *results.failures()]))]
+                    return [
+                        self._difference("\n".join([f"{timestamp(tick_ms)} failed by itself", *results.failures()]))
+                    ]
             singly = self._selected_rows(single)
             comparison = Comparison(single.folder)
             for one in self._files:

@@ -52,14 +52,14 @@ class CaseChecks:
         except ValueError as error:
             yield case.problem("with.state", str(error))
         if not job.spec.state and any(one.key == "new_state" for one in case.expect):
-            yield case.problem("expect.new_state", f"the job {case.job} has no `state`")
+            yield case.problem("expect.new_state", f"job {case.job} declares no `state`")
         if values.config:
             names = names_of_config(job.source)
             known = names.config | (names.variables or frozenset())
             if names.variables is not None:
                 for name in values.config.keys() - known:
                     if not names.more or closest(name, sorted(known)) is not None:
-                        message = f"the task's config has no {shorten(name)}{nearest(name, known)}"
+                        message = f"the task's config has no key {shorten(name)}{nearest(name, known)}"
                         yield case.problem(f"with.config.{name}", message)
         if values.variables:
             project = self._index.folder.project
@@ -87,7 +87,7 @@ class CaseChecks:
         for address in named:
             name = address.name.removeprefix(HTTP)
             if name not in known:
-                message = f"no job has an HTTP dependency {shorten(name)}{nearest(name, known)}"
+                message = f"no job has an HTTP dependency named {shorten(name)}{nearest(name, known)}"
                 yield case.problem(f"given.{address.name}", message)
 
     def _commands(self, case: Case) -> Iterator[Problem]:
@@ -103,8 +103,8 @@ class CaseChecks:
                 *approvals_of(planned),
                 *(one.name for one in planned if one.place is Place.SENSOR),
             ):
-                message = f"{given} is for an HTTP dependency, a command or an approval"
-                message += "; a task or hook is `real`, or has a result"
+                message = f"`{given}` is only valid for an HTTP dependency, a command or an approval"
+                message += "; for a task or hook, use `real` or a result"
                 yield case.problem(f"given.{_written(case, address)}", message)
 
     def _names(self, case: Case, key: str, named: Iterable[tuple[str, Address]]) -> Iterator[Problem]:
@@ -114,7 +114,7 @@ class CaseChecks:
             if instances is not None and key == "given" and address.name.startswith(INPUT):
                 yield from self._input(case, label, address)
             elif instances is not None and not self._has(address, instances):
-                message = f"the job {address.job} has no instance {shorten(address.name)}"
+                message = f"job {address.job} has no instance {shorten(address.name)}"
                 yield case.problem(f"{key}.{label}", message + nearest(address.name, instances))
 
     def _input(self, case: Case, label: str, address: Address) -> Iterator[Problem]:
@@ -125,7 +125,7 @@ class CaseChecks:
         if is_fan_in and isinstance(self._index.partitions(name), str) and not case.with_.partitions:
             yield case.problem(f"given.{label}", f"{name} is partitioned; list its keys in with.partitions")
         elif name not in known and not is_fan_in:
-            message = f"the job {address.job} has no input {shorten(name)}{nearest(name, known)}"
+            message = f"job {address.job} has no input {shorten(name)}{nearest(name, known)}"
             yield case.problem(f"given.{label}", message)
         elif isinstance(case.given[address], World):
             yield case.problem(f"given.{label}", "expected a result with `outputs`, or a list with one for each tick")
@@ -140,7 +140,7 @@ class CaseChecks:
             instances = self._instances_of(address.job) if is_job and address.name else None
             if not is_job or (instances is not None and not self._has(address, instances)):
                 known = [f"/{name}" for name in self._instances_of(case.job) or ()]
-                message = f"there is no instance {shorten(text)}{nearest(text, known)}"
+                message = f"unknown instance {shorten(text)}{nearest(text, known)}"
                 yield Problem(*node.position, f"{case.path}expect.order", message)
 
     def _has(self, address: Address, instances: frozenset[str]) -> bool:
@@ -157,7 +157,7 @@ class CaseChecks:
     def _awaited(self, case: Case, names: Iterable[str]) -> Iterator[Problem]:
         for name in names:
             if name not in self._index:
-                message = f"the project has no job {shorten(name)}{nearest(name, self._index.names)}"
+                message = f"unknown job {shorten(name)}{nearest(name, self._index.names)}"
                 yield case.problem(f"expect.awaits.{name}", message)
 
 

@@ -78,7 +78,7 @@ def parse_cases(
     for key in _KEYS:
         reader.find(key)
     if not reader.nodes("tests"):
-        reader.missing("tests", "a list of tests, each with a name and what it expects")
+        reader.missing("tests", "a list of tests, each with `name` and `expect`")
     cases: dict[str, Case] = {}
     for index, node in enumerate(reader.nodes("tests")):
         key = f"tests[{index}]"
@@ -191,9 +191,7 @@ class CaseReader:
         if not self._job:
             reader.missing("job", no_job)
         elif self._job not in self._jobs:
-            reader.problem(
-                "job", f"there is no job {shorten(self._job)} in this project{nearest(self._job, self._jobs)}"
-            )
+            reader.problem("job", f"unknown job {shorten(self._job)}{nearest(self._job, self._jobs)}")
         case = Case(
             name=reader.required("name", "a name that describes the test"),
             file=self._file,
@@ -244,12 +242,12 @@ class CaseReader:
             batch=reader.integer("batch", 0, minimum=2, maximum=BATCH_SIZE_MAX),
         )
         if values.batch and self._scope is not Scope.JOB:
-            reader.problem("batch", "compares the runs of one job; set `scope: job`")
+            reader.problem("batch", "is only valid for a single job; set `scope: job`")
         if values.partitions:
             check_keys(reader, values.partitions)
         self._check_paths(reader, "files", values.files)
         if values.files and self._scope is Scope.NONE:
-            reader.problem("files", "with `scope: none` nothing runs that could read files")
+            reader.problem("files", "has no effect with `scope: none`, which runs no tasks")
         reader.close()
         return values
 
@@ -267,13 +265,13 @@ class CaseReader:
         for name in reader.names():
             address = self._address(reader, name)
             if address is None:
-                reader.problem(name, f"there is no {shorten(name)}{self._known(name)}")
+                reader.problem(name, f"unknown address {shorten(name)}{self._known(name)}")
             elif address.name.startswith(FILE):
                 reader.problem(name, "is only valid in `expect`; put files in a result or in with.files")
             elif isinstance(reader.find(name), Scalar):
                 found[address] = self._world(reader, name, address)
             elif not address.name or HTTP in address.name:
-                reader.problem(name, "a result belongs to an instance: JOB/INSTANCE, or /INSTANCE of the test's job")
+                reader.problem(name, "a result requires an instance; use JOB/INSTANCE, or /INSTANCE for the test's job")
             else:
                 found[address] = self._results(reader, name)
         return found
@@ -283,7 +281,7 @@ class CaseReader:
         default = World.MET if HTTP in address.name else World.REAL
         word = reader.choice(name, World, default)
         if word is not World.REAL and not address.name:  # instances are checked later (`case_checks`)
-            reader.problem(name, f"{word} is for an HTTP dependency or a command; a whole job can only be `real`")
+            reader.problem(name, f"`{word}` is only valid for an HTTP dependency or a command; for a job, use `real`")
         return word
 
     def _results(self, reader: Reader, name: str) -> tuple[Result, ...]:
@@ -324,7 +322,7 @@ class CaseReader:
             node = Scalar("success", plain=True, position=self._reader.position())
         node = _as_state(node) if node is not None else None
         if not isinstance(node, MappingNode) or not node.entries:
-            message = "compares nothing; name what the test expects, such as `window` or `/INSTANCE`"
+            message = "checks nothing; add an expectation, such as `window` or `/INSTANCE`"
             self._reader.problem(
                 "expect", message if node is None or isinstance(node, MappingNode) else "must be a mapping"
             )
@@ -354,7 +352,7 @@ class CaseReader:
         checks, compiled = (OF_INSTANCE, COMPILED_INSTANCE) if address.name else (OF_RUN, {})
         node = _as_state(entry.value)
         if not isinstance(node, MappingNode) or not node.entries:
-            self._add(entry.position, name, "compares nothing; expected a state, or a mapping such as {attempts: 2}")
+            self._add(entry.position, name, "checks nothing; expected a state, or a mapping such as {attempts: 2}")
             return []
         found: list[Expectation] = []
         for key, value in node.entries.items():
@@ -377,7 +375,7 @@ class CaseReader:
         path = label.replace(" ", ".")
         if self._scope is Scope.NONE and key not in compiled:
             known = ", ".join(compiled) or "none"
-            self._add(entry.position, path, f"needs a run, and `scope: none` only compiles; available here: {known}")
+            self._add(entry.position, path, f"requires a run, but `scope: none` only compiles; available here: {known}")
             return []
         checks[key](entry.value, self._path(path), self._reading.problems)
         return [Expectation(address, key, entry.value, label)]
@@ -385,7 +383,9 @@ class CaseReader:
     def _refuse_files(self, found: Iterable[Expectation]) -> None:
         for expectation in found:
             if expectation.address is not None and expectation.address.name.startswith(FILE):
-                self._add(expectation.value.position, expectation.label, "needs a run, and `scope: none` only compiles")
+                self._add(
+                    expectation.value.position, expectation.label, "requires a run, but `scope: none` only compiles"
+                )
 
     def _path(self, key: str) -> str:
         return f"{self._reader.path('expect')}.{key}"

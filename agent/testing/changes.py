@@ -131,11 +131,11 @@ def _git(root: Path, *words: str, environment: Mapping[str, str] | None = None) 
             ["git", *words], cwd=root, env={**os.environ, **(environment or {})}, capture_output=True, check=False
         )
     except OSError as error:
-        raise NoRevision(f"git cannot be run: {error.strerror}") from error
+        raise NoRevision(f"cannot run git: {error.strerror}") from error
     if done.returncode:
         # `merge-base` says nothing if there is no common commit, as in a clone without history.
         reason = done.stderr.decode(errors="replace").strip().partition("\n")[0].removeprefix("fatal: ")
-        raise NoRevision(reason or "it has no common commit with HEAD; fetch the history first")
+        raise NoRevision(reason or "no common ancestor with HEAD; fetch the history first")
     return done.stdout
 
 

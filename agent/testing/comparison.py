@@ -28,7 +28,7 @@ from agent.testing.case import in_folder
 OPERATORS: Final = ("has", "lacks", "text")
 SHOWN_MAX: Final = 300  # characters of a value in a message
 LINES_MAX: Final = 20  # of the difference between two texts
-_NOTHING: Final = "compares nothing"
+_NOTHING: Final = "checks nothing"
 _MISSING: Final = object()
 _EMPTY: Final[tuple[object, ...]] = (None, "", [], {}, ())
 
@@ -193,7 +193,7 @@ class Comparison:
             self.compare(item, actual[index] if index < len(actual) else None, path)
         if len(actual) > len(items):
             more = ", ".join(shown(item) for item in actual[len(items) :])
-            self.differ(expected, key, f"expected {len(items)}, got {len(actual)}; not expected: {more}")
+            self.differ(expected, key, f"expected {len(items)}, got {len(actual)}; unexpected: {more}")
 
     def _compare_scalar(self, expected: Scalar, actual: object, key: str) -> None:
         text = in_folder(expected.text, self._folder)

@@ -161,9 +161,9 @@ class Compilation:
         task, number = found
         items = self._items(found[0])
         if items is None:
-            raise ValueError(f"the values of for_each are known only in a run, so there is no {name}")
+            raise ValueError(f"`for_each` values are only known at run time, so {name} cannot be compiled")
         if number >= len(items):
-            raise ValueError(f"the for_each of {task} has {len(items)} values, so there is no {name}")
+            raise ValueError(f"{name} does not exist: {task} has {len(items)} `for_each` values")
         return task, items[number]
 
     def item_count(self, name: str) -> int | None:

@@ -33,7 +33,7 @@ def check_text(node: Node, key: str, problems: Problems) -> None:
         problems.add(node.position, key, "expected a string, or a mapping such as {has: TEXT}, got a list")
         return
     if not node.entries:
-        problems.add(node.position, key, "compares nothing; write a string, or null if there must be none")
+        problems.add(node.position, key, "checks nothing; use a string, or `null` to expect no value")
     for name, entry in node.entries.items():
         path = f"{key}.{name}"
         if name not in OPERATORS:
@@ -79,7 +79,7 @@ def _mapping_of(check: Check, keys: Collection[str] = ()) -> Check:
             problems.add(node.position, key, f"expected a mapping, got {kind_of(node)}")
             return
         if not node.entries:
-            problems.add(node.position, key, "compares nothing; name a value, or write null if there must be none")
+            problems.add(node.position, key, "checks nothing; add a key, or use `null` to expect no values")
         for name, entry in node.entries.items():
             path = f"{key}.{name}"
             if keys and name not in keys:
@@ -106,7 +106,7 @@ def _list_of(check: Check) -> Check:
 def _check_order(node: Node, key: str, problems: Problems) -> None:
     items = node.items if isinstance(node, Sequence) else [node]
     if not items:
-        problems.add(node.position, key, "compares nothing; name the instances that start one after another")
+        problems.add(node.position, key, "checks nothing; list the instances in their expected start order")
     for item in items:
         if not isinstance(item, Scalar):
             problems.add(item.position, key, f"expected an address such as /INSTANCE, got {kind_of(item)}")

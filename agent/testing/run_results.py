@@ -126,7 +126,7 @@ class RunResults:
         """Return the output of an instance. Raises Refused, and ValueError if it is too long to be compared."""
         data = self._log(address, stream)
         if len(data) > OUTPUT_BYTES_MAX:
-            raise ValueError(f"{address} has more than {OUTPUT_BYTES_MAX} bytes of {stream}, too many to compare")
+            raise ValueError(f"the {stream} of {address} is too large to compare (over {OUTPUT_BYTES_MAX} bytes)")
         return data.decode(errors="replace")
 
     def _read_outputs(self, job: str) -> dict[str, Any]:
@@ -148,7 +148,7 @@ class RunResults:
         except (FileNotFoundError, NotADirectoryError):
             return None
         except OSError as error:
-            raise ValueError(f"{FILE}{name} cannot be read: {error.strerror}") from error
+            raise ValueError(f"cannot read {FILE}{name}: {error.strerror}") from error
 
     # -- order ---------------------------------------------------------------------------------------------------------
 

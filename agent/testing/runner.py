@@ -36,7 +36,7 @@ def _in_environment(case: Case, environment: Environment) -> Case:
     """Return a test with the values of an environment. Its own take precedence. A test for another one is skipped."""
     values = case.with_
     if values.environment not in ("", environment.name):
-        return replace(case, skip=case.skip or f"it is for `--environment {values.environment}`")
+        return replace(case, skip=case.skip or f"requires `--environment {values.environment}`")
     variables = {**environment.variables, **values.variables}
     secrets = {**environment.secrets, **values.secrets}
     return replace(case, with_=replace(values, variables=variables, secrets=secrets))

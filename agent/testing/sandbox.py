@@ -209,7 +209,7 @@ class Sandbox:
         if isinstance(secret, str):
             return self._text(secret)
         if secret.name not in os.environ:
-            raise NotPossible(f"the secret {name} is in the environment variable {secret.name}, which is not set")
+            raise NotPossible(f"secret {name} requires the {secret.name} environment variable, which is not set")
         return os.environ[secret.name]
 
     def _project(self) -> Folder:

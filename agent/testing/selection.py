@@ -52,7 +52,7 @@ def select(folder: Folder, selection: Selection) -> Selected:
     for word in jobs.difference(suite.index.names):
         if folder.drop_kept_imports():
             return select(folder, selection)
-        raise NothingNamed(f"there is no job, file or folder {shorten(word)}{nearest(word, suite.index.names)}")
+        raise NothingNamed(f"no job, file or folder is named {shorten(word)}{nearest(word, suite.index.names)}")
     below = [folder.name(path) for path in paths]
 
     def is_named(file: str, job: str) -> bool:
