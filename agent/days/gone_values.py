@@ -50,7 +50,7 @@ async def cause_of(context: Context, instances: Sequence[Instance]) -> str:
         try:
             headers.append(header_of(await context.load(digest)))
         except BlobLost:
-            return "no agent has it"
+            return "it is not stored on any agent"
         except BlobError:  # its reader waits for it
             continue
     return next(filter(None, await context.gone_values([one for one in headers if one is not None])), "")
@@ -78,7 +78,7 @@ async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> G
     if (run := await successful_run(context, project, job, tick_ms)) is None:
         return None
     if run.batch:
-        return GoneValue(run, "a batch returns no value for each tick")
+        return GoneValue(run, "a batch does not return a value per tick")
     last = last_steps(run)
     cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""
     return GoneValue(run, cause) if cause else None

@@ -250,7 +250,7 @@ class DayGrids:
         try:
             held = await builds.of(key)
         except (ValueError, BlobError, Refusal):  # the cause can be a text of another team's job (P8)
-            return msgspec.structs.replace(row, note="the days of its sources or models cannot be read")
+            return msgspec.structs.replace(row, note="cannot determine the days of its sources or models")
         if not held:  # it has just been changed or deleted
             return row
         cells = [

@@ -93,7 +93,7 @@ async def _read(
     if path is None:
         file = None
     elif path not in known:
-        raise Refusal("unknown_file", f"the job {source.job.name} has no file {path!r}", 404)
+        raise Refusal("unknown_file", f"job {source.job.name} has no file {path!r}", 404)
     elif path in inline:
         file = _file(path, inline[path].encode(), template=True, language=_INLINE[path.rpartition(".")[2]])
     elif path in source.assets:

@@ -103,7 +103,7 @@ class ReplayGrids:
             try:
                 found = await self._by_day(job)
             except ValueError as error:
-                raise Refusal("invalid", f"the days of {job.job} cannot be computed: {error}", 422) from error
+                raise Refusal("invalid", f"cannot compute the days of {job.job}: {error}", 422) from error
             self._kept.put((replay.id, position), found, weight=job.total)
         return found
 

@@ -94,7 +94,7 @@ def _view(table: Table, stuck: list[_Parent], shortages: dict[str, str]) -> Dead
     waiting = [table.rows.runs[run_id] for parent in stuck for run_id, _name in parent.tasks]
     starved = [run for parent in stuck for run in parent.children if run.id in shortages]
     lacking = sorted({shortages[run.id] for run in starved})
-    what = listed([f"slots of pool {pool}" if pool else "memory" for pool in lacking])
+    what = listed([f"slots in pool {pool}" if pool else "memory" for pool in lacking])
     limits = listed([f"pool.{pool}" if pool else "task-memory" for pool in lacking])
     tasks = "1 task is" if len(waiting) == 1 else f"{len(waiting)} tasks are"
     child = min(starved, key=lambda run: (run.created_at_ms, run.id))

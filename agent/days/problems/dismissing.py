@@ -174,7 +174,7 @@ class Dismissing:
         stale_roots = deployments.stale_roots(census, request.problems)
         names_open_ticks = any(group_id in survey.groups for group_id in request.problems)
         if request.stale and names_open_ticks and not stale_roots:
-            raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with missing ticks", 422)
+            raise Refusal("invalid", "stale: expected IDs of stale ticks, got a problem with missing ticks", 422)
 
         by_root = {NOT_STALE: await paced(ticks_of_groups(survey, request.problems))}
         for root in stale_roots:
@@ -344,17 +344,17 @@ def _check(request: DismissRequest, caller: Caller) -> None:
         raise Refusal("invalid", "expected either failed events or ticks, got both", 422)
     if request.runs:
         if request.events or request.jobs or request.namespace:
-            raise Refusal("invalid", "expected either runs, or the events of jobs, got both", 422)
+            raise Refusal("invalid", "select failed events by run or by job, not both", 422)
         return
     if request.problems:
         if request.jobs or request.has_period:
-            raise Refusal("invalid", "expected either problems, or jobs and a period, got both", 422)
+            raise Refusal("invalid", "select either by problem ID or by job and period, not both", 422)
         return
     is_limited = request.jobs or request.namespace or request.has_period
     if request.project is None or not is_limited:
         raise Refusal("invalid", "expected problems, or a project with jobs, a namespace or a period", 422)
     if request.since_ms is not None and request.until_ms is not None and request.since_ms > request.until_ms:
-        raise Refusal("invalid", "since: expected a time that is not after `until`", 422)
+        raise Refusal("invalid", "since: must not be later than `until`", 422)
 
 
 def _only_jobs(by_root: ByRoot, is_kept: Callable[[str], bool]) -> ByRoot:

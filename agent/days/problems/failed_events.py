@@ -184,7 +184,7 @@ class FailedEvents:
             received_at=moment(event.received_ms),
             event=event.name,
             instance=ending.instance,
-            why=ending.why or "the cause is not read yet",
+            why=ending.why or "the cause is still being determined",
             output=ending.output,
             exception=ending.exception,
             command=f"prime run retry {event.run_id}",

@@ -183,7 +183,7 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
         revision = census.finder.table.rows.schedules[root].terms.revision
         why = f"its data predates revision {revision} of {name}"
     elif cause is StaleCause.FORGOTTEN_KEY:
-        why = f"{name} read a partition key that was later forgotten"
+        why = f"{name} read a partition key that was later deleted"
     else:
         why = f"{name} has since been rerun or marked as failed"
     problem = stale_id(root)

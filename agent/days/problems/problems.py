@@ -266,7 +266,7 @@ class Problems:
             if self.endings.count == read_before:  # no further cause has arrived
                 break
         if survey.unread:
-            text = f"the causes of {survey.unread} failed runs are still being read; try again, or select by job"
+            text = f"the causes of {survey.unread} failed runs are still being determined; try again, or select by job"
             raise Refusal("causes_unread", text, 503, retry_after_s=5)
         return survey
 

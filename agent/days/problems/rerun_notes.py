@@ -74,8 +74,8 @@ class RerunNotes:
             if not await self._specs.differs(run, rights):
                 return ""
         except (Refusal, BlobError) as error:
-            return f"the run keeps its original job spec, which cannot be compared with the current one: {error}"
-        text = "the run keeps its original job spec, but the job has changed since"
+            return f"the run uses its original job spec, which cannot be compared with the current one: {error}"
+        text = "the run uses its original job spec, but the job has changed since"
         if run.pipeline:
             return f"{text}; `prime job run {run.project}/{run.job} --pipeline` starts over with the current specs"
         command = f"`prime run retry {run.id} --latest` uses the current spec"

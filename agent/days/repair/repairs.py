@@ -200,7 +200,7 @@ class Repairs:
         self, request: RepairRequest, caller: Caller, goal: GoalWriter, producers: Producers
     ) -> StartedRepair:
         """Plan a repair and propose it. A repeated request is proposed even without ticks, to get its first result."""
-        await self._queries.catch_up("certain state of the ticks")
+        await self._queries.catch_up("up-to-date state of the ticks")
         plan, finder = await self._plan(request, Role.OPERATOR, producers)
         # With `--stale`, a success whose value is gone is marked as failed, so that it runs again.
         needs_marks = request.rules.stale and producers.unmarked(plan)

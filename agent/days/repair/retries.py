@@ -91,7 +91,7 @@ class Retries:
             raise Refusal("run_replaced", f"run {run.id} was replaced by a later run; clear that run instead", 409)
         selected = to_clear(run, instances, downstream=False, only_failed=only_failed)
         if only_failed and not selected:
-            raise Refusal("nothing_to_clear", f"none of these instances of run {run.id} has failed", 409)
+            raise Refusal("nothing_to_clear", f"none of the selected instances failed in run {run.id}", 409)
         with_later = for_clear(self._context, run, selected, downstream=True, only_failed=False)
         done = await self.repeat(run.id, request, caller, only_failed=False, cleared=with_later.names)
         assert done.run is not None

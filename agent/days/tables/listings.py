@@ -172,5 +172,5 @@ class Listings:
             bundle = await asyncio.to_thread(bundles.decode, data)
             assets = self._assets.put(run.bundle, dbt_models.assets_of(bundle.job, bundle.assets))
         if not assets:
-            raise ValueError("the run has no listing of models")
+            raise ValueError("the run did not record its models")
         return assets[LISTING]

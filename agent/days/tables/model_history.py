@@ -98,7 +98,7 @@ class StoredReports:
         values = self._context.values
         place = ended.outcome.report
         if values is None or place is None or not place.is_whole:
-            raise ValueGone("the attempt did not store one")
+            raise ValueGone("the attempt did not store a dbt report")
         reference = blob_of(Header(held=_as_value(ended, place)))
         pieces = [piece async for piece in values.content(reference)]
         return await asyncio.to_thread(dbt_report.decode, b"".join(pieces))

@@ -90,7 +90,7 @@ class OutdatedModels:
             try:
                 standing = await self._ledgers.of_job(key)
             except (BlobError, Refusal, ValueError) as error:
-                notes.append(f"the incremental models of {path_of(key)} cannot be checked now: {error}")
+                notes.append(f"cannot check the incremental models of {path_of(key)} right now: {error}")
                 continue
             if standing is None or not standing.outdated:
                 continue
@@ -296,9 +296,9 @@ class OutdatedModels:
         reading = await self._ledgers.read(key)
         if reading is None:
             needs = 'MODELS: "true", `needs_ticks: latest` and an incremental model'
-            raise Refusal("no_models", f"no model of {key[1]} can be out of date; that needs {needs}", 422)
+            raise Refusal("no_models", f"{key[1]} does not track out-of-date models; that requires {needs}", 422)
         if request.seen is not None and self._last_change(reading) > request.seen:
-            raise Refusal("new_result", f"the data of {key[1]} changed in the meantime; check its problems again", 409)
+            raise Refusal("new_result", f"{key[1]}'s data changed in the meantime; check its problems again", 409)
         tables, ledger = await asyncio.to_thread(_dismissed, reading, models)
         await self._refuse_returning(reading, ledger, tables)
 

@@ -86,11 +86,11 @@ class Tables:
         try:
             listing = await self._shared.listings.of_run(run)
         except ValueError as error:
-            raise Refusal("no_sql", f'{error}; only a dbt job with MODELS: "true" keeps its SQL', 404) from error
+            raise Refusal("no_sql", f'{error}; only a dbt job with MODELS: "true" stores its SQL', 404) from error
         nodes: list[Model | Node] = [*listing.graph.models, *listing.graph.all_tests]
         chosen = [node for node in nodes if node.id == node_id]
         if not chosen:
-            raise Refusal("no_sql", f"the run {run.id} has no model or test with the id {node_id!r}", 404)
+            raise Refusal("no_sql", f"run {run.id} has no model or test with ID {node_id!r}", 404)
         history = History(listing, [run], self._shared.outcomes, self._shared.reports)
         return await history.sql(chosen)
 

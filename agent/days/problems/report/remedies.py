@@ -126,7 +126,7 @@ def remedy_of(
         remedy.advice += _about_obstacles(work, starts)
         if general_cause(graph, roots[0]).cause is Cause.NOT_FOLLOWED:  # such as a mail, after `backfill --except`
             dismissal = dismiss_command(group)
-            remedy.advise_on_command(f"if you left it out on purpose, dismiss it instead: `{dismissal}`")
+            remedy.advise_on_command(f"if you skipped it on purpose, dismiss it instead: `{dismissal}`")
         yield from _advise_resume(remedy, finder.table, to_name)
         # Inputs that have failed since the roots ran would hold up the repair.
         yield from add_lost_inputs(remedy, graph, roots, {ticks.path for ticks in starts}, windows)
@@ -279,7 +279,7 @@ def _about_approvals(graph: WaitGraph, group: Group, roots: Sequence[int], *, re
             break
     was_refused = any(node.ending is not None and node.ending.unapproved for node in nodes)
     if repairable and was_refused:
-        yield f"a repair asks for approval again; to skip this data: `{dismiss_command(group)}`"
+        yield f"a repair requests approval again; to skip this data: `{dismiss_command(group)}`"
 
 
 def _advise_resume(remedy: Remedy, table: Table, to_name: Sequence[Ticks]) -> Steps[None]:

@@ -38,7 +38,7 @@ async def warnings_on_trust(planning: Planning, ledgers: Ledgers) -> list[str]:
         try:
             warnings += await _of_job(planning, ledgers, key, loads)
         except (BlobError, Refusal, ValueError) as error:
-            warnings.append(f"the incremental models of {key[1]} cannot be checked now: {error}")
+            warnings.append(f"cannot check the incremental models of {key[1]} right now: {error}")
     return warnings
 
 

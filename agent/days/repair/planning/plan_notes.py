@@ -57,7 +57,7 @@ def notes_on_approvals(plan: RepairPlan) -> Iterator[str]:
     """Yield a note if runs of the plan will wait for a person's approval."""
     names = [job.name for job in plan.jobs.values() if _asks_for_approval(job)]
     if names:
-        yield f"each run of {listed(names)} asks for approval; `prime approval list` shows them"
+        yield f"each run of {listed(names)} requires approval; `prime approval list` shows them"
 
 
 def notes_on_limits(table: Table, plan: RepairPlan, parallel: int) -> Iterator[str]:

@@ -30,7 +30,7 @@ from agent.util.text import listed
 from agent.util.value_file import Held
 
 REASON: Final = "its value is gone, and a repair runs it again"
-DISPLACED: Final = "it must make room in values-max for the earlier days of this plan"
+DISPLACED: Final = "it will be evicted to fit this plan's earlier days within values-max"
 
 MakePlan = Callable[[], Awaitable[RepairPlan]]
 

@@ -45,7 +45,7 @@ def _kept_sizes(windows: DataWindows, ticks: Sequence[int]) -> str:
     sizes = {_size_of(rule_at(bundle, tick_ms)) for tick_ms in ticks} - {present}
     if not sizes:
         return ""
-    former = f"past ticks keep their window of {listed(sorted(sizes))}, although the job now has {present}"
+    former = f"past ticks keep their window of {listed(sorted(sizes))}, although the job now uses {present}"
     return f"{former}; check that its code does not assume that size"
 
 

@@ -96,7 +96,7 @@ class PartialBuilds:
         try:
             return await self._some_or_all(run, failed[0], new, doubt)
         except (BlobError, Refusal, ValueError):  # nothing shows that its work is still valid
-            return Rebuild("builds all models, because its run cannot be read")
+            return Rebuild("builds all models, because the previous run's record is unreadable")
 
     async def _some_or_all(self, run: Run, failed: Instance, new: NewRun, doubt: str) -> Rebuild:
         """Return a build of only the remaining models, or of all models with the first doubt that forbids less."""
@@ -126,7 +126,7 @@ class PartialBuilds:
         if old.job.revision != job.revision:
             raise _MustBuildAll("the job has a new revision")
         if not has_same_work(old, new.bundle, failed.plan.in_job):
-            raise _MustBuildAll("its config or its variables have changed")
+            raise _MustBuildAll("its config or variables changed")
         if _follows_repeated_work(failed.plan.name, new):
             raise _MustBuildAll("an earlier step or hook is being rerun")
         if run.workspace is not None:
@@ -140,7 +140,7 @@ class PartialBuilds:
         old_graph = (await self._listings.of_bundle(old)).graph
         new_graph = (await self._listings.of_bundle(new)).graph
         if not all(model.checksum for model in (*old_graph.models, *new_graph.models)):
-            raise _MustBuildAll("prime cannot compare the files of its project")
+            raise _MustBuildAll("prime cannot compare the dbt project's files")
         # The failed run had itself replaced an earlier one (`repeats`), and had kept some of its models.
         was_partial_repair = run.repeats and KEPT in outcome.results.states
         if was_partial_repair and old.files == new.files:
@@ -174,7 +174,7 @@ class PartialBuilds:
                 texts.append(await self._context.load(digest))
         for name in names:
             if any(name.encode() in text for text in texts):
-                raise _MustBuildAll(f"the secret {name} has changed")
+                raise _MustBuildAll(f"secret {name} has changed")
 
     def _secrets_set_since(self, bundle: Bundle, since_ms: int) -> list[str]:
         """Return the sorted names of the stored secrets that a job can read, and that were set since a time."""

@@ -34,7 +34,7 @@ from agent.util.pacing import in_slices
 _FILL: Final = 0.9  # the share of the limit that a suggested period uses, because some days have more ticks
 _RANGES: Final = 8  # suggested periods
 _HAS_STATE: Final = (
-    "a job with state cannot be backfilled by day; to rewind it, use `prime job state JOB --set JSON --reason TEXT`"
+    "a job with `state` cannot be backfilled by day; to rewind it, use `prime job state JOB --set JSON --reason TEXT`"
 )
 _DISABLED: Final = "left out because it is disabled; its tables may be empty, so name it to run its first load"
 
@@ -67,7 +67,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
     try:
         await GapTicks(catalog, days, selection, now_ms, ticks.note).change_selection(windows)
     except ValueError as error:
-        raise Refusal("invalid", f"the gaps in these days cannot be computed: {error}", 422) from error
+        raise Refusal("invalid", f"cannot compute the gaps in these days: {error}", 422) from error
     await select_batch_readers(catalog, selection)  # the jobs that take the rows of a first load
     selection.notes = ticks.notes(table, excepted) + choice.empty_set_notes(table, readable)
     return selection

@@ -118,11 +118,11 @@ async def _add_gaps(
 def _why_not_loaded(table: Table, path: str, gaps: Gaps) -> str:
     """Return why some gaps need the operator's own decision, with what to do. "" = a repair loads them."""
     if gaps.cause is GapCause.SCHEDULE:
-        return f"its schedule leaves them out; {schedule_advice(path, gaps)}"
+        return f"the job's schedule does not cover those periods; {schedule_advice(path, gaps)}"
     if ignores_changes(table, job_of(path)):
-        return f"it has `on_stale: ignore`; to accept them: `{dismiss_command(path, gaps)}`"
+        return f"the job sets `on_stale: ignore`; to accept the gaps: `{dismiss_command(path, gaps)}`"
     if gaps.cause is GapCause.EARLIER:
-        why = gaps.why if gaps.is_vacated else "they predate its schedule"
+        why = gaps.why if gaps.is_vacated else "they predate the job's schedule"
         return f"{why}; to load them: `{load_command(table, path, gaps)}`"
     return ""
 

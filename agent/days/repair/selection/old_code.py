@@ -47,7 +47,7 @@ async def add_old_code(selection: Selection, catalog: Catalog, timelines: Timeli
         ticks = dict(islice(found, room + 1))
         room -= len(ticks)
         if room < 0:
-            text = f"more than {TICKS_MAX} ticks have old code; choose fewer jobs, or fewer days with --from and --to"
+            text = f"more than {TICKS_MAX} ticks ran old code; choose fewer jobs, or fewer days with --from and --to"
             raise Refusal("too_large", text, 413)
         if ticks:
             selection.extra.setdefault(key, {}).update(ticks)

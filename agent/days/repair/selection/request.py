@@ -279,7 +279,7 @@ def _since_until(request: RepairRequest) -> Stretch:
     since_ms = NEVER if request.since_ms is None else request.since_ms
     until_ms = FOR_EVER if request.until_ms is None else request.until_ms
     if since_ms > until_ms:
-        raise Refusal("invalid", f"since {timestamp(since_ms)} is after until {timestamp(until_ms)}", 422)
+        raise Refusal("invalid", f"`since` ({timestamp(since_ms)}) is after `until` ({timestamp(until_ms)})", 422)
     return Stretch(since_ms, until_ms)
 
 
@@ -315,5 +315,5 @@ def _require_past_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: 
         return
     neighbours = (before_ms, timeline.next_ms(tick_ms))
     nearest = [timestamp(at_ms) for at_ms in neighbours if at_ms is not None and at_ms <= now_ms]
-    hint = f"nearest ticks: {', '.join(nearest)}" if nearest else "it has none"
+    hint = f"nearest ticks: {', '.join(nearest)}" if nearest else "the job has no past ticks"
     raise Refusal("no_ticks", f"{timestamp(tick_ms)} is not a past tick of {key[1]}; {hint}", 422)
