@@ -143,10 +143,10 @@ class RemoteLogs:
             or selection.tail < -1
             or selection.stream not in {"", *Stream}
         ):
-            raise Refusal("invalid", "invalid selection of an attempt's output", 422)
+            raise Refusal("invalid", "invalid request for an attempt's output", 422)
         if not await self._replica.wait_applied(read_request.index, APPLY_S):
             raise Refusal(
-                "unreachable", "the agent with the output has not caught up yet; try again", 503, retry_after_s=1
+                "unreachable", "the agent that holds the output has not caught up yet; try again", 503, retry_after_s=1
             )
         attempt = (selection.run, selection.instance, selection.attempt)
         ended = self._ended(*attempt)  # checked first, so that the read is complete

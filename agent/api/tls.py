@@ -80,7 +80,7 @@ class Certificate:
 
 def _no_password() -> str:
     """Reject an encrypted key. OpenSSL would ask for the password on the terminal."""
-    raise ValueError("the key has a password")
+    raise ValueError("the key is password-protected")
 
 
 def certificate(config: AgentConfig) -> Certificate | None:

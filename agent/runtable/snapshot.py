@@ -158,16 +158,16 @@ class ImageReader:
 
     def _take(self, kind: int, body: bytes) -> None:
         if self._ended:
-            raise msgspec.DecodeError("something stands behind the end of the table")
+            raise msgspec.DecodeError("unexpected data after the end of the run table")
         if kind == _END:
             self._ended = True
         elif kind < len(_FIELDS):
             _FIELDS[kind].take(self._rows, body)
         else:
-            raise msgspec.DecodeError(f"a record of kind {kind}, which this version does not know")
+            raise msgspec.DecodeError(f"record kind {kind} is unknown to this release")
 
     def finish(self) -> TableImage:
         """Return all rows. Raises msgspec.DecodeError if the stream is incomplete."""
         if not self._ended or self._buffer:
-            raise msgspec.DecodeError("the stream of the table has no end")
+            raise msgspec.DecodeError("the run table snapshot is truncated")
         return self._rows

@@ -50,7 +50,7 @@ class Agents:
         context = self._context
         await context.replica.caught_up()
         if (row := context.replica.table.rows.kept.get(key)) is None:
-            raise not_found("unknown_folder", "kept folder", key, context.replica.table.rows.kept)
+            raise not_found("unknown_folder", "persistent folder", key, context.replica.table.rows.kept)
         folder = KeptFolder(secrets.token_hex(16), agent_id and self.agent(agent_id).id, written=False)
         command = c.SetKeptFolder(context.now_ms(), key, folder, row.mark, caller.by(context.agent))
         return Accepted((await context.propose(command)).index, names=(key,))
@@ -97,7 +97,7 @@ class Agents:
         times_s[self._context.agent] = replica.election_s
         agent, election_s = max(times_s.items(), key=lambda item: item[1])
         if terms.ttl_ms / 1000 < (least_s := shortest_lease_s(election_s)):
-            text = f"a lease of {terms.ttl_ms / 1000:g} s could expire during an election: agent {agent} has"
+            text = f"a lease of {terms.ttl_ms / 1000:g} s could expire during an election: agent {agent} uses"
             remedy = f"Choose {least_s:g} s or more, or lower that setting first"
             raise Refusal("lease_too_short", f"{text} --election-time {election_s:g}s. {remedy}", 409)
         command = c.SetLeaseTerms(self._context.now_ms(), terms, caller.by(self._context.agent))

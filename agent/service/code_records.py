@@ -104,7 +104,7 @@ class CodeRecords:
             try:
                 models = await AppliedModels(self._context, self._catalog).with_old_code(key, reach)
             except ValueError as error:
-                raise Refusal("invalid", f"the models of {name} cannot be read: {error}", 422) from error
+                raise Refusal("invalid", f"cannot read the models of {name}: {error}", 422) from error
             return JobCodesView(
                 path_of(key), recorded=False, present=codes.present, codes=[], old=no_days, command="", models=models
             )
@@ -123,7 +123,7 @@ class CodeRecords:
             ranges = old_ticks(record, codes, timeline)
             old = days_of(ranges, timeline, windows)
         except ValueError as error:  # such as a time zone that this host lacks
-            raise Refusal("invalid", f"the ticks of {name} cannot be computed: {error}", 422) from error
+            raise Refusal("invalid", f"cannot compute the ticks of {name}: {error}", 422) from error
         command = repair_command(table, key, kind, ranges)
         return JobCodesView(path_of(key), recorded=True, present=codes.present, codes=views, old=old, command=command)
 
@@ -133,7 +133,7 @@ class CodeRecords:
         try:
             return await overridden_days(self._context, (project, name), windows, reach)
         except ValueError as error:
-            raise Refusal("invalid", f"the ticks of {name} cannot be computed: {error}", 422) from error
+            raise Refusal("invalid", f"cannot compute the ticks of {name}: {error}", 422) from error
 
     async def with_old_code(self, project: str, reach: Reach) -> list[JobCodesView]:
         """Return a project's jobs that have ticks or dbt models of old code, by name. Raises Refusal, BlobError."""
@@ -175,7 +175,7 @@ class CodeRecords:
             parts, sides = await self._sides(Version.of_bundle(bundle), new)
         except BlobError as error:
             raise Refusal("gone", f"the files of {name} version {number} are not available: {error}", 410) from error
-        texts = await asyncio.to_thread(_diffs, sides, f"code {number}", f"code {codes.present}")
+        texts = await asyncio.to_thread(_diffs, sides, f"code version {number}", f"code version {codes.present}")
         labels = [printable(part.label) for part in parts[:PARTS_MAX]]
         return CodeDiffView(
             path_of(key), number, codes.present, labels, texts, max(0, len(set(map(_title, parts))) - DIFFS_MAX)

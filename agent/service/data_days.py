@@ -102,7 +102,7 @@ class JobWindows:
     @contextmanager
     def _selecting(self, key: str) -> Iterator[DataWindows]:
         if key not in self.known:
-            raise Refusal("invalid", f"the window of {key} cannot be read now; select its ticks by time", 422)
+            raise Refusal("invalid", f"cannot read the window of {key} right now; select its ticks by time", 422)
         try:
             yield self.known[key]
         except ValueError as error:

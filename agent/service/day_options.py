@@ -16,9 +16,9 @@ def day_words(windows: DataWindows | None, tick_ms: int) -> str:
 
 
 def run_words(windows: DataWindows | None, tick_ms: int) -> str:
-    """Return when a scheduled run starts, with its data: `2026-03-03T02:00:00Z (data of 2026-03-02)`."""
+    """Return when a scheduled run starts, with its data: `2026-03-03T02:00:00Z (data for 2026-03-02)`."""
     data = data_of(windows, tick_ms)
-    return timestamp(tick_ms) if data is None else f"{timestamp(tick_ms)} (data of {data.label})"
+    return timestamp(tick_ms) if data is None else f"{timestamp(tick_ms)} (data for {data.label})"
 
 
 def days_option(windows: DataWindows | None, first_ms: int, last_ms: int) -> str | None:

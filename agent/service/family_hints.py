@@ -19,7 +19,7 @@ def empty_set_notes(rows: TableImage, jobs: Iterable[JobKey]) -> list[str]:
         if family is not None and not family.keys:
             users.setdefault(family.set_name, []).append(name)
     return [
-        f"{listed(names)} cannot run until the set {name} has a key: `prime partition add {name} KEY`"
+        f"{listed(names)} cannot run until partition set {name} has a key: `prime partition add {name} KEY`"
         for name, names in users.items()
     ]
 
@@ -46,7 +46,7 @@ def refuse_member(rows: TableImage, project: str, name: str) -> None:
     """Raise Refusal("partition_member") if a family reserves a name, so that it cannot be changed on its own."""
     if family := families.owner(rows.families, project, name):
         text = (
-            f"the name {name} is reserved for a key of the partitioned job {family}, so it cannot be applied, renamed "
+            f"the name {name} is reserved for a key of partitioned job {family}, so it cannot be applied, renamed "
             f"or deleted on its own; change {family}, or manage its keys with `prime partition`"
         )
         raise Refusal("partition_member", text, 422)

@@ -68,10 +68,10 @@ class FileArchives:
             size = size + listing.size
             if count > REQUEST_FILES_MAX or size > REQUEST_FILES_BYTES_MAX:
                 limit = f"{REQUEST_FILES_MAX} files and folders, and {REQUEST_FILES_BYTES_MAX >> 20} MiB"
-                raise Refusal("too_large", f"the archives of a request can have at most {limit}; send fewer jobs", 413)
+                raise Refusal("too_large", f"a request's archives are limited to {limit}; send fewer jobs", 413)
         if missing := [digest for digest in named if digest not in listings]:
             problems = [Problem("", 0, 0, f"archives.{digest}", f"is missing: {named[digest]}") for digest in missing]
-            text = f"this agent lacks {len(missing)} of the archives; repeat the request with them in `archives`"
+            text = f"this agent is missing {len(missing)} of the archives; repeat the request with them in `archives`"
             raise Refusal("files_missing", text, 409, problems=problems)
         return listings
 
@@ -81,7 +81,7 @@ class FileArchives:
         if sent is not None:  # before the cache, because the bytes are the proof that the caller has the archive
             check_packed_size(len(sent))
             if await asyncio.to_thread(name_of, sent) != digest:
-                raise ArchiveError(f"its SHA-256 is not {digest}")
+                raise ArchiveError(f"its SHA-256 checksum does not match {digest}")
         if listing is not None and self._checked.get(digest) and blobs.are_recent([digest]):
             return self._remember(digest, listing)
         data = await asyncio.to_thread(blobs.get, digest) if sent is None else sent

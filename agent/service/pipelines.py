@@ -202,7 +202,7 @@ class Pipelines:
                 dependent = next(key for key in keys if missing in above(key))
                 names = [relative_name(requested[0], key) for key in (dependent, missing, requested)]
                 text = (
-                    f"the job {names[0]} depends on {names[1]}, which is not applied; apply it, or run {names[2]} "
+                    f"job {names[0]} depends on {names[1]}, which is not applied; apply it, or run {names[2]} "
                     "alone or with its downstream jobs"
                 )
                 raise Refusal("missing_dependency", text, 409)

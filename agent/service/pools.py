@@ -85,7 +85,7 @@ class Pools:
         if not pool.strip() or len(pool) > NAME_CHARACTERS_MAX:
             raise Refusal("invalid_name", f"a pool name must be 1 to {NAME_CHARACTERS_MAX} characters long", 422)
         index = await self._propose(project, pool, slots, caller, why)
-        notes = () if pool in known else (f"the project {project} had no pool {pool!r}{nearest(pool, tuple(known))}",)
+        notes = () if pool in known else (f"project {project} had no pool {pool!r}{nearest(pool, tuple(known))}",)
         return Accepted(index, names=(pool,), notes=notes)
 
     async def reset(self, project: str, pool: str, caller: Caller) -> Accepted:
@@ -94,7 +94,7 @@ class Pools:
         if pool not in row.slots:
             raise not_found("unknown_pool", "pool", pool, row.slots)
         if pool not in row.sizes:
-            return Accepted(self._context.replica.applied_index, notes=(f"the pool {pool} has no slot override",))
+            return Accepted(self._context.replica.applied_index, notes=(f"pool {pool} has no slot override",))
         return Accepted(await self._propose(project, pool, None, caller), names=(pool,))
 
     async def _propose(self, project: str, pool: str, slots: int | None, caller: Caller, why: str = "") -> int:

@@ -84,7 +84,7 @@ class States:
     async def _job(self, project: str, name: str) -> JobSpec:
         job = (await self._catalog.job_blob(self._catalog.job(project, name))).job
         if not job.state:
-            raise Refusal("no_state", f"the job {name} has no state; declare its keys in `state`, and apply it", 404)
+            raise Refusal("no_state", f"job {name} has no state; declare its keys in `state`, and apply it", 404)
         return job
 
 

@@ -23,7 +23,7 @@ _WAYS: Final = {  # by a part of the path; the first that matches applies
     "/pools": "`prime pool list` and `prime pool set`",
     "/backfills": "`prime backfill`",
     "/importErrors": "`prime job validate`",
-    "/dags/~": "the id of one DAG, or `prime run list`",
+    "/dags/~": "a single DAG ID, or `prime run list`",
     "/taskInstances": "the list of a run's taskInstances, `prime run show` or `prime run mark`",
     "/dagRuns": "`prime run list`, `prime run cancel` or `prime run mark`",
     "/dags": "`prime job list`, `prime job show` or `prime job disable`",

@@ -113,7 +113,7 @@ async def _trigger(request: web.Request, sent: inputs.TriggerBody) -> Item:
         raise Refusal("invalid", "logical_date and execution_date differ; send only one of them", 400)
     is_reversed = start is not None and end is not None and start > end
     if is_reversed or (start is None) != (end is None):
-        raise Refusal("invalid", "expected both data_interval_start and data_interval_end in order, or neither", 400)
+        raise Refusal("invalid", "expected data_interval_start <= data_interval_end, or neither field", 400)
     asked = Trigger(
         run_id=sent.dag_run_id,
         logical_date=sent.logical_date or sent.execution_date,
@@ -156,7 +156,7 @@ async def _find_run(request: web.Request, dag: Dag) -> DagRun:
     async with request.app[LISTS].place(caller(request).principal):
         run = await context_of(request).service.dag_runs.find(dag, run_id, reach(request))
     if run is None:
-        raise not_found("unknown_dag_run", f"run of the DAG {dag.id} with the id", run_id, ())
+        raise not_found("unknown_dag_run", f"run of DAG {dag.id} with ID", run_id, ())
     return run
 
 

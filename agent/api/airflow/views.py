@@ -145,7 +145,7 @@ def as_sent(item: Item, version: int, fields: Sequence[str] = ()) -> Item:
     """Return some or all keys of an object, with its times as a version writes them. Raises Refusal("invalid")."""
     names = [name for text in fields for name in text.split(",")]
     if unknown := [name for name in names if name not in item]:
-        raise Refusal("invalid", f"fields: expected some of {', '.join(item)}, got {unknown[0]!r}", 400)
+        raise Refusal("invalid", f"fields: expected one or more of {', '.join(item)}, got {unknown[0]!r}", 400)
     return {name: _text(item[name], version) for name in names or item}
 
 

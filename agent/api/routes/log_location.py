@@ -51,7 +51,7 @@ async def missing(removals: LogTombstones, agent_id: str, run_id: str, instance:
         )
         return Refusal("output_lost", text, 410)
     at = moment(removed.at_ms)
-    text = f"retention deleted the output on {at:%Y-%m-%d at %H:%M:%S} UTC, from agent {agent_id}: {removed.reason}"
+    text = f"retention deleted the output from agent {agent_id} on {at:%Y-%m-%d at %H:%M:%S} UTC: {removed.reason}"
     return Refusal("output_removed", text, 410)
 
 
@@ -154,7 +154,7 @@ def _unavailable(context: ApiContext, attempt: Attempt, refusal: Refusal) -> Ref
         text = f"there is no output: attempt {attempt.number} never started ({attempt.message or 'no reason'})"
         return Refusal("never_captured", text, 404)
     remark = (
-        "the archive does not have it"
+        "it is not in the log archive"
         if context.archived_logs.configured
         else "this agent has no archive (--log-archive)"
     )

@@ -180,7 +180,7 @@ async def _send_text(
 
     async def idle() -> None:
         if sse.has_left(request):
-            raise ConnectionResetError("the client has disconnected")
+            raise ConnectionResetError("the client disconnected")
 
     started = await _await_attempt(output, request.app[ROW_WATCHERS], idle)
     if started.number:
@@ -405,7 +405,7 @@ def _time_ns(text: str) -> int:
     try:
         return _nanoseconds(datetime.fromisoformat(f"{seconds}+00:00")) + int(fraction.ljust(9, "0"))
     except ValueError as error:
-        raise Refusal("invalid", f"query: before: {text!r} is not a time", 400) from error
+        raise Refusal("invalid", f"query: `before` is not a valid timestamp: {text!r}", 400) from error
 
 
 def timestamp(time_ns: int) -> str:

@@ -162,9 +162,9 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
         callbacks=sent.callbacks,
     )
     if sent.models and sent.callbacks:
-        raise Refusal("invalid", "expected either models or callbacks, got both", 422)
+        raise Refusal("invalid", "expected either `models` or `callbacks`, got both", 422)
     if sent.models and sent.uncovered:
-        raise Refusal("invalid", "expected either models or uncovered, got both", 422)
+        raise Refusal("invalid", "expected either `models` or `uncovered`, got both", 422)
     if sent.models:
         return await service.outdated_models.dismiss(wanted, sent.models, caller(request).stating(sent.reason))
     return await service.dismissing.dismiss(wanted, caller(request).stating(sent.reason))

@@ -95,7 +95,7 @@ async def _of_instance(context: ApiContext, run: Run, instance: Instance) -> byt
         raise Refusal("several_results", f"{name} has a result for each item; choose one, as in instance={name}.0", 409)
     outputs = next((one for one in context.service.queries.outputs(run, name) if one.instance == name), None)
     if outputs is None:
-        raise Refusal("no_value", f"{name} has no successful attempt, and so no value", 409)
+        raise Refusal("no_value", f"{name} has no return value, because no attempt succeeded", 409)
     blob = await context.service.queries.read_outputs(outputs.blob)
     if header_of(blob) is not None:
         return await _of_function(context, name, blob)

@@ -126,7 +126,7 @@ async def _outputs(request: web.Request, asked: OutputsQuery) -> OutputsAnswer:
             described[len(found)] = header, size_of(header, blob)
         size += 0 if asked.brief else len(blob) if header is None else header.tree
         if size > SHOWN_BYTES_MAX:
-            text = f"these outputs exceed {SHOWN_BYTES_MAX} bytes; ask for one instance or item"
+            text = f"these outputs exceed {SHOWN_BYTES_MAX} bytes; select a single instance or item"
             raise Refusal("too_large", text, 413)
         outputs = {} if asked.brief else await asyncio.to_thread(decode_outputs, blob)
         found.append(OutputsView(instance=one.instance, attempt=one.attempt, outputs=outputs, note=one.note))
@@ -157,7 +157,7 @@ async def _value(request: web.Request, asked: ValueQuery) -> web.StreamResponse:
     queries = context.service.queries
     chosen = queries.outputs(await queries.run(request.match_info["run"]), asked.instance)
     if (one := next((one for one in chosen if one.instance == asked.instance), None)) is None:
-        raise Refusal("no_value", f"{asked.instance} has no successful attempt, and so no value", 409)
+        raise Refusal("no_value", f"{asked.instance} has no return value, because no attempt succeeded", 409)
     blob = await queries.read_outputs(one.blob)
     if (header := header_of(blob)) is None:
         return web.Response(body=blob, content_type=BYTES_TYPE)

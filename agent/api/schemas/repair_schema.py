@@ -113,9 +113,9 @@ class RepairBody(Request, frozen=True):
     def __post_init__(self) -> None:
         times = self.since, self.until, self.first, self.last
         if self.backfill and any((self.problems, self.ranges, self.ticks, self.match, *times)):
-            raise ValueError("a backfill selects by jobs and days; omit problems, ranges, ticks and times")
+            raise ValueError("a backfill selects by jobs and days; omit `problems`, `ranges`, `ticks` and times")
         if self.all_listed and any((self.backfill, self.problems, self.ranges, self.match, self.since, self.until)):
-            raise ValueError("`all` selects by jobs and days; omit backfill, problems, ranges, match and times")
+            raise ValueError("`all` selects by jobs and days; omit `backfill`, `problems`, `ranges`, `match` and times")
         if self.old_code and not self.jobs:
             raise ValueError("`old_code` needs `jobs`: a name, or a pattern such as `ingest.*`")
         if self.old_code and (self.all_listed or self.backfill):

@@ -134,8 +134,8 @@ class _Connection(web.RequestHandler):
 def _description(error: BaseException | str | None) -> str:
     """Return the error in one line. It quotes at most a short part of the request."""
     if isinstance(error, LineTooLong):
-        return "its first line or one of its headers is too long"
+        return "the request line or a header is too long"
     if isinstance(error, InvalidURLError):
-        return "its first line has no valid URL"
+        return "the request line has an invalid URL"
     text = error.message if isinstance(error, HttpProcessingError) else str(error)
     return " ".join(text.split())[:SAID_MAX]

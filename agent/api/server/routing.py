@@ -112,7 +112,7 @@ class Route:
         needed = PATH_OF.get(self.scope, "")
         spans = self.scope in {Within.ANY, Within.FILTERED} and ("{job}" in self.path or "{run}" in self.path)
         if (self.role is None) != (self.scope is Within.PUBLIC) or needed not in self.path or spans:
-            raise ValueError(f"the scope {self.scope} does not fit the role and the path of the route {self.name}")
+            raise ValueError(f"route {self.name}: scope {self.scope} does not match the route's role and path")
 
     @cached_property
     def _input(self) -> type[Request] | None:
@@ -220,7 +220,7 @@ def _query(request: web.Request, kind: type[Request]) -> Request:
         if tuple in kinds:
             values.setdefault(key, []).append(_scalar(value, kinds))
         elif key in values:
-            raise Refusal("invalid", f"query: {key!r} is given twice", 400)
+            raise Refusal("invalid", f"query: duplicate parameter {key!r}", 400)
         else:
             values[key] = _scalar(value, kinds)
     try:
@@ -356,7 +356,7 @@ async def receive(request: web.Request, bytes_max: int) -> bytes:
     except TimeoutError as error:
         raise Refusal("body_timeout", f"the body did not arrive within {BODY_WAIT_S:.0f} seconds", 408) from error
     except (HttpProcessingError, web.RequestPayloadError) as error:
-        raise Refusal("bad_body", f"the body cannot be read: {' '.join(str(error).split())}", 400) from error
+        raise Refusal("bad_body", f"cannot read the request body: {' '.join(str(error).split())}", 400) from error
     if loop_time() - began_s >= LATE_BODY_S and LATE_BODY in request.app:
         await request.app[LATE_BODY](request)
     return bytes(data)

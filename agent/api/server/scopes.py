@@ -61,7 +61,7 @@ async def check_scope(request: web.Request, who: Caller, role: Role, scope: With
     elif scope not in {Within.ANY, Within.FILTERED}:
         rights.require(role)
     elif not rights.somewhere(role):
-        raise rights.refusal(f"the grant {role}@PROJECT/NAMESPACE for the jobs concerned")
+        raise rights.refusal(f"the grant {role}@PROJECT/NAMESPACE for the selected jobs")
 
 
 def _check_in_project(service: Service, who: Caller, role: Role, scope: Within, named: _Named) -> None:

@@ -206,7 +206,7 @@ async def write(request: web.Request, response: web.StreamResponse, data: bytes)
     except TimeoutError as error:
         if request.transport is not None:
             request.transport.abort()
-        raise ConnectionResetError("the client reads nothing") from error
+        raise ConnectionResetError("the client stopped reading") from error
 
 
 def has_left(request: web.Request) -> bool:

@@ -41,11 +41,11 @@ def retry_delay_ms(
         ValueError: an argument is out of its range.
     """
     if try_number < 1:
-        raise ValueError(f"try number {try_number}: tries count from 1")
+        raise ValueError(f"invalid try number {try_number}: expected 1 or more")
     if not (0 <= delay_s < math.inf and 0 <= multiplier < math.inf):
-        raise ValueError(f"delay {delay_s} s, multiplier {multiplier}: expected finite numbers from 0 on")
+        raise ValueError(f"delay {delay_s} s, multiplier {multiplier}: expected finite, non-negative numbers")
     if max_delay_s is not None and not max_delay_s >= 0:
-        raise ValueError(f"longest delay {max_delay_s} s: expected a number from 0 on, or None")
+        raise ValueError(f"invalid maximum delay {max_delay_s} s: expected a non-negative number or None")
     if not exponential or multiplier in {0, 1}:
         return round(delay_s * 1_000)
     base_s = max(1, math.ceil(_grown_s(delay_s, multiplier, try_number)))

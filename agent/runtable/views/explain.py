@@ -251,7 +251,7 @@ def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: Sched
     out = "; ".join(_unavailable(reaching, need))
     return (
         f"{instance.message}: attempt {attempt.number} is waiting for an agent whose {executor!r} executor reaches "
-        f"the same engine, or for the run to time out{'; ' if out else ''}{out}"
+        f"the same Docker daemon or Kubernetes cluster, or for the run to time out{'; ' if out else ''}{out}"
     )
 
 
@@ -269,7 +269,7 @@ def _why_retried(instance: Instance) -> str:
         how = f"exit code {last.exit_code}" if last.reason is Reason.EXIT_CODE else str(last.reason)
         until = f", until {timestamp(instance.until_ms)}" if instance.until_ms else ""
         return (
-            f"not ready yet: attempt {last.number} on {last.agent} ended with {how} ({_tries(instance)} so far). "
+            f"not ready yet: attempt {last.number} on {last.agent} finished with {how} ({_tries(instance)} so far). "
             f"prime will keep checking{until}"
         )
     left = instance.plan.retry.count - tries(instance) + 1
@@ -388,7 +388,7 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silen
     with_engine = [agent for agent in with_engine if set(need.others) <= set(agent.executors)]
     if not with_engine:
         names = ", ".join(map(repr, sorted((executor, *need.others))))
-        return f"the run's tasks share a workspace, and no agent has all of {names}; waiting for one that does"
+        return f"the run's tasks share a workspace, and no agent supports all of {names}; waiting for one that does"
     no_folder = why_no_folder(table, table.rows.runs[key[0]], constraints)
     suited = [agent for agent in with_engine if fits(agent, need)]
     if not suited:
@@ -431,7 +431,7 @@ def _lacking(agents: list[Agent], constraints: tuple[tuple[str, str], ...]) -> s
     """Return what none of these agents has: a pod template, some labels, or all labels together."""
     missing = [(label, value) for label, value in constraints if not _any_has(agents, label, value)]
     if templates := named_by(missing):
-        return f"the pod template {templates[0]!r}"
+        return f"pod template {templates[0]!r}"
     labels = _labels([f"{label}={value}" for label, value in missing or constraints])
     return labels if missing else f"all of {labels}"
 

@@ -129,9 +129,9 @@ def why_dag_paused(table: Table, project: str, job: str) -> str:
     """Return why the runs that are requested for a DAG wait, and what ends that."""
     off = paused_dags.off_of(table.rows, f"{project}/{job}")
     if off is None:
-        return f"the DAG {job} was paused, and its job has been deleted"
+        return f"DAG {job} was paused, and its job has been deleted"
     why = "another scheduler runs it" if off.reason is OffReason.NOT_TAKEN_OVER else off.text
-    return f"the DAG {job} is paused ({why}); unpause it with `prime job enable {job} --project {project}`"
+    return f"DAG {job} is paused ({why}); unpause it with `prime job enable {job} --project {project}`"
 
 
 def _past(table: Table, run: Run, gate: Gate, words: TickWords) -> GateExplanation:
@@ -189,7 +189,7 @@ def what_of(gate: Gate, day_of: TickName = by_time) -> str:
 class GateEnd(Phrase):
     """How a gate ended its run. Problem IDs are derived from the values."""
 
-    TIMED_OUT = "the wait for {what} has timed out"
+    TIMED_OUT = "the wait for {what} has timed out", "timed out waiting for {what}"
     SKIPPED = "skipped because of {what}"
     SOME_FAILED = "{project}/{job}: at least one of {count} ticks failed"
     FAILED = "{what} failed"

@@ -58,7 +58,7 @@ def why_no_memory(table: Table, agents: Sequence[Agent], need: SchedulingKey, ke
     project = table.rows.runs[key[0]].project
     parts = [f"waiting for {memory_text(need.memory_bytes)} of memory: {_usage(table, agent, project)}"]
     if not can_make_room(table, agent, need):
-        parts.append("tasks keep their memory while they wait, so it cannot start there until one of them finishes")
+        parts.append("tasks hold their memory while they wait, so it cannot start there until one of them finishes")
     elif (keeper := memory.keeper_against(agent, need)) is not None:
         name = visible_name(table, reservations.queue.head(keeper), project)
         parts.append(f"free memory is set aside for {name}, which needs {memory_text(keeper.memory_bytes)}")

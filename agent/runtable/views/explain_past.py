@@ -54,13 +54,13 @@ def describe_past(table: Table, run: Run, before: Before | None, words: TickWord
     job = f"{run.job} --project {run.project}"
     without = f"To continue without it: `prime run import {job} --at {at} --state success`"
     if before.row is None:
-        what = _WITHOUT_RUN.get(before.state) or f"ended as {ENDED_AS.get(before.state, before.state)}"
+        what = _WITHOUT_RUN.get(before.state) or f"finished as {ENDED_AS.get(before.state, before.state)}"
         command = words.command(key, before.tick_ms, before.tick_ms)
         return f"{subject} {what}. Run it with `{command}`. {without}"
     first_id, first = _first_cause(table, before.run_id, before.row)
     first_tick = words.day(key, first.scheduled_at_ms) or timestamp(first.scheduled_at_ms)
     rerun = f"To unblock later runs, rerun it with `prime repair {job}`"
-    return f"run {first_id} of {first_tick} ended as {first.state}. {rerun}. {without}"
+    return f"run {first_id} of {first_tick} finished as {first.state}. {rerun}. {without}"
 
 
 def _first_cause(table: Table, run_id: str, past: FinishedRow) -> tuple[str, FinishedRow]:

@@ -18,7 +18,7 @@ from agent.runtable.views.explain import why_paused
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
 
-_FULL: Final = "waiting for room in the run table, which is full"
+_FULL: Final = "waiting because the run table is full; see `prime cluster limits`"
 NAMED_MAX: Final = 3  # runs in a sentence, which must fit a line of progress
 
 DayOf = Callable[[Run], str | None]
@@ -73,8 +73,9 @@ def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> Repl
             return ReplayExplanation(why, ended_ms)
         failed = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts)
         blocked = sum(part.blocked for part in parts)
-        told = (failed, "of its runs did not succeed"), (blocked, "did not start")
-        why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; `prime problems` shows why"
+        counts = (failed, "did not succeed"), (blocked, "did not start")
+        told = [f"{number} {'run' if number == 1 else 'runs'} {what}" for number, what in counts if number]
+        why = f"`prime problems` shows why {' and '.join(told)}"
         why += _rest_of_backfill(parts[0]) if blocked else ""
         return ReplayExplanation(why if failed or blocked else "the planned work is finished", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]

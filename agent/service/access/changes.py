@@ -85,4 +85,4 @@ def audit_text(verb: str, changes: Collection[AccessChangeView]) -> str:
     text = f"{verb} access: {', '.join(map(str, changes))}"
     if len(text) <= AUDIT_CHARACTERS_MAX:
         return text
-    return f"{text[:AUDIT_CHARACTERS_MAX]} ... ({len(changes)} changes in all)"
+    return f"{text[:AUDIT_CHARACTERS_MAX]} ... ({len(changes)} changes in total)"

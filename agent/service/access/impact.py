@@ -78,7 +78,7 @@ def _affected(
 def _verdict(scope: Scope, blob: JobBlob | None, resources: JobResources) -> tuple[str, str] | None:
     """Return the effect on one job, and why."""
     if blob is None:
-        return "unchecked", "its content is not on this agent"
+        return "unchecked", "the job's definition is not on this agent"
     try:
         planned = bundles.plan(scope.bundle(blob))
     except (Refusal, PluginError) as error:

@@ -40,7 +40,7 @@ def risks_of_keeping(run: Run, repeated: Collection[str], applied: Sequence[Inst
 
 def rerun_warning(run_id: str, risk: str) -> str:
     """Return the warning for one of `risks_of_keeping`."""
-    return f"warning: run {run_id} {risk}; to rerun all steps once it ends: `prime run retry {run_id} --all`"
+    return f"warning: run {run_id} {risk}; to rerun all steps once it finishes: `prime run retry {run_id} --all`"
 
 
 def retry_warnings(chosen: Sequence[Chosen]) -> tuple[str, ...]:
@@ -58,7 +58,7 @@ def mark_warnings(run: Run) -> tuple[str, ...]:
         return ()
     return (
         f"warning: a repair or retry keeps the output of {kept}; if that is wrong too, repeat this mark with "
-        f"--discard-steps, or rerun all steps once the run ends: `prime run retry {run.id} --all`",
+        f"--discard-steps, or rerun all steps once the run finishes: `prime run retry {run.id} --all`",
     )
 
 

@@ -162,7 +162,7 @@ def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed:
     existing = [instance.plan.name for instance in _current(run)]
     for name in names:
         if name not in existing:
-            missing = f"has no instance {name!r}" if run.instance(name) is None else f"has dropped the item {name!r}"
+            missing = f"has no instance {name!r}" if run.instance(name) is None else f"no longer includes item {name!r}"
             raise Refusal("unknown_instance", f"run {run.id} {missing}; it has {listed(existing, NAMES_SHOWN)}", 404)
     selected = with_items(run, names) if names else existing
     if downstream:

@@ -155,7 +155,7 @@ async def refuse_unfinished(context: Context, run: Run) -> None:
             key = f"{run.project}/{run.job}"
             windows = await _windows(context, key)
             option = tick_option(key, windows.known.get(key), run.scheduled_at_ms)
-            text += f", or update it to the applied job with `prime repair {option}`"
+            text += f", or switch it to the job's current version with `prime repair {option}`"
         else:
             text += f"; {repair_command(run)} runs what is missing"
         raise Refusal("run_not_final", text, 409)

@@ -89,7 +89,7 @@ class RunPlans:
             if refusal.status == 404:
                 raise
             return RunPlan(refusal.message)
-        raise AssertionError("the action has proposed nothing")
+        raise AssertionError("the action did not propose a command")
 
     def _effect(self, run: Run, command: codec.AnyCommand) -> RunPlan:
         table = self._context.replica.table

@@ -134,7 +134,7 @@ def _require_decider(caller: Caller, run: Run, question: Question) -> None:
         caller.rights.require(Role.OPERATOR, run.project, run.namespace)
     if not _may_decide(caller, run, question):
         who = listed(question.by) or "a person"
-        raise Refusal("not_allowed", f"only {who} may decide this, and you are {caller.name}", 403)
+        raise Refusal("not_allowed", f"only {who} may approve or reject this, and you are {caller.name}", 403)
 
 
 def _why_closed(instance: Instance) -> str:

@@ -80,7 +80,7 @@ class Rights:
     def refusal(self, needed: str) -> Refusal:
         """Return the refusal that names what is needed, and what the caller has."""
         held = ", ".join(map(str, self.grants)) or "no grant"
-        return Refusal("not_allowed", f"this needs {needed}, but you have {held}; ask an admin for access", 403)
+        return Refusal("not_allowed", f"this requires {needed}, but you have {held}; ask an admin for access", 403)
 
 
 def _granted_as(project: str) -> str:

@@ -100,7 +100,7 @@ class Sessions:
         subject = claims["sub"]
         pairs = bindings.pairs_of(claims)
         if len(subject) > SUBJECT_MAX or not subject.isprintable():
-            raise Refusal("bad_proof", f"expected at most {SUBJECT_MAX} printable characters as the claim `sub`", 403)
+            raise Refusal("bad_proof", f"the `sub` claim must be at most {SUBJECT_MAX} printable characters", 403)
         name = bindings.name_of(access, issuer, pairs)
         kept = bindings.needed(access, issuer, pairs)
         rights = bindings.rights_of(access, issuer, kept)

@@ -122,7 +122,7 @@ class SignOn:
             return "" if row is None else self._context.keyring.decrypt(row.ciphertext, context=key)
         except SecretError as error:
             log.warning("a client secret cannot be decrypted", extra={"issuer": name, "error": str(error)})
-            text = f"this agent cannot decrypt the client secret of {name}; ask an admin to check the agent's log"
+            text = f"this agent cannot decrypt the client secret for {name}; ask an admin to check the agent's log"
             raise Refusal("unavailable", text, 503, retry_after_s=5) from error
 
 
@@ -134,5 +134,5 @@ def _refusing(issuer: str) -> Iterator[None]:
     except ProofError as error:
         raise Refusal("bad_proof", f"the credential is not valid: {error}", 403) from error
     except ProviderError as error:
-        text = f"the provider {issuer} is not available: {error}. Existing sign-ins and tokens still work"
+        text = f"provider {issuer} is not available: {error}. Existing sign-ins and tokens still work"
         raise Refusal("provider_unavailable", text, 503, retry_after_s=5) from error

@@ -85,7 +85,7 @@ class Tokens:
             if same(digest, row.digest):  # no early exit, so that the time does not depend on the token
                 owner = Caller(f"token:{name}", name, Rights(row.granted))
         if owner is not None and self.has_expired(owner.name):
-            text = f"the token {owner.name} has expired; ask an admin for a new one (`prime token new`)"
+            text = f"token {owner.name} has expired; ask an admin for a new one (`prime token new`)"
             raise Refusal("token_expired", text, 401)
         return owner
 

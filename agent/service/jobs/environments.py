@@ -27,12 +27,12 @@ async def store_settings(context: Context, command: c.PutProject) -> Applied:
         return await context.propose(command)
     theirs = environment_of(context, command.project)
     ours = f"for {command.environment!r}" if command.environment else "for no environment"
-    text = f"project {command.project} uses the environment {theirs!r}, but these settings are {ours}"
+    text = f"project {command.project} uses environment {theirs!r}, but these settings are {ours}"
     raise Refusal(OTHER, f"{text}; apply it with that environment, or switch the project to another", 409)
 
 
 def refuse_first(context: Context, project: str, environment: str) -> None:
     """Raise Refusal("other_environment") if the settings of one namespace would give a project its environment."""
     if environment and not environment_of(context, project):
-        text = f"the project {project} has no environment; first apply the whole project with {environment!r}"
+        text = f"project {project} has no environment; first apply the whole project with {environment!r}"
         raise Refusal(OTHER, text, 409)

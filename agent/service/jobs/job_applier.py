@@ -101,7 +101,7 @@ class JobApplier:
         checked = await self.checker.check(project, files, namespace, caller)
         names = [blob.job.name for blob in checked.blobs]
         if twice := sorted(kept.keys() & set(names)):
-            raise Refusal("invalid", f"unchanged: the job {twice[0]!r} is also in `specs`; list it only once", 422)
+            raise Refusal("invalid", f"unchanged: job {twice[0]!r} is also in `specs`; list it only once", 422)
         refuse_foreign_names(self._table, project, names, caller.rights, Role.USER)
         warnings = tuple(dict.fromkeys((*checked.warnings, *earlier)))
         if dry_run:
@@ -279,7 +279,7 @@ class JobApplier:
                 existing = jobs[name].namespace
                 raise Refusal(
                     "job_elsewhere",
-                    f"the job {name!r} already exists in the namespace {existing!r}, and names are unique in a "
+                    f"job {name!r} already exists in namespace {existing!r}, and names are unique in a "
                     "project; move it with `job apply --move`, or choose another name",
                     409,
                 )

@@ -27,7 +27,7 @@ async def refuse_newer_keys(context: Context, blobs: Iterable[JobBlob]) -> None:
     for blob in blobs:
         assets = [await context.load(digest) for digest in blob.assets.values()]
         for what in (*_newer_keys(blob.job, ""), *_newer_values(blob, assets)):
-            context.replica.refuse_newer(levels.NEWEST, f"{what} in the job {blob.job.name}")
+            context.replica.refuse_newer(levels.NEWEST, f"{what} in job {blob.job.name}")
 
 
 @cache

@@ -203,7 +203,7 @@ class Schedules:
         context = self._context
         table = self._context.replica.table
         if self._catalog.defined(project, new_name) is not None:
-            raise Refusal("exists", f"the project {project} already has a job named {new_name!r}", 409)
+            raise Refusal("exists", f"project {project} already has a job named {new_name!r}", 409)
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
         for changed in (name, new_name):
             family_hints.refuse_member(table.rows, project, changed)
@@ -219,14 +219,14 @@ class Schedules:
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.defined(project, name) is not row:
-            raise Refusal("stale", f"the job {name} changed during the request; try again", 409)
+            raise Refusal("stale", f"job {name} changed during the request; try again", 409)
         terms = terms_of(project, blob.job)
         holders = caller.rights.namespaces(Role.USER, project)
         command = c.RenameJob(
             now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders
         )
         applied = await context.propose(command)
-        notes = [f"rename it in its file too ({blob.path}), or `job apply` will recreate the job {name}"]
+        notes = [f"rename it in its file too ({blob.path}), or `job apply` will recreate job {name}"]
         await paced(table.graph_steps())
         awaited = families.sample(table.rows, project, new_name) if blob.job.partitions else name
         below = dict.fromkeys(partitions.family_key(table, key) for key in table.graph.downstreams((project, awaited)))

@@ -172,7 +172,7 @@ async def kept_warnings(
         for name, digest in digests.items():
             verdict = _verdict(jobs.get(name), surroundings)
             if verdict is None or verdict.digest != digest:
-                text = f"unchanged: the job {name!r} or its project has since changed; send its files in `specs`"
+                text = f"unchanged: job {name!r} or its project has since changed; send its files in `specs`"
                 raise Refusal("jobs_changed", text, 409)
             warnings += verdict.warnings
         return warnings

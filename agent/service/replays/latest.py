@@ -72,7 +72,7 @@ class LatestJobs:
                 own = bundles.decode(await self._context.load(job.bundle))
                 blob = await self._catalog.with_ticks(job.project, await self._catalog.job_blob(row))
             except BlobError as error:
-                raise Refusal("gone", f"{job.job} cannot be compared with the applied job: {error}", 410) from error
+                raise Refusal("gone", f"cannot compare {job.job} with the applied job: {error}", 410) from error
             with naming_job(job.project, job.job):
                 applied = scope(job.project, row.namespace).bundle(with_config(blob, own.overrides))
             if await asyncio.to_thread(differ, own, applied):

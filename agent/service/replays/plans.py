@@ -119,7 +119,7 @@ class ReplayPlans:
         role = Role.OPERATOR if rights.allows(Role.OPERATOR, request.project, row.namespace) else Role.VIEWER
         blob = await self._catalog.with_ticks(request.project, await self._catalog.job_blob(row))
         if blob.job.state:
-            raise Refusal("invalid", f"{request.job} cannot be replayed: {why_not_repeated(request.job)}", 422)
+            raise Refusal("invalid", f"cannot replay {request.job}: {why_not_repeated(request.job)}", 422)
         namespace_scope = cache(self._runs.scope)
         scope = namespace_scope(request.project, row.namespace)
         job, notes = _requested_job(request, self._catalog.with_timeline(scope.bundle(blob), again=True), self._now())
@@ -295,7 +295,7 @@ def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tup
         raise Refusal("no_ticks", text, 422)
     if not job.schedule.interval:
         had = " and had none in this period" if bundle.timetables else ""
-        text = f"the job {job.name} has no schedule.interval{had}, so it has no ticks"
+        text = f"job {job.name} has no schedule.interval{had}, so it has no ticks"
         raise Refusal("no_schedule", f"{text}; run it with `job run --day DAY` or `job run --at TIME`", 422)
     first, last = period_of(request, job, now)
     present = replay_job(dataclasses.replace(bundle, timetables=()), ((milliseconds(first), milliseconds(last)),))
@@ -348,7 +348,7 @@ def _dependent_periods(plan: ReplayPlan, reader: Reader, now: datetime) -> Stret
             try:
                 overlapping += readers(reader, (job.project, job.job), first_ms - 1, last_ms, milliseconds(now))
             except ValueError as error:
-                raise Refusal("invalid", f"its window: {error}", 422) from error
+                raise Refusal("invalid", f"invalid window: {error}", 422) from error
     merged = merge_overlapping(Stretch(*period) for period in overlapping)
     if len(merged) > STRETCHES_MAX:
         text = f"its ticks are in more than {STRETCHES_MAX} separate periods; replay this job alone"

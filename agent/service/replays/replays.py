@@ -152,7 +152,7 @@ class Replays:
             try:
                 await ReplayPlanner(self.gates_of).proposal(context.replica.table, replay.id, context.now_ms())
             except (Refusal, BlobError) as error:
-                return f"the dependencies of its next run cannot be determined; the leader keeps trying: {error}"
+                return f"cannot determine the next run's dependencies; the leader keeps trying: {error}"
         return ""
 
     # -- reads -----------------------------------------------------------------------------------------------------
@@ -214,7 +214,7 @@ class Replays:
         try:
             return override_notes(job, bundles.decode(await self._context.load(job.bundle)))
         except BlobError as error:
-            return (f"this replay's overrides cannot be read: {error}",)
+            return (f"cannot read this replay's overrides: {error}",)
 
     def _row(self, replay_id: str) -> Replay:
         row = self._context.replica.table.rows.replays.get(replay_id)

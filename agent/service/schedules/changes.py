@@ -276,7 +276,7 @@ def _of_replay(ticks: TicksToReplayView, windows: DataWindows | None) -> str:
     number = "1 past run" if ticks.count == 1 else f"{ticks.count} past runs"
     if data := data_of(windows, milliseconds(ticks.first), milliseconds(ticks.last)):
         number += f" covering {data.label}"
-    why = "the earlier start_date adds" if ticks.reason == "added" else "its former upstream job has not finished"
+    why = "the earlier start_date adds" if ticks.reason == "added" else "the former upstream job has not finished"
     return f"{why} {number}, which the schedule will not start; use `{ticks.command}`"
 
 

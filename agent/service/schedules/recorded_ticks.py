@@ -78,12 +78,12 @@ def newest_ranges(
     Raises Refusal("no_schedule", "invalid").
     """
     if f"{project}/{job}" not in table.rows.records:
-        raise Refusal("no_schedule", f"the job {job} has never had a schedule here, so it has no ticks", 422)
+        raise Refusal("no_schedule", f"job {job} has never had a schedule here, so it has no ticks", 422)
     try:
         ranges = ranges_within(table, f"{project}/{job}", timeline_of(table, project, job), after_ms, through_ms)
         found = list(islice(_joined(ranges), limit + 1))
     except ValueError as error:
-        raise Refusal("invalid", f"the ticks of {job} cannot be computed on this agent: {error}", 422) from error
+        raise Refusal("invalid", f"cannot compute the ticks of {job} on this agent: {error}", 422) from error
     return found[:limit], len(found) > limit
 
 

@@ -49,7 +49,7 @@ class RefreshedReaders:
         try:
             return await self._notes(frozenset(json.loads(config[REFRESH])), config)
         except (BlobError, Refusal, ValueError) as error:
-            return [f"downstream jobs keep their existing data, and cannot be listed now: {error}"]
+            return [f"downstream jobs keep their existing data; cannot list them right now: {error}"]
 
     async def _notes(self, ids: Collection[str], config: Mapping[str, str]) -> list[str]:
         """Return the notes for a refresh of some models."""

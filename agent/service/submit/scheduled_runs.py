@@ -187,7 +187,7 @@ class ScheduledRuns:
 
     async def _try(self, key: JobKey, origin: _Origin, blob: JobBlob | None) -> Prepared | Refusal:
         if blob is None:
-            return Refusal("blob_missing", f"the content of the job {key[1]} is not on this agent", 503)
+            return Refusal("blob_missing", f"the definition of job {key[1]} is not on this agent", 503)
         if origin.row.partition:
             blob = member_blob(blob, origin.row.partition)
         try:

@@ -32,7 +32,7 @@ _NAMED_MAX: Final = 100
 _PROGRAMS: Final = {  # the file of the plugin that reads a config, and the feature
     SELECT: ("programs/dbt/models.py", "--select"),
     REFRESH: ("programs/dbt/incremental.py", "--full-refresh"),
-    DAYS: ("programs/dbt/incremental.py", "the config INCREMENTAL"),
+    DAYS: ("programs/dbt/incremental.py", "the INCREMENTAL setting"),
 }
 
 
@@ -49,7 +49,7 @@ async def selection_of(context: Context, project: str, blob: JobBlob, request: R
         return Selection({})
     if not (assets := dbt_models.assets_of(blob.job, blob.assets)):
         verb = "select" if request.select else "refresh"
-        text = f'the job {blob.job.name} has no models to {verb}; use the dbt task with MODELS: "true"'
+        text = f'job {blob.job.name} has no models to {verb}; use the dbt task with MODELS: "true"'
         raise Refusal("no_models", text, 422)
     graph = await asyncio.to_thread(dbt_models.decode, await context.load(assets[LISTING]))
     if request.full_refresh:
@@ -121,7 +121,7 @@ def refuse_old_plugins(bundle: Bundle) -> None:
         program, feature = _PROGRAMS[key]
         for task in listed_tasks(bundle).values():
             if program not in (bundle.plugins[task.name].programs or ()):
-                text = f"the project's plugin {task.name} is older than {feature}; copy it again"
+                text = f"the project's plugin {task.name} predates {feature}; copy it again"
                 raise Refusal("no_models", text, 422)
 
 

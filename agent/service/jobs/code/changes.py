@@ -240,7 +240,7 @@ class CodeChanges:
         for change in changes:
             if change.before != change.after:
                 after = code_rules.changed(record, after, change, self._context.now_ms())
-        lines = [f"code {before.present} -> {after.present}{what}"]
+        lines = [f"code version {before.present} -> {after.present}{what}"]
         windows = await self._windows_of(*key)  # None if it was deleted
         try:
             timeline = timeline_of(self._table, *key)

@@ -96,7 +96,7 @@ class ModuleParser:
             self._modules[source] = self._parse(source)
         module = self._modules[source]
         if module is None:
-            raise ValueError("the file cannot be parsed")
+            raise ValueError("cannot parse the file")
         return module
 
     def _parse(self, source: bytes) -> Module:

@@ -73,7 +73,7 @@ class BatchReaders:
     async def keep_closed(self, closed: Mapping[str, tuple[c.SeenTicks, ...]], by: By) -> tuple[str, ...]:
         """Dismiss the result of `closed_ticks`, and return a note for each job."""
         context = self._context
-        why = "a later success had closed them before the job needed all its ticks"
+        why = "a later success superseded them before `needs_ticks: all` was set"
         notes = []
         for name, spans in closed.items():
             try:
@@ -81,7 +81,7 @@ class BatchReaders:
                 fate = f"stay closed, and their rows may be missing; see `prime run list --job {name} --state failed`"
             except Refusal as refusal:
                 fate = f"appear in `prime problems`, because they could not be dismissed: {refusal.message}"
-            notes.append(f"{name} now needs all its ticks. Its earlier failures {fate}")
+            notes.append(f"{name} now has `needs_ticks: all`. Its earlier failures {fate}")
         return tuple(notes)
 
     async def _cursor_in(self, name: str) -> str:

@@ -24,7 +24,7 @@ async def former_build_warnings(deployment: Deployment) -> list[Problem]:
         has_built = TickState.SUCCESS in record_of(table, (deployment.project, name)).states.states
         if has_built and not kind_of(blob.job, table.rows.projects[deployment.project].presets).closes_earlier:
             text = (
-                "until now the job needed only its latest tick, so some earlier days may have no run, "
+                "the job previously had `needs_ticks: latest`, so some earlier days may have no run, "
                 "and late rows for those days will not reach it or its downstream jobs; "
                 f"use `prime backfill {name} --from DAY` to run each day"
             )

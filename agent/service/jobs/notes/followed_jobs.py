@@ -86,7 +86,7 @@ def follower_notes(
             notes.append(f"the jobs after {name} will not run ({named}): {cause}")
         if beyond := [key for key in followers if _count_above(table, key) == FOLLOWED_MAX]:
             named = listed([relative_name(project, key) for key in beyond], NAMED_MAX)
-            notes.append(f"the jobs after {name} are beyond the limit from {named} on: {_BEYOND_LIMIT}")
+            notes.append(f"the jobs after {name} exceed the limit, starting with {named}: {_BEYOND_LIMIT}")
     return tuple(notes)
 
 

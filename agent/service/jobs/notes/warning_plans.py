@@ -159,7 +159,7 @@ class WarningPlan:
         command = put_command(now_ms, project, settings, rows)
         command = msgspec.structs.replace(command, move=True, windows=windows)
         if needs_expansion(self._catalog.table, project, rows):
-            self._context.replica.refuse_newer(levels.PARTITIONS, "the key partitions")
+            self._context.replica.refuse_newer(levels.PARTITIONS, "the `partitions` key")
             expansion = Expansion(self._context, self._catalog, command)
             await expansion.define(rows.blobs)
             return await expansion.rehearsed(settings, contents)

@@ -160,11 +160,11 @@ class _SetEdit:
         if problem := key_problem(key):
             return problem
         if (twin := self._spellings.get(folded(key), key)) != key:
-            return f"{key} differs from the key {twin} only in case or separators; use that key, or another ID"
+            return f"{key} differs from key {twin} only in case or separators; use that key, or another ID"
         if self._active >= KEYS_MAX:
-            return f"{key} cannot be added, because a set is limited to {KEYS_MAX} active keys; remove some first"
+            return f"cannot add {key}, because a set is limited to {KEYS_MAX} active keys; remove some first"
         if key not in self._keys and len(self._keys) >= self._keys_max:
-            return f"{key} cannot be added, because {checks.TOO_MANY_MEMBERS}"
+            return f"cannot add {key}, because {checks.TOO_MANY_MEMBERS}"
         return None
 
     async def _remove(self, key: str, last: date) -> None:
