@@ -139,9 +139,9 @@ def check(config: Configuration) -> Configuration:
     if config.learners & (voters.incoming | voters.outgoing):
         raise ConfigError(f"a node is both voter and learner: {config}")
     if not config.learners_next <= voters.outgoing:
-        raise ConfigError(f"learners_next may only have outgoing voters: {config}")
+        raise ConfigError(f"learners_next may only contain outgoing voters: {config}")
     if config.learners_next & voters.incoming:
-        raise ConfigError(f"a node of learners_next is also an incoming voter: {config}")
+        raise ConfigError(f"a node in learners_next is also an incoming voter: {config}")
     if not config.joint and config.auto_leave:
         raise ConfigError(f"only a joint configuration can be left: {config}")
     return config

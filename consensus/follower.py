@@ -23,7 +23,7 @@ def step(raft: Raft, message: Message) -> None:
             if raft.leader == NONE:
                 raise ProposalDropped(f"there is no leader at term {raft.term}")
             if not raft.options.forward_proposals:
-                raise ProposalDropped(f"node {raft.leader} leads, and proposals are not forwarded")
+                raise ProposalDropped(f"node {raft.leader} is the leader, and proposals are not forwarded")
             raft.forward(message)
         case MessageType.READ_INDEX | MessageType.TRANSFER_LEADER:
             if raft.leader != NONE:  # otherwise it is dropped, as if lost on the network; the sender repeats it

@@ -73,15 +73,15 @@ class Config:
 
     def __post_init__(self) -> None:
         if self.id <= NONE:
-            raise ValueError(f"id must be 1 or more, not {self.id}")
+            raise ValueError(f"id must be at least 1, not {self.id}")
         if not 0 < self.heartbeat_ticks < self.election_ticks:
-            raise ValueError(f"heartbeat_ticks must be from 1 to election_ticks - 1, not {self.heartbeat_ticks}")
+            raise ValueError(f"heartbeat_ticks must be between 1 and election_ticks - 1, not {self.heartbeat_ticks}")
         if self.pacing is not None and not self.step_down_on_removal:
             raise ValueError("pacing needs step_down_on_removal, or a demoted leader would delay itself")
         if self.max_inflight_messages < 1:
-            raise ValueError("max_inflight_messages must be 1 or more")
+            raise ValueError("max_inflight_messages must be at least 1")
         if 0 < self.max_inflight_bytes < self.max_message_bytes:
-            raise ValueError("max_inflight_bytes must hold one message of max_message_bytes")
+            raise ValueError("max_inflight_bytes must be at least max_message_bytes")
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ class Pacing:
 
     def __post_init__(self) -> None:
         if min(self.per_heartbeat, self.heartbeats_max, self.snapshots_max) < 1:
-            raise ValueError(f"each limit must be 1 or more: {self}")
+            raise ValueError(f"each limit must be at least 1: {self}")
 
 
 class Turns:

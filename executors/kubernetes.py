@@ -131,7 +131,7 @@ class KubernetesExecutor:
         self._settings = settings
         self._namespaces = tuple(name.strip() for name in self._settings.namespaces.split(",") if name.strip())
         if not self._namespaces:
-            raise ExecutorError("kubernetes executor: at least one namespace is needed")
+            raise ExecutorError("kubernetes executor: at least one namespace is required")
         self._templates = read_templates(settings.pod_template, json.loads(settings.pod_templates))
         self.keeping_templates = keeping(self._templates, CONTAINER)
         self._refusal = ""

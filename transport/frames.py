@@ -69,14 +69,14 @@ class Envelope(msgspec.Struct, frozen=True):
 
     def __post_init__(self) -> None:
         if not (self.cluster.isascii() and len(self.cluster) <= CLUSTER_BYTES_MAX and "\0" not in self.cluster):
-            raise ValueError(f"a cluster id must have 1 to {CLUSTER_BYTES_MAX} ASCII characters, not {self.cluster!r}")
+            raise ValueError(f"a cluster ID must be 1 to {CLUSTER_BYTES_MAX} ASCII characters, not {self.cluster!r}")
         for name, value, bits in (
             ("generation", self.generation, 32),
             ("sender", self.sender, 64),
             ("epoch", self.epoch, 32),
         ):
             if not 0 <= value < 1 << bits:
-                raise ValueError(f"{name} must fit into {bits} bits, not {value}")
+                raise ValueError(f"{name} must fit in {bits} bits, not {value}")
 
 
 class Frame(msgspec.Struct, frozen=True, gc=False):
@@ -123,7 +123,7 @@ class Codec:
         """Return a frame. Raises PayloadTooLarge."""
         if len(payload) > PAYLOAD_BYTES_MAX[lane]:
             raise PayloadTooLarge(
-                f"{len(payload)} bytes are too many for the {lane.name} lane: at most {PAYLOAD_BYTES_MAX[lane]}; "
+                f"payload is {len(payload)} bytes, above the {lane.name} lane's limit of {PAYLOAD_BYTES_MAX[lane]}; "
                 "send less, or use the other lane"
             )
         return self._headers[kind, lane] + payload
@@ -139,18 +139,18 @@ class Codec:
         have other fields, so its version is checked before them.
         """
         if len(data) < HEADER_BYTES:
-            raise FrameMalformed(f"{len(data)} bytes are too few: a header has {HEADER_BYTES}")
+            raise FrameMalformed(f"the frame is {len(data)} bytes, shorter than the {HEADER_BYTES}-byte header")
         magic, version, kind, lane, zero, cluster, generation, sender, epoch = _HEADER.unpack_from(data)
         if magic != MAGIC:
-            raise FrameMalformed("it is not a prime frame")
+            raise FrameMalformed("not a prime frame")
         if version != VERSION:
-            raise VersionUnknown(f"version {version}; this program uses version {VERSION}")
+            raise VersionUnknown(f"unsupported frame version {version}; expected {VERSION}")
         alone = self._cluster == _NO_CLUSTER
         if alone or cluster != self._cluster:
             if kind not in (_FROM_ANYBODY if alone or cluster != _NO_CLUSTER else _FROM_OUTSIDERS):
-                raise ForeignCluster(f"kind {kind} of sender {sender}, which belongs to another cluster")
+                raise ForeignCluster(f"a frame of kind {kind} came from sender {sender} in another cluster")
         elif generation != self._generation:
-            raise ForeignGeneration(f"sender {sender} has generation {generation}, this agent has {self._generation}")
+            raise ForeignGeneration(f"sender {sender} has generation {generation}, expected {self._generation}")
         try:
             known_kind = _KINDS[kind]
             known_lane = _LANES[lane]
@@ -159,7 +159,7 @@ class Codec:
         if zero:
             raise FrameMalformed("an undefined flag is set")
         if len(data) - HEADER_BYTES > PAYLOAD_BYTES_MAX[known_lane]:
-            raise FrameMalformed(f"{len(data)} bytes are too many for the {known_lane.name} lane")
+            raise FrameMalformed(f"the frame is {len(data)} bytes, too large for the {known_lane.name} lane")
         outsider = cluster == _NO_CLUSTER or not (alone or cluster == self._cluster)
         return Frame(known_kind, known_lane, sender, epoch, data[HEADER_BYTES:], route, outsider)
 

@@ -81,7 +81,7 @@ class CurveKey:
     def of_cluster(cls, key: bytes) -> CurveKey:
         """Derive the key pair from a cluster key of 32 random bytes. It is the same on every agent."""
         if len(key) != _KEY_BYTES:
-            raise ValueError(f"a cluster key must have {_KEY_BYTES} bytes, not {len(key)}")
+            raise ValueError(f"a cluster key must be {_KEY_BYTES} bytes long, not {len(key)}")
         secret = z85.encode(hashlib.blake2b(key, digest_size=_KEY_BYTES, person=b"prime transport").digest())
         return cls(zmq.curve_public(secret), secret)
 
@@ -92,7 +92,7 @@ class CurveKey:
 def _ring(keys: CurveKey | Sequence[CurveKey]) -> tuple[CurveKey, ...]:
     ring = (keys,) if isinstance(keys, CurveKey) else tuple(dict.fromkeys(keys))
     if not ring:
-        raise ValueError("a transport needs a key")
+        raise ValueError("a transport needs at least one key")
     return ring
 
 
@@ -248,7 +248,7 @@ class Transport(Common):
 
     def _decode(self, parts: list[bytes], *, routed: bool) -> Frame:
         if len(parts) != 1 + routed:
-            raise FrameMalformed(f"{len(parts)} parts")
+            raise FrameMalformed(f"unexpected number of message parts: {len(parts)}")
         return self._codec.decode(parts[-1], parts[0] if routed else b"")
 
     def _check_later(self, socket: Socket) -> None:

@@ -204,7 +204,7 @@ class LogDisk:
                     f"{path}: no space left to {what}. Free some space on this file system; nothing was lost."
                 ) from error
             self._failure = (
-                f"{path}: could not {what}: {error.strerror or error}. The log stops here. "
+                f"{path}: could not {what}: {error.strerror or error}. The log accepts no more writes. "
                 "Whether the last writes were stored is unknown. Check the disk, then start the agent again."
             )
             raise LogFailed(self._failure) from error

@@ -43,7 +43,7 @@ VALUE_BYTES_MAX: Final = SLOT_BYTES - _HEAD.size - _CRC.size
 def encode_slot(magic: bytes, log_id: bytes, sequence: int, value: bytes) -> bytes:
     """Return a whole slot. Raises ValueError for a value of more than VALUE_BYTES_MAX."""
     if len(value) > VALUE_BYTES_MAX:
-        raise ValueError(f"a value of {len(value)} bytes is too long: at most {VALUE_BYTES_MAX}")
+        raise ValueError(f"the value is {len(value)} bytes, above the limit of {VALUE_BYTES_MAX}")
     body = _HEAD.pack(magic, _VERSION, log_id, sequence, len(value)) + value
     return (body + _CRC.pack(crc32c(body))).ljust(SLOT_BYTES, b"\0")
 
@@ -55,13 +55,13 @@ def decode_slot(data: bytes, magic: bytes, log_id: bytes) -> tuple[int, bytes]:
     own_magic, version, own_id, sequence, length = _HEAD.unpack_from(data)
     end = _HEAD.size + length
     if length > VALUE_BYTES_MAX or _CRC.unpack_from(data.ljust(SLOT_BYTES, b"\0"), end)[0] != crc32c(data[:end]):
-        raise form.NotOurs("its checksum is wrong")
+        raise form.NotOurs("checksum mismatch")
     if own_magic != magic:
-        raise form.NotOurs(f"expected {magic!r} at its start, got {own_magic!r}")
+        raise form.NotOurs(f"expected {magic!r} at the start of the slot, got {own_magic!r}")
     if version != _VERSION:
         raise form.NewerVersion(f"format version {version} is newer than {_VERSION}")
     if own_id != log_id:
-        raise form.NotOurs(f"it belongs to log {own_id.hex()}, not {log_id.hex()}")
+        raise form.NotOurs(f"the file belongs to log {own_id.hex()}, not {log_id.hex()}")
     return sequence, data[_HEAD.size : end]
 
 
@@ -83,10 +83,10 @@ def read_slots(disk: LogDisk, path: Path, magic: bytes, log_id: bytes) -> list[t
         except form.NewerVersion as error:
             raise LogTooNew(f"{path}: {error}. Start the version that wrote the file, or a later one.") from error
     if len(problems) == len(slots):
-        raise LogDamaged(path, 0, f"neither of its two slots can be read: {problems[0]}")
+        raise LogDamaged(path, 0, f"cannot read either slot of the file: {problems[0]}")
     first, second = slots
     if first is not None and second is not None and first[0] == second[0] and first != second:
-        raise LogDamaged(path, SLOT_BYTES, "its two slots contradict each other")
+        raise LogDamaged(path, SLOT_BYTES, "the file's two slots contradict each other")
     return slots
 
 

@@ -382,7 +382,7 @@ class Wal(Closeable):
         """Raise ValueError for an index that cannot have a snapshot, and mark that entry as durable."""
         least = max(self._snapshots.newest_index, 1)
         if not least <= index <= self._durable:
-            raise ValueError(f"the index of a snapshot must be from {least} to {self._durable}, not {index}")
+            raise ValueError(f"the snapshot index must be between {least} and {self._durable}, not {index}")
         if index > self._mark.index:
             self.mark()
 

@@ -128,9 +128,9 @@ def decode_record(data: bytes) -> Record:
         if data[0] == _COMMIT_BYTE:
             return Commit(*_COMMIT.unpack(data)[1:])
     except (msgspec.MsgspecError, struct.error) as error:
-        raise NotOurs(f"it is not a record of a Raft log: {error}") from error
+        raise NotOurs(f"invalid Raft log record: {error}") from error
     except IndexError as error:
-        raise NotOurs("it is empty, not a record of a Raft log") from error
+        raise NotOurs("invalid Raft log record: no data") from error
     if data[0] < 0x20:
         raise NewerVersion(f"a record of kind {data[0]}")
-    raise NotOurs(f"it is not a record of a Raft log: it begins with {data[0]:#04x}")
+    raise NotOurs(f"invalid Raft log record: it begins with {data[0]:#04x}")

@@ -227,7 +227,7 @@ def _unsealed(data: bytes, size: int) -> bytes:
         raise NotOurs("the header is truncated")
     body = data[: size - _CRC.size]
     if _CRC.unpack_from(data, len(body))[0] != crc32c(body):
-        raise NotOurs("the header's checksum is wrong")
+        raise NotOurs("header checksum mismatch")
     return body
 
 

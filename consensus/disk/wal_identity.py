@@ -48,15 +48,15 @@ def find_identity(disk: LogDisk, directory: Path, names: list[str]) -> Identity 
     """
     if IDENTITY_NAME not in names:
         return None
-    for name, what in ((MARK_NAME, "the durable mark"), (VOTE_NAME, "the vote")):
+    for name, what in ((MARK_NAME, "the durability marker"), (VOTE_NAME, "the vote file")):
         if name not in names:
-            raise LogDamaged(directory / name, 0, f"{what} is missing, although the directory belongs to a node")
+            raise LogDamaged(directory / name, 0, f"{what} is missing from an initialized Raft directory")
     path = directory / IDENTITY_NAME
     _, value = newest_slot(disk, path, IDENTITY_MAGIC, read_mark(disk, directory / MARK_NAME).log_id)
     try:
         return msgspec.msgpack.decode(value, type=Identity)
     except msgspec.MsgspecError as error:
-        raise LogDamaged(path, 0, f"it is not an identity: {error}") from error
+        raise LogDamaged(path, 0, f"invalid identity file: {error}") from error
 
 
 def check_directory(disk: LogDisk, directory: Path, identity: Identity, found: Survey) -> int | None:
@@ -72,7 +72,7 @@ def check_directory(disk: LogDisk, directory: Path, identity: Identity, found: S
         return None
     if lives != identity:
         raise LogForeign(
-            f"{directory}: belongs to {lives}, not to {identity}. Give each agent its own directory, and "
+            f"{directory} belongs to {lives}, not to {identity}. Give each agent its own directory, and "
             "never reuse one."
         )
     assert found.mark is not None
@@ -87,7 +87,7 @@ def refuse_used(disk: LogDisk, directory: Path, names: list[str], found: Survey)
         or decode_vote(newest_slot(disk, directory / VOTE_NAME, VOTE_MAGIC, found.mark.log_id)[1]) != (0, 0)
     )
     if used or voted or found.snapshots or (found.mark is not None and found.mark.index > 0):
-        raise LogDamaged(directory / IDENTITY_NAME, 0, "the identity is missing, although there is a log or a vote")
+        raise LogDamaged(directory / IDENTITY_NAME, 0, "Raft state exists, but the node's identity file is missing")
 
 
 def write_identity(disk: LogDisk, directory: Path, log_id: bytes, identity: Identity) -> None:

@@ -127,7 +127,7 @@ class Incoming:
         assert self.head is not None
         checksum = crc32c(data, self._checksum)
         if checksum != self.head.checksum:
-            problem = f"the snapshot of entry {self.head.meta.index} does not match its announced checksum"
+            problem = f"the snapshot at entry {self.head.meta.index} does not match its announced checksum"
             self.drop()
             raise SnapshotMismatch(problem)
         self._disk.pwrite(file, encode_suffix(checksum), self._start + self.head.size)

@@ -65,7 +65,7 @@ def recover(
         raise _placed(disk, directory, error) from error
     last_term = log.entries[-1].term if log.entries else place.term
     if last_term > term:
-        problem = f"it has term {term}, but the last entry of the log has term {last_term}: the vote is too old"
+        problem = f"the vote file is stale: it has term {term}, but the last log entry has term {last_term}"
         raise LogDamaged(directory / VOTE_NAME, 0, problem)
     return RaftLog(head, newest, log)
 

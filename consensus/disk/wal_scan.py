@@ -120,7 +120,7 @@ def survey(disk: LogDisk, directory: Path) -> Survey:
     segment_paths, snapshot_paths, temporary, has_mark = _list(disk, directory)
     if not has_mark:
         if segment_paths or snapshot_paths:
-            raise LogDamaged(directory / MARK_NAME, 0, "the durable mark is missing although there is a log")
+            raise LogDamaged(directory / MARK_NAME, 0, "a Raft log exists, but its durability marker is missing")
         return Survey(None, (), (), temporary)
     mark = read_mark(disk, directory / MARK_NAME)
     segments = tuple(read_segment(disk, path, mark) for path in segment_paths)
@@ -141,7 +141,7 @@ def inspect(directory: Path, *, io: FileSystem = REAL) -> Inspection:
         if has_mark:
             mark = read_mark(LogDisk(io), directory / MARK_NAME)
         elif segment_paths or snapshot_paths:
-            raise LogDamaged(directory / MARK_NAME, 0, "the durable mark is missing although there is a log")
+            raise LogDamaged(directory / MARK_NAME, 0, "a Raft log exists, but its durability marker is missing")
     for path in segment_paths:
         with _noting(errors):
             segments.append(read_segment(LogDisk(io), path, mark))  # an unreadable one does not affect the others
@@ -179,7 +179,7 @@ def read_mark(disk: LogDisk, path: Path) -> form.Mark:
         except form.NewerVersion as error:
             raise LogTooNew(f"{path}: {error}. Start the version that wrote the file, or a later one.") from error
     if not marks:
-        raise LogDamaged(path, 0, "both slots of the durable mark are unreadable")
+        raise LogDamaged(path, 0, "both slots of the durability marker are unreadable")
     return max(marks, key=lambda mark: mark.sequence)
 
 
@@ -247,9 +247,9 @@ def read_snapshot(disk: LogDisk, path: Path, log_id: bytes) -> SnapshotReport:
         trailer = disk.pread(file, form.SNAPSHOT_TRAILER_BYTES, max(end, 0))
     problem = None
     if payload < 0 or trailer != form.encode_snapshot_trailer(payload, crc):
-        problem = "the snapshot's checksum is wrong"
+        problem = "snapshot checksum mismatch"
     elif own_id != log_id or index != named:
-        problem = f"it is snapshot {index} of log {own_id.hex()}, which is another log"
+        problem = f"the file is snapshot {index} of a different log, {own_id.hex()}"
     return SnapshotReport(path, named, max(payload, 0), problem)
 
 
@@ -317,7 +317,7 @@ def check_coverage(
     """Check that the newest sound snapshot and the log after it cover everything. Raises LogDamaged."""
     sound = max((snapshot.index for snapshot in snapshots if snapshot.problem is None), default=0)
     if sound > mark.index:
-        raise LogDamaged(directory / MARK_NAME, 0, f"the durable mark is {mark.index}, but snapshot {sound} exists")
+        raise LogDamaged(directory / MARK_NAME, 0, f"snapshot {sound} is past the durability marker ({mark.index})")
     first = segments[0].first_index if segments else 1
     if first > sound + 1:
         damaged = [snapshot for snapshot in snapshots if snapshot.problem is not None]

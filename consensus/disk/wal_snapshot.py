@@ -126,7 +126,7 @@ class SnapshotReader(Closeable):
         at = form.SNAPSHOT_HEADER_BYTES
         end = self._disk.size(file) - form.SNAPSHOT_TRAILER_BYTES - _CRC.size
         if end < at + _PREFIX.size:
-            raise LogDamaged(self._path, at, "it is too short for a snapshot of a Raft log")
+            raise LogDamaged(self._path, at, "the file is too short to be a Raft snapshot")
         version, length = _PREFIX.unpack(self._disk.pread(file, _PREFIX.size, at))
         if version > _VERSION:
             raise LogTooNew(
@@ -134,18 +134,18 @@ class SnapshotReader(Closeable):
             )
         start = at + _PREFIX.size + length
         if version == 0 or length > _META_BYTES_MAX or start > end:
-            raise LogDamaged(self._path, at, "it is not a snapshot of a Raft log")
+            raise LogDamaged(self._path, at, "the file is not a Raft snapshot")
         try:
             meta = msgspec.msgpack.decode(self._disk.pread(file, length, at + _PREFIX.size), type=SnapshotMeta)
         except msgspec.MsgspecError as error:
-            raise LogDamaged(self._path, at + _PREFIX.size, f"its header cannot be read: {error}") from error
+            raise LogDamaged(self._path, at + _PREFIX.size, f"cannot read the snapshot header: {error}") from error
         (checksum,) = _CRC.unpack(self._disk.pread(file, _CRC.size, end))
         return SnapshotHead(meta, end - start, checksum), start
 
     def read(self, offset: int, length: int) -> bytes:
         """Return up to `length` bytes of the state at `offset`; fewer only at its end. Raises LogFailed, ValueError."""
         if self._file is None or not 0 <= offset <= self.head.size or length < 0:
-            raise ValueError(f"{self._path}: {length} bytes at {offset} of {self.head.size} cannot be read")
+            raise ValueError(f"{self._path}: cannot read {length} bytes at offset {offset} of {self.head.size}")
         return self._disk.pread(self._file, min(length, self.head.size - offset), self._start + offset)
 
     def chunks(self) -> Iterator[bytes]:

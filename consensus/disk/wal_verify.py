@@ -92,7 +92,7 @@ def _is_plain(disk: LogDisk, directory: Path, files: Inspection) -> bool:
             return False  # the log is empty
     except (NotOurs, NewerVersion, LogDamaged):
         return True
-    raise LogDamaged(directory / IDENTITY_NAME, 0, "identity and vote are missing, although there is a log")
+    raise LogDamaged(directory / IDENTITY_NAME, 0, "a Raft log exists, but the identity and vote files are missing")
 
 
 @contextmanager

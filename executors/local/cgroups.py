@@ -146,7 +146,7 @@ def _parent_v1(own: Path, in_systemd: Collection[Path]) -> CgroupParent:
     if not any(map(_is_delegated, places)):
         raise NoCgroups(f"{own} is not delegated to this agent (systemd: Delegate=)")
     if not os.access(own, os.W_OK):
-        raise NoCgroups(f"{own} cannot be written to")
+        raise NoCgroups(f"{own} is not writable")
     return CgroupParent(str(own), 1)
 
 

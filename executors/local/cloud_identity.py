@@ -62,10 +62,10 @@ def chosen(shell: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
 def notes(shell: Mapping[str, str], own: Mapping[str, str]) -> Iterator[str]:
     """Yield the lines that name what `chosen` passes on, and the keys that it withholds."""
     if names := chosen(shell, own):
-        yield f"note: local tasks get your {', '.join(names)}, unless they set their own identity for that cloud"
+        yield f"note: local tasks inherit your {', '.join(names)}, unless they set their own identity for that cloud"
     if keys := [name for cloud in _unchosen(own) for name in cloud.keys if shell.get(name)]:
-        cure = "make them secrets of the job, or name them in PRIME_TASK_ENVIRONMENT"
-        yield f"note: tasks do not get your {', '.join(keys)}, and so may use another account; {cure}"
+        cure = "pass them as job secrets, or list them in PRIME_TASK_ENVIRONMENT"
+        yield f"note: tasks do not inherit your {', '.join(keys)}, and so may use another account; {cure}"
 
 
 def _unchosen(own: Mapping[str, str]) -> list[Cloud]:

@@ -38,7 +38,7 @@ def problems(
         missing = [right for right in needed if not client.may(namespace, *right)]
         if missing:
             yield (
-                f"the agent is not allowed to {', '.join(map(' '.join, missing))} in the namespace {namespace}; apply "
+                f"the agent is not allowed to {', '.join(map(' '.join, missing))} in namespace {namespace}; apply "
                 "deploy/kubernetes/executor-rbac.yaml there"
             )
         if ("create", "pods") in missing:
@@ -52,6 +52,6 @@ def problems(
             except Unsettled:
                 raise
             except ExecutorError as error:
-                job = f"a job with the pod template {name}" if name else "a job without pod options"
+                job = f"a job with pod template {name}" if name else "a job without pod options"
                 flag = "--kubernetes-pod-templates" if name else "--kubernetes-pod-template"
                 yield f"{job}: {error}; set or correct these fields with {flag}"

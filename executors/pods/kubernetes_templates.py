@@ -39,7 +39,7 @@ def _read(path: str, base: Mapping[str, Any], what: str) -> dict[str, Any]:
         found = yaml.safe_load(Path(path).read_text())
     except (OSError, ValueError, yaml.YAMLError) as error:
         why = " ".join(str(error).split())
-        raise ExecutorError(f"kubernetes executor: {what} cannot be read: {why}") from error
+        raise ExecutorError(f"kubernetes executor: cannot read {what}: {why}") from error
     if not isinstance(found, dict):
         raise ExecutorError(f"kubernetes executor: {what} is not a Pod; expected the keys metadata and spec")
     try:
@@ -65,7 +65,7 @@ def _containers(pod: Mapping[str, Any]) -> list[dict[str, Any]]:
 def _faults(template: Mapping[str, Any]) -> Iterator[str]:
     """Yield common mistakes for which the API server would refuse every pod."""
     for key in sorted(template.keys() - {"apiVersion", "kind", "metadata", "spec"}):
-        yield f"has {key!r}, which is not a Pod field"
+        yield f"sets {key!r}, which is not a Pod field"
     pod = _trial_pod(template)
     texts = {
         f"metadata.{part}.{key}": value
@@ -74,14 +74,14 @@ def _faults(template: Mapping[str, Any]) -> Iterator[str]:
     }
     for container in _containers(pod):
         if not container.get("image"):
-            yield f"has the container {container['name']!r} without an image; the job's container is {CONTAINER!r}"
+            yield f"defines container {container['name']!r} without an image; the job's container is {CONTAINER!r}"
         texts |= {f"the variable {one['name']}": one.get("value") for one in container.get("env") or ()}
     for place, value in texts.items():
         if value is not None and not isinstance(value, str):
             yield f"has {value!r} for {place}; quote the value to make it a string"
     for volume in (template.get("spec") or {}).get("volumes") or ():
         if (kind := _OWN_VOLUMES.get(volume["name"])) and volume.keys() - {"name", kind}:
-            yield f"has a volume {volume['name']!r}, but prime reserves that name; rename it"
+            yield f"defines volume {volume['name']!r}, but prime reserves that name; rename it"
 
 
 def _unknown_volumes(template: Mapping[str, Any]) -> Iterator[str]:

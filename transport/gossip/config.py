@@ -62,13 +62,13 @@ class Config:
 
     def __post_init__(self) -> None:
         if not 0 < self.probe_timeout_ms < self.probe_ms:
-            raise ValueError(f"probe_timeout_ms must be from 1 to probe_ms - 1, not {self.probe_timeout_ms}")
+            raise ValueError(f"probe_timeout_ms must be between 1 and probe_ms - 1, not {self.probe_timeout_ms}")
         if self.suspicion_mult < 2:
-            raise ValueError(f"suspicion_mult must be 2 or more, not {self.suspicion_mult}")
+            raise ValueError(f"suspicion_mult must be at least 2, not {self.suspicion_mult}")
         if min(self.packet_bytes, self.sync_bytes) < 2 * ITEM_BYTES_MAX:
-            raise ValueError(f"packet_bytes and sync_bytes must have space for two large items: {2 * ITEM_BYTES_MAX}")
+            raise ValueError(f"packet_bytes and sync_bytes must each hold two maximum-size items: {2 * ITEM_BYTES_MAX}")
         if self.rumors_max < 1 or self.rumors_bytes_max < ITEM_BYTES_MAX:
-            raise ValueError("rumors_bytes_max must have space for one rumor of the largest size")
+            raise ValueError("rumors_bytes_max must be at least the maximum rumor size")
         if max(self.packet_bytes, self.sync_bytes) > 24 * 1024:
             raise ValueError("packet_bytes and sync_bytes must leave space for the rest of a message: at most 24 KiB")
 

@@ -181,7 +181,7 @@ def size(part: msgspec.Struct) -> int:
 def decode(data: bytes) -> Message:
     """Decode a frame's payload. Raises MessageMalformed, and no other error."""
     if len(data) > MESSAGE_BYTES_MAX:
-        raise MessageMalformed(f"{len(data)} bytes are too many: at most {MESSAGE_BYTES_MAX}")
+        raise MessageMalformed(f"the message is {len(data)} bytes, above the limit of {MESSAGE_BYTES_MAX}")
     try:
         message = _decoder.decode(data)
         for update in message.updates:
@@ -196,7 +196,7 @@ def check_metadata(metadata: Metadata) -> None:
     found = size(metadata)
     if found > METADATA_BYTES_MAX:
         raise MetadataTooLarge(
-            f"the metadata has {found} bytes, but the limit is {METADATA_BYTES_MAX}; use fewer or shorter labels"
+            f"the metadata is {found} bytes, above the limit of {METADATA_BYTES_MAX}; use fewer or shorter labels"
         )
 
 

@@ -92,7 +92,7 @@ class Swim:
         """Look for these members until they are known, and no longer for those given before."""
         expected = dict.fromkeys(member for member in contacts if member != self.me.id)
         if len(expected) > self._config.members_max:
-            raise ValueError(f"{len(expected)} contacts are too many: at most {self._config.members_max} members")
+            raise ValueError(f"{len(expected)} contacts exceed the limit of {self._config.members_max} members")
         self._contacts = expected
 
     def revise(self, metadata: Metadata) -> None:
