@@ -41,7 +41,7 @@ def check_kernel(config: AgentConfig) -> None:
 
     if "process" in config.executors and not config.plain and (missing := missing_call()):
         raise ConfigError(
-            f"the executor process needs Linux 5.3 or newer; Linux {os.uname().release} refuses {missing}. Upgrade "
+            f"the process executor needs Linux 5.3 or newer; Linux {os.uname().release} rejects {missing}. Upgrade "
             "the kernel, allow the call in the seccomp filter of the container or service, or remove process from "
             "--executors"
         )
@@ -171,7 +171,7 @@ class Engines:
         if not self.refusing:
             return None
         names = ", ".join(sorted(self.refusing))
-        return f"the engine of the executor {names} refuses this agent; check its credentials and rights, and the log"
+        return f"the {names} executor was denied access; check the agent's credentials, permissions and log"
 
     def withdraw(self, name: str, error: ExecutorError) -> None:
         """Give an executor no work until it is probed again, because it has failed right after it answered."""

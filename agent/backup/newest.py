@@ -34,7 +34,7 @@ def generations_in(store: SnapshotStore) -> list[Generation]:
             found.append(Generation(StoredFile(store, folder), complete))
     if not found:
         expected = "pass a snapshot file, or the location in the backup-to setting"
-        raise RecoveryError(f"{store.url}: has no snapshots; {expected}")
+        raise RecoveryError(f"no snapshots found in {store.url}; {expected}")
     return found
 
 
@@ -56,9 +56,9 @@ def newest_sound(store: SnapshotStore, skipped: Callable[[str], None]) -> tuple[
         except SnapshotError as error:
             if _is_as_saved(file):
                 advice = "use the release that saved it, or name an older snapshot"
-                raise SnapshotError(f"{file}: is intact, but cannot be read: {error}; {advice}") from error
-            skipped(f"{file} is skipped: {error}")
-    raise SnapshotError(f"{generation.folder}: has no valid snapshot")
+                raise SnapshotError(f"cannot read {file}, although the file is intact: {error}; {advice}") from error
+            skipped(f"skipped {file}: {error}")
+    raise SnapshotError(f"no valid snapshot found in {generation.folder}")
 
 
 def _is_as_saved(file: StoredFile) -> bool:
@@ -67,7 +67,7 @@ def _is_as_saved(file: StoredFile) -> bool:
 
 
 def _choices(store: SnapshotStore, generations: list[Generation]) -> str:
-    lines = [f"{store.url}: has snapshots of several clusters or generations; give one of these instead:"]
+    lines = [f"{store.url} contains snapshots from several clusters or generations; pass one of these instead:"]
     for generation in generations:
         newest = timestamp(generation.entries[-1].name.time_ms)
         lines.append(f"  {generation.folder}  ({len(generation.entries)} saved, the newest at {newest})")

@@ -97,20 +97,20 @@ def inspect(data_dir: Path) -> Survivor:
     if is_unfinished(data_dir):
         raise RecoveryError(f"{data_dir}: a recovery was interrupted here; run it again with --confirm to continue")
     if not (data_dir / IDENTITY).is_file() or not (data_dir / intact.LOG).is_dir():
-        raise RecoveryError(f"{data_dir}: is not an agent's data directory: the identity or the log is missing")
+        raise RecoveryError(f"{data_dir} is not an agent's data directory: the identity file or Raft log is missing")
     if (data_dir / ephemeral_dir.MARKER).exists():
         raise RecoveryError(
-            f"{data_dir}: its agent is ephemeral and lacks jobs and history; recover from a durable agent, "
+            f"{data_dir}: an ephemeral agent stores no jobs or history; recover from a durable agent, "
             "or restore a snapshot"
         )
     identity = load_identity(data_dir)
     report = _verified(data_dir / intact.LOG)
     if not identity.cluster or report.log is None or report.log.head is None or report.vote is None:
-        raise RecoveryError(f"{data_dir}: its agent has no run table yet, so there is nothing to recover")
+        raise RecoveryError(f"{data_dir} contains no cluster state yet, so there is nothing to recover")
     table, runs = _replayed(data_dir, report)
     if identity.agent not in table.rows.agents:
         raise RecoveryError(
-            f"{data_dir}: its run table does not have {identity.agent}, which had just joined or was removed"
+            f"{data_dir}: the cluster state does not list {identity.agent}, which had just joined or was removed"
         )
     entries = report.log.log.entries
     meta = report.log.head.meta
@@ -137,7 +137,7 @@ def _replayed(data_dir: Path, report: Report) -> tuple[Table, list[HistoryRow]]:
         try:
             table = Table.load(reader.chunks())
         except msgspec.DecodeError as error:
-            raise RecoveryError(f"{data_dir}: its run table cannot be read: {error}") from error
+            raise RecoveryError(f"{data_dir}: cannot read the cluster state: {error}") from error
     runs: list[HistoryRow] = []
     for entry in report.log.log.entries:
         table.rows.index = entry.index
@@ -189,7 +189,7 @@ def _alone(data_dir: Path) -> Iterator[None]:
     """Lock the log, so that no agent and no other recovery uses it."""
     at = next((path for path in (data_dir / intact.LOG, data_dir / MADE / intact.LOG) if path.is_dir()), None)
     if at is None:
-        raise RecoveryError(f"{data_dir}: has no log")
+        raise RecoveryError(f"{data_dir} contains no Raft log")
     disk = LogDisk(REAL)
     lock = disk.lock(at / LOCK_NAME)
     try:

@@ -191,7 +191,7 @@ class Backups:
         if reported.plan is None and self._plan is None:
             self.state = BackupState()
         elif reported.plan is None:
-            text = f"the leader, {self._replica.name_of(leader)}, takes no backups; set its --backup-to, or upgrade it"
+            text = f"leader {self._replica.name_of(leader)} is not taking backups; set its --backup-to, or upgrade it"
             self.state = BackupState(self._plan, self.state.last, Failure(Cause.SETTINGS, text))
         elif reported.is_from_store:
             self.state = reported
@@ -303,7 +303,7 @@ class Backups:
         try:
             await saver.clean_up(folder, verified)
         except BackupStoreAway as error:
-            self._note_failure(Failure(Cause.CLEANUP, f"old snapshots cannot be deleted: {error}"))
+            self._note_failure(Failure(Cause.CLEANUP, f"cannot delete old snapshots: {error}"))
         else:
             self._forget_failure(Cause.CLEANUP)
 
@@ -468,4 +468,4 @@ class Saver:
             async with asyncio.timeout(CALL_S):
                 return await self._thread.call(partial(work, *arguments))
         except TimeoutError as error:
-            raise BackupStoreAway(f"the store {self._store.url}: no response within {CALL_S:g} s") from error
+            raise BackupStoreAway(f"backup store {self._store.url}: no response within {CALL_S:g} s") from error

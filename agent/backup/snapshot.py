@@ -307,20 +307,20 @@ def read(pieces: Iterable[bytes]) -> Contents:
         else:
             end = form.decode(body, form.End)
             if end != form.End(blobs, len(lacking), runs):
-                raise SnapshotError("its content does not match the counts in its trailer")
+                raise SnapshotError("the snapshot's contents do not match the counts in its trailer")
     assert header is not None, "records come with their header"
     table = _table(loader, header)
     absent = {digest for _kind, digest in named_by_rows(table.rows)} - named - set(lacking)
     if absent:
-        raise SnapshotError(f"it lacks a blob that its table references: {min(absent)}")
+        raise SnapshotError(f"a referenced blob is missing from the snapshot: {min(absent)}")
     if header.history and position < end_of(header.index):
-        raise SnapshotError(f"its finished runs are incomplete: they end at {position}")
+        raise SnapshotError(f"the snapshot's run history is incomplete: it ends at {position}")
     return Contents(header, table, blobs, blob_bytes, runs, lacking)
 
 
 def _follow(position: Position, after: Position, to: Position) -> Position:
     if after != position or to <= position:
-        raise SnapshotError(f"its finished runs are not in order: {after} follows {position}")
+        raise SnapshotError(f"the snapshot's run history is out of order: {after} follows {position}")
     return to
 
 
@@ -328,15 +328,15 @@ def _feed(loader: TableLoader, body: bytes) -> None:
     try:
         loader.feed(body)
     except msgspec.DecodeError as error:
-        raise SnapshotError(f"its run table cannot be read: {error}") from error
+        raise SnapshotError(f"cannot read the snapshot's cluster state: {error}") from error
 
 
 def _table(loader: TableLoader, header: Header) -> Table:
     try:
         table = loader.finish()
     except msgspec.DecodeError as error:
-        raise SnapshotError(f"its run table cannot be read: {error}") from error
+        raise SnapshotError(f"cannot read the snapshot's cluster state: {error}") from error
     rows = table.rows
     if (rows.cluster, rows.generation, rows.index) != (header.cluster, header.generation, header.index):
-        raise SnapshotError("its table does not match its header")
+        raise SnapshotError("the snapshot's cluster state does not match its header")
     return table

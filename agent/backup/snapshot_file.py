@@ -116,7 +116,7 @@ class Writer:
         """Return a record whose body is these parts. The first record is preceded by the magic."""
         length = sum(map(len, body))
         if length > BODY_BYTES_MAX:
-            raise SnapshotError(f"a record has {length} bytes; the limit is {BODY_BYTES_MAX}")
+            raise SnapshotError(f"a record is {length} bytes, above the limit of {BODY_BYTES_MAX}")
         crc = crc32c(_CHECKED.pack(length, kind), self._crc)
         for part in body:
             crc = crc32c(part, crc)
@@ -154,7 +154,7 @@ class Reader:
     def _begin(self) -> bool:
         head = bytes(self._buffer[: len(MAGIC)])
         if not MAGIC.startswith(head):
-            raise SnapshotError("it is not a cluster snapshot; create one with `prime cluster snapshot save FILE`")
+            raise SnapshotError("not a cluster snapshot; create one with `prime cluster snapshot save FILE`")
         self._begun = len(head) == len(MAGIC)
         if self._begun:
             self._drop(len(MAGIC))
@@ -162,21 +162,19 @@ class Reader:
 
     def _next(self) -> Record | None:
         if self._ended and self._buffer:
-            raise SnapshotError(f"byte {self._at}: there is more data after the end")
+            raise SnapshotError(f"byte {self._at}: unexpected data after the end of the snapshot")
         if len(self._buffer) < _RECORD.size:
             return None
         length, number, crc = _RECORD.unpack_from(self._buffer)
         if length > BODY_BYTES_MAX or number not in set(Kind):
-            raise SnapshotError(
-                f"byte {self._at}: damaged, or written by a later version: this is not the start of a record"
-            )
+            raise SnapshotError(f"byte {self._at}: damaged, or written by a later version: invalid record header")
         end = _RECORD.size + length
         if len(self._buffer) < end:
             return None
         body = bytes(self._buffer[_RECORD.size : end])
         found = crc32c(body, crc32c(_CHECKED.pack(length, number), self._crc))
         if found != crc:
-            raise SnapshotError(f"byte {self._at}: damaged: the checksum is wrong")
+            raise SnapshotError(f"byte {self._at}: damaged: checksum mismatch")
         self._crc = crc
         self._drop(end)
         self._ended = number == Kind.END
@@ -189,7 +187,7 @@ class Reader:
     def finish(self) -> None:
         """Check that the file is complete. Raises SnapshotError if the end is missing."""
         if not self._ended or self._buffer:
-            raise SnapshotError(f"byte {self._at}: truncated: the end is missing")
+            raise SnapshotError(f"byte {self._at}: truncated: unexpected end of file")
 
 
 def records(pieces: Iterable[bytes]) -> Iterator[Record]:
@@ -199,7 +197,7 @@ def records(pieces: Iterable[bytes]) -> Iterator[Record]:
     for piece in pieces:
         for kind, body in reader.feed(piece):
             if first != (kind is Kind.HEADER):
-                raise SnapshotError("its header is missing or misplaced")
+                raise SnapshotError("the snapshot header is missing or misplaced")
             first = False
             yield kind, body
     reader.finish()
@@ -210,10 +208,10 @@ def decode(body: bytes, kind: type[StructT]) -> StructT:
     try:
         found = msgspec.msgpack.decode(body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise SnapshotError(f"a record of kind {kind.__name__} cannot be read: {error}") from error
+        raise SnapshotError(f"cannot read a record of kind {kind.__name__}: {error}") from error
     if isinstance(found, Header) and found.format > FORMAT:
         raise SnapshotError(
-            f"its format is {found.format}, and this release reads {FORMAT}; use the release that saved it"
+            f"unsupported snapshot format {found.format} (expected {FORMAT}); use the release that saved it"
         )
     return found
 
@@ -223,5 +221,5 @@ def blob_of(body: bytes) -> tuple[str, bytes]:
     digest = body[:DIGEST_BYTES]
     data = body[DIGEST_BYTES:]
     if hashlib.sha256(data).digest() != digest:
-        raise SnapshotError(f"blob {digest.hex()}: its content does not match its hash")
+        raise SnapshotError(f"blob {digest.hex()} does not match its hash")
     return digest.hex(), data

@@ -86,7 +86,7 @@ class SnapshotStore(UrlStore):
         return f"{self.url}/{path}".rstrip("/")
 
     def _away(self, text: str) -> BackupStoreAway:
-        return BackupStoreAway(f"the store {self.url}: {text}")
+        return BackupStoreAway(f"backup store {self.url}: {text}")
 
     def _at(self, path: str) -> str:
         return f"{self._root}/{path}".rstrip("/")
@@ -287,7 +287,7 @@ class Upload:
 
     def _opened(self) -> Any:
         if self._ended:
-            raise BackupStoreAway(f"{self._store.url_of(self._path)}: its upload was abandoned")
+            raise BackupStoreAway(f"{self._store.url_of(self._path)}: the upload was abandoned")
         if self._file is None:
             self._file = self._store.begin_file(self._path)
         return self._file

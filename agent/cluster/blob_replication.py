@@ -154,7 +154,7 @@ class BlobReplication:
 
     async def _hold(self, sender: Sender, request: HoldBlobs) -> Held:
         if len(request.digests) > NAMES_MAX:
-            raise Refusal("invalid", f"at most {NAMES_MAX} names", 422)
+            raise Refusal("invalid", f"a request can name at most {NAMES_MAX} blobs", 422)
         try:
             for digest in request.digests:
                 if not await asyncio.to_thread(self._is_sound, digest):

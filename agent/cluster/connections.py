@@ -131,7 +131,7 @@ class Connections:
             raise Refusal(REMOVED, f"{request.agent} was removed", 409)
         row = rows.agents.get(request.agent)
         if row is None or row.node != sender.node:
-            raise Refusal("unknown_agent", f"{request.agent} is not in this agent's run table", 404)
+            raise Refusal("unknown_agent", f"{request.agent} is not a cluster member known to this agent", 404)
         if request.address != self._connected.get(row.node):
             if request.address != row.address:  # else it has only knocked before the first connection
                 log.info("an agent has moved", extra={"agent": row.id, "address": request.address})

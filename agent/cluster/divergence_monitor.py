@@ -242,8 +242,8 @@ class DivergenceMonitor:
     def _pause_reason(self, differ: dict[int, int]) -> str:
         names = sorted(row.id for row in self._replica.table.rows.agents.values() if row.node in differ)
         return (
-            f"the tables of {', '.join(names)} differ from the leader's, and no majority agrees on one: "
-            "no command is accepted until more agents can be compared; see docs/troubleshooting.md"
+            f"cluster state on {', '.join(names)} differs from the leader's, and no version has a majority; "
+            "changes are rejected until more agents can be compared; see docs/troubleshooting.md"
         )
 
     async def _request_stop(self, node: int, request: Differs) -> None:
@@ -273,12 +273,12 @@ class DivergenceMonitor:
         """Stop this agent because its table is wrong. Raises Refusal if this agent does not know of a difference."""
         own = self._replica.digests.kept.get(request.index)
         if sender.node != self._replica.leader or own in (None, request.digest):
-            raise Refusal("not_so", "this agent's table is not known to differ at that index", 409)
+            raise Refusal("not_so", "this agent's state is not known to have diverged at that index", 409)
         text = (
-            f"this agent's table differs from the majority's at entry {request.index}, so it has stopped and will "
-            "not restart with it. The other agents have all accepted data. Start an agent with an empty directory in "
-            "its place, and remove this one with `prime cluster leave`; keep its directory for investigation, "
-            "and move keep/ from there to the new one"
+            f"this agent's state diverged from the majority at entry {request.index}, so it stopped and will "
+            "not restart. No accepted data is lost. Replace it with an agent that has an empty data "
+            "directory, and remove it with `prime cluster leave`; keep the old directory for investigation, "
+            "and move its keep/ folder to the new one"
         )
         log.error("this agent's table differs from that of a majority", extra={"index": request.index})
         try:

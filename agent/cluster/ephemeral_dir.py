@@ -39,10 +39,10 @@ def check(data_dir: Path, *, ephemeral: bool) -> None:
     """Raise ConfigError if the directory belongs to the other kind of agent. Changes nothing."""
     is_marked = os.path.lexists(data_dir / MARKER)
     if is_marked and not ephemeral:
-        raise ConfigError(f"{data_dir}: belongs to an ephemeral agent; add --ephemeral, or use an empty directory")
+        raise ConfigError(f"{data_dir} belongs to an ephemeral agent; add --ephemeral, or use an empty directory")
     if ephemeral and not is_marked and any(os.path.lexists(data_dir / name) for name in (IDENTITY, "history.db")):
         raise ConfigError(
-            f"{data_dir}: belongs to a durable agent, and --ephemeral would discard its data. Nothing was changed. "
+            f"{data_dir} belongs to a durable agent, and --ephemeral would discard its data. Nothing was changed. "
             "Remove that agent with `prime cluster leave`, and use an empty directory"
         )
 
@@ -54,16 +54,16 @@ def renewed(data_dir: Path) -> Iterator[int]:
         data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         lock = os.open(data_dir, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
-        raise ConfigError(f"{data_dir}: cannot be prepared: {error.strerror}") from error
+        raise ConfigError(f"cannot prepare {data_dir}: {error.strerror}") from error
     try:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             check(data_dir, ephemeral=True)
             epoch = _renew(data_dir)
         except BlockingIOError as error:
-            raise ConfigError(f"{data_dir}: is in use by another agent; give each agent its own --data-dir") from error
+            raise ConfigError(f"{data_dir} is in use by another agent; give each agent its own --data-dir") from error
         except (OSError, ValueError) as error:
-            raise ConfigError(f"{data_dir}: cannot be prepared: {error}; use an empty directory") from error
+            raise ConfigError(f"cannot prepare {data_dir}: {error}; use an empty directory") from error
         yield epoch
     finally:
         fcntl.flock(lock, fcntl.LOCK_UN)  # a process that is being forked may have a copy of the descriptor

@@ -30,7 +30,7 @@ def why_not_stopped(saved: SavedCluster, current: Iterable[Agent] = ()) -> str |
     """
     if saved.alone and saved.runs:
         return (
-            f"the agent {saved.agents[0].id} was the only agent in the snapshot, so no lease stops its tasks. They "
+            f"{saved.agents[0].id} was the only agent in the snapshot, so no lease stops its tasks. They "
             f"may still be running, and {saved.runs} unfinished runs would run twice. Stop it and its tasks, then "
             "confirm that with --assume-stopped"
         )

@@ -125,7 +125,7 @@ class HandOver:
 
     async def _last_copies(self, _sender: Sender, request: AskLastCopies) -> Progress:
         if size := sum(held.size for held in await self._values.unknown_to(request.nodes)):
-            return Progress((f"room for {size} bytes of values that no remaining voter has (values-max, or the disk)",))
+            return Progress((f"space (disk or values-max) for {size} bytes of values that no other voter stores",))
         return Progress()
 
     async def _copy(self, _sender: Sender, request: AskCopy) -> Progress:
@@ -162,14 +162,14 @@ class HandOver:
     async def _fetch(self) -> int:
         """Fetch what the other agents have, and return the log index for which that holds. Raises StoreError."""
         replica = self._replica
-        self._fetching = "the log and the history"
+        self._fetching = "the Raft log and run history"
         while replica.applied_index < self._wanted_index or replica.history.missing or not self._has_joined():
             await asyncio.wait((replica.changed(),), timeout=AGAIN_S)
         index = replica.applied_index
         if len(replica.table.rows.agents) > 1:
             self._fetching = "run outputs and files"
             await self._fetch_blobs()
-            self._fetching = "large values"
+            self._fetching = "large return values"
             await self._values.fetch_all()
         return index
 

@@ -142,7 +142,7 @@ class LogSender:
         except FileNotFoundError:  # it has just been deleted
             is_done = True
         except (OSError, LogsError) as error:
-            self._note(key, f"it cannot be read: {error}")
+            self._note(key, f"cannot read the log: {error}")
             is_done = False
         del self.pending[key]
         if is_done:
@@ -217,7 +217,7 @@ class LogReceiver:
             if found is not None and held == request.segments:
                 return LogHeld()
             if held != ():  # of a pod before its adoption, or of the same attempt's number after a restore
-                raise Refusal("not_held", "it has different output for this attempt", 409)
+                raise Refusal("not_held", "the receiving agent already has different output for this attempt", 409)
             folder = await asyncio.to_thread(self._new_folder)
             try:
                 for number, size in request.segments:
@@ -238,7 +238,7 @@ class LogReceiver:
         for offset in range(0, size or 1, PIECE_BYTES):
             piece = await self._calls.request(node, GetSegment(key, number, offset), SegmentPiece, lane=Lane.BULK)
             if len(piece.data) != min(PIECE_BYTES, size - offset):
-                raise Refusal("not_held", "the log has changed during its hand-over", 409)
+                raise Refusal("not_held", "the log changed during the transfer", 409)
             await asyncio.to_thread(
                 _append, segment_path(folder, number), piece.data, sync=offset + PIECE_BYTES >= size
             )

@@ -165,7 +165,7 @@ class MembershipController:
         while driver.node.leader != to:
             leader_changed = self._replica.leader_changed()
             if loop_time() > until_s:
-                text = "it did not become the leader, because it is unreachable or behind on the log"
+                text = "the target agent did not become the leader, because it is unreachable or lagging"
                 raise Refusal("not_transferred", text, 409)
             await asyncio.wait((leader_changed,), timeout=LOOK_S)
 
@@ -252,7 +252,7 @@ class MembershipController:
         step = autopilot.next_step(view)
         if isinstance(step, autopilot.Transfer):
             own = view.agents.get(status.id)
-            reason = "it was removed" if own is None else "it leaves" if own.leaving else "its disk is full"
+            reason = "it was removed" if own is None else "it is leaving" if own.leaving else "its disk is full"
             log.info("transferring the lead", extra={"to": self._replica.name_of(step.to), "reason": reason})
             self._replica.driver.transfer(step.to)
         elif step is not None and self._may_change(step):

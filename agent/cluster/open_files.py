@@ -33,7 +33,7 @@ def reserve(peers: int) -> None:
     if peers >= FEW_AGENTS and soft < min(wanted, hard):
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(wanted, hard), hard))
     if peers >= agents_allowed(0):
-        text = "the limit of open files is too low for this cluster; raise it (ulimit -Hn; systemd: LimitNOFILE=)"
+        text = "the open file limit is too low for this cluster; raise it (ulimit -Hn; systemd: LimitNOFILE=)"
         log.warning(text, extra={"limit": hard, "agents": peers + 1})
 
 

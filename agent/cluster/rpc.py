@@ -150,7 +150,7 @@ class Calls:
             async with asyncio.timeout(timeout_s):
                 reply = await future
         except TimeoutError:
-            text = f"another agent has not responded within {timeout_s:g} s; the outcome is unknown"
+            text = f"another agent did not respond within {timeout_s:g} s; the outcome is unknown"
             raise Refusal("no_answer", text, 504) from None
         finally:
             del self._waiting[number]
@@ -160,11 +160,11 @@ class Calls:
         try:
             sent = self._wire.send_request(node, lane, payload)
         except PayloadTooLarge as error:
-            raise Refusal("too_large", f"this cannot be sent to another agent: {error}", 413) from error
+            raise Refusal("too_large", f"cannot send the request to another agent: {error}", 413) from error
         except TransportClosed as error:
             raise Refusal("unavailable", "the agent is stopping", 503, retry_after_s=1) from error
         if not sent:
-            raise Refusal("unreachable", "the other agent cannot be reached", 503, retry_after_s=1)
+            raise Refusal("unreachable", "cannot reach the other agent", 503, retry_after_s=1)
 
     def _on_response(self, frame: Frame) -> None:
         try:
@@ -228,7 +228,7 @@ class Calls:
             self._refuse(
                 frame,
                 number,
-                Refusal("internal", "the other agent could not handle the request; its log has the cause", 500),
+                Refusal("internal", "the other agent could not handle the request; see its log for details", 500),
             )
         else:
             self._send_response(frame, number, response)
@@ -271,4 +271,4 @@ def _read_response(reply: _ResponseEnvelope, response: type[ResponseT]) -> Respo
     try:
         return msgspec.msgpack.decode(reply.body, type=response)
     except _READ_ERRORS as error:
-        raise Refusal("no_answer", f"another agent's response cannot be read: {error}", 504) from error
+        raise Refusal("no_answer", f"cannot read another agent's response: {error}", 504) from error

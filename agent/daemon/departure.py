@@ -113,7 +113,7 @@ class Departure:
                 output.ended(attempt.key)
         await _within(OUTPUT_S, output.flush(PATIENCE_S))
         if output.pending:
-            text = "output was not handed over; the next start with this data directory does that"
+            text = "task logs were not handed over; restart with this data directory to transfer them"
             log.warning(text, extra={"count": len(output.pending)})
 
     async def _leave(self) -> None:

@@ -38,7 +38,7 @@ START_S: Final = 10.0
 RETRY_S: Final = 0.2
 CHECK_S: Final = 0.1  # between checks whether an attempt had ended before the watchdog could end it
 DOCKER_URL: Final = "unix:///var/run/docker.sock"
-KILLED: Final = "the previous process of this agent did not respond, and was ended by its watchdog"
+KILLED: Final = "the previous process of this agent did not respond, and was killed by its watchdog"
 _CREDENTIALS: Final = struct.Struct("iII")
 
 
@@ -199,7 +199,7 @@ class Watchdog:
             log.warning(KILLED, extra={"at": timestamp(killed_ms)})
         if state.get("version") != watchdog.VERSION:
             self._send({"do": "retire"})
-            raise NoWatchdog(f"replacing watchdog {state.get('pid')}, which has another version")
+            raise NoWatchdog(f"replacing watchdog {state.get('pid')}, which runs a different version")
         self.pid = state["pid"]
         if not self.guarded_at_start:
             self.guarded_at_start = frozenset(state["guards"]) | state["fenced"].keys()
@@ -236,13 +236,13 @@ class Watchdog:
         async with asyncio.timeout(TIMEOUT_S):
             state = json.loads(await reader.readline() or b"{}")
         if not state.get("ok"):
-            raise NoWatchdog("the watchdog has closed the connection")
+            raise NoWatchdog("the watchdog closed the connection")
         return reader, state
 
     async def _start(self) -> None:
         """Start a watchdog. Raises OSError, NoWatchdog."""
         if await asyncio.to_thread(_spawn, self._data) != watchdog.READY:
-            raise NoWatchdog(f"it did not start; see {self._data / watchdog.ERROR}")
+            raise NoWatchdog(f"the watchdog did not start; see {self._data / watchdog.ERROR}")
 
     async def _end_stuck(self) -> None:
         """Kill the watchdog process that holds the lock, if there is one: it has not answered."""
@@ -311,7 +311,7 @@ def _check_owner(sock: socket.socket) -> None:
     """Raise NoWatchdog if a program of another user listens."""
     _pid, uid, _gid = _CREDENTIALS.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size))
     if uid not in (0, os.geteuid()):
-        raise NoWatchdog(f"a process of user {uid} listens on the socket of the watchdog")
+        raise NoWatchdog(f"a process owned by user {uid} is listening on the watchdog's socket")
 
 
 def _spawn(data: Path) -> bytes:

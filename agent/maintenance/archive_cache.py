@@ -113,7 +113,7 @@ class ArchiveCache:
             async with asyncio.timeout(seconds):
                 return await self._threads.call(work, caller=caller, undo=undo)
         except TimeoutError as error:
-            raise ArchiveAway(f"the archive {archive.url}: no response within {seconds:g} s") from error
+            raise ArchiveAway(f"log archive {archive.url}: no response within {seconds:g} s") from error
 
     def _make_room(self, size: int, caller: str) -> list[Path]:
         """Forget the least recently used copies and return their paths. Copies with readers are kept.
@@ -124,7 +124,7 @@ class ArchiveCache:
         copies = self._copies.values()
         free = self._max_bytes - sum(copy.size for copy in copies if copy.readers)
         if size > free or sum(copy.size for copy in copies if caller in copy.readers) >= free:
-            text = f"open copies of archived output fill the cache of {self._max_bytes} bytes"
+            text = f"the archive cache ({self._max_bytes} bytes) is full of logs that are being read"
             raise ArchiveAway(f"{text}; try again when some are closed")
         idle = {key: copy for key, copy in self._copies.items() if not copy.readers}
         free -= sum(copy.size for copy in idle.values())

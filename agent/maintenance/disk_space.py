@@ -31,9 +31,9 @@ def shortage(folder: Path, factor: float = 1.0) -> str:
     """Return what a folder's disk lacks for an agent; "" if it has enough. factor: of the need. Raises OSError."""
     disk = os.statvfs(folder)
     if (free := disk.f_bavail * disk.f_frsize) < (needed := round(NEEDED_BYTES * factor)):
-        return f"its disk has {free} free bytes, but needs {needed}"
+        return f"only {free} bytes of disk space are free, and {needed} are required"
     if disk.f_files and disk.f_favail < (needed := round(NEEDED_INODES * factor)):  # some file systems count none
-        return f"its disk has {disk.f_favail} free inodes, but needs {needed}"
+        return f"only {disk.f_favail} inodes are free on the disk, and {needed} are required"
     return ""
 
 

@@ -186,7 +186,7 @@ def _put_if_quiet(archive: Archive, key: AttemptKey, directory: Segments | None)
     if directory is None:
         return None
     if isinstance(directory, Path) and is_written(directory):
-        raise LogsError(f"log {directory}: it is still being written")
+        raise LogsError(f"log {directory} is still being written")
     return archive.put(key, directory)
 
 

@@ -12,8 +12,8 @@ from agent.store.logs import LogRef, LogStore, Usage
 from agent.util.ids import AttemptKey
 
 BATCH: Final = 200  # logs that are removed with one sync
-TOO_OLD: Final = "its retention period has ended"
-TOO_MUCH: Final = "the maximum size of kept output was reached"
+TOO_OLD: Final = "the retention period expired"
+TOO_MUCH: Final = "the log storage limit was reached"
 
 
 class Periods(Protocol):

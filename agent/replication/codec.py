@@ -57,12 +57,12 @@ def decode_message(frame: Frame, own_id: int) -> Message:
     kind = message.type
     numbers = _NUMBERS(message)
     _require(min(numbers) >= 0 and max(numbers) < NO_LIMIT, "a number is out of range")
-    _require(message.to == own_id, "it is addressed to another member")
-    _require(message.sender != NONE, "it has no sender")
-    _require(message.sender == frame.sender or kind in _PASSED_ON, "its sender is not the sender of the frame")
-    _require((message.term == 0) == (kind in _NO_TERM), "its type needs a term, or must not have one")
-    _require(message.log_term <= message.term, "its log term is higher than its term")
-    _require(len(message.context) <= _CONTEXT_BYTES_MAX, "its context is too long")
+    _require(message.to == own_id, "the message is addressed to another member")
+    _require(message.sender != NONE, "the message has no sender")
+    _require(message.sender == frame.sender or kind in _PASSED_ON, "the message and its frame have different senders")
+    _require((message.term == 0) == (kind in _NO_TERM), "the term is missing or not allowed for this message type")
+    _require(message.log_term <= message.term, "the log term is higher than the message term")
+    _require(len(message.context) <= _CONTEXT_BYTES_MAX, "the context is too long")
     for name, default in _FORBIDDEN[kind]:
         _require(getattr(message, name) == default, f"a {kind.name} has no {name}")
     check = _CHECKS.get(kind)
@@ -74,10 +74,10 @@ def decode_message(frame: Frame, own_id: int) -> Message:
 def decode_chunk(frame: Frame) -> Chunk:
     """Return the chunk in a frame of kind CHUNK. `Incoming` checks its bytes. Raises MalformedMessage."""
     chunk = _decode(frame, Kind.CHUNK, _chunk_decoder.decode)
-    _require(0 < chunk.term < NO_LIMIT and 0 < chunk.index < NO_LIMIT, "its snapshot has an invalid index or term")
+    _require(0 < chunk.term < NO_LIMIT and 0 < chunk.index < NO_LIMIT, "the snapshot has an invalid index or term")
     _require(0 <= chunk.file < NO_LIMIT and 0 <= chunk.crc < 1 << 32, "a number is out of range")
-    _require(len(chunk.data) > 0, "it is empty")
-    _require(0 <= chunk.offset <= chunk.size - len(chunk.data) < NO_LIMIT, "its data exceeds its size")
+    _require(len(chunk.data) > 0, "the chunk is empty")
+    _require(0 <= chunk.offset <= chunk.size - len(chunk.data) < NO_LIMIT, "the data exceeds the declared size")
     return chunk
 
 
@@ -109,9 +109,9 @@ def _check_append(message: Message) -> None:
     """Check that the entries follow the previous one and each other, and that terms never fall (paper, 5.3)."""
     entries = message.entries
     indexes = [entry.index for entry in entries]
-    _require(indexes == list(range(message.index + 1, message.index + 1 + len(entries))), "its entries have gaps")
+    _require(indexes == list(range(message.index + 1, message.index + 1 + len(entries))), "the entries have gaps")
     terms = [message.log_term, *[entry.term for entry in entries], message.term]
-    _require(terms == sorted(terms), "the terms of its entries decrease")
+    _require(terms == sorted(terms), "the entry terms decrease")
     _require(not entries or terms[1] > 0, "an entry has no term")
     _require(message.index > 0 or message.log_term == 0, "the first entry cannot have a previous term")
 
@@ -128,17 +128,17 @@ def _check_vote(message: Message) -> None:
 
 
 def _check_snapshot(message: Message) -> None:
-    _require(message.snapshot is not None, "it has no snapshot")
+    _require(message.snapshot is not None, "the snapshot is missing")
     assert message.snapshot is not None
     meta = message.snapshot.meta
     state = meta.conf_state
     ids = (*state.voters, *state.learners, *state.voters_outgoing, *state.learners_next)
-    _require(0 < meta.index < NO_LIMIT and 0 <= meta.term <= message.term, "its snapshot has an invalid index or term")
-    _require(len(state.voters) > 0 and all(0 < node < NO_LIMIT for node in ids), "its snapshot has no members")
+    _require(0 < meta.index < NO_LIMIT and 0 <= meta.term <= message.term, "the snapshot has an invalid index or term")
+    _require(len(state.voters) > 0 and all(0 < node < NO_LIMIT for node in ids), "the snapshot has no members")
     try:
         configuration.restore(state)
     except ConfigError as error:
-        raise MalformedMessage(f"its snapshot's members: {error}") from error
+        raise MalformedMessage(f"invalid snapshot members: {error}") from error
 
 
 def _check_rejection(message: Message) -> None:

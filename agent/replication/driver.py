@@ -529,7 +529,7 @@ class Driver:
         From now on it promises and does nothing (P9).
         """
         if self.failure is None:
-            text = f"this agent can no longer write its log: {error}"
+            text = f"this agent can no longer write its Raft log: {error}"
             self.failure = error if isinstance(error, AgentStopped) else AgentStopped(text)
             self._fail_all(self.failure)
             self._on_failed(error)

@@ -59,7 +59,7 @@ class Proposals:
     def add(self, data: bytes, future: asyncio.Future[Any], tick: int, term: int | None = None) -> None:
         """Queue a proposal, or refuse it at once if there are too many."""
         if len(self) >= PROPOSALS_MAX:
-            text = "too many requests are waiting for the log; try again"
+            text = "too many requests are waiting to be committed; try again"
             future.set_exception(Refusal("overloaded", text, 429, retry_after_s=1))
         else:
             self._queue.append(Queued(data, future, tick + LEADER_WAIT_TICKS, term))
@@ -99,7 +99,7 @@ class Proposals:
         if placed is None:
             return
         if placed.term != entry.term:
-            text = "another leader took over before this was committed; try again"
+            text = "another leader took over before the request was committed; try again"
             fail(placed.future, Refusal("not_committed", text, 503, retry_after_s=1))
         elif not placed.future.done():
             placed.future.set_result(result)
@@ -227,4 +227,4 @@ def fail(future: asyncio.Future[Any], error: Exception) -> None:
 
 
 def _outcome_unknown() -> Refusal:
-    return Refusal("outcome_unknown", "no majority confirmed it in time; repeat the request with the same key", 504)
+    return Refusal("outcome_unknown", "timed out waiting for a majority; retry with the same key", 504)

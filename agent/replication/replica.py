@@ -120,7 +120,7 @@ class Replica:
         """
         # An agent that joins has no snapshot yet.
         self.table = Table.load(durable.read_snapshot()) if durable.snapshot_meta().index else Table()
-        _check_level(self.table, "this agent's table")
+        _check_level(self.table, "this agent's cluster state")
         self.history = history
         self.election_s = election_s
         self._note_election_times()

@@ -74,7 +74,7 @@ class _Arriving:
         if self._finished:
             return None
         if self._checksum != self.head.checksum:
-            raise SnapshotMismatch(f"the snapshot of entry {self.head.meta.index} was read with another checksum")
+            raise SnapshotMismatch(f"checksum mismatch in the snapshot at entry {self.head.meta.index}")
         if self._error is not None:
             raise self._error
         self._finished = True

@@ -50,11 +50,11 @@ class Keys:
     def __post_init__(self) -> None:
         """Raise ValueError for no keys, too many, a duplicate or a key of another length."""
         if not 0 < len(self.keys) <= KEYS_MAX:
-            raise ValueError(f"a key file holds 1 to {KEYS_MAX} keys, not {len(self.keys)}")
+            raise ValueError(f"a key file must contain 1 to {KEYS_MAX} keys, not {len(self.keys)}")
         if any(len(key) != KEY_BYTES for key in self.keys):
-            raise ValueError(f"a key has {KEY_BYTES} bytes")
+            raise ValueError(f"a key must be {KEY_BYTES} bytes long")
         if len(set(self.keys)) != len(self.keys):
-            raise ValueError("a key is in the file twice")
+            raise ValueError("the file contains a duplicate key")
         if not 0 <= self.next < len(self.keys):
             raise ValueError("the key marked as next is not in the list")
 
@@ -184,7 +184,7 @@ def create(path: Path, keys: Keys) -> None:
             f"{path} already exists and may be a cluster's key; choose another name, or remove it yourself"
         ) from error
     except OSError as error:
-        raise KeyFileError(f"{path} cannot be created: {error.strerror or error}") from error
+        raise KeyFileError(f"cannot create {path}: {error.strerror or error}") from error
 
 
 def replace(path: Path, keys: Keys) -> None:
@@ -204,7 +204,7 @@ def replace(path: Path, keys: Keys) -> None:
             raise
         sync_directory(path.parent)
     except OSError as error:
-        raise KeyFileError(f"{path} cannot be written: {error.strerror or error}") from error
+        raise KeyFileError(f"cannot write {path}: {error.strerror or error}") from error
 
 
 def _read(path: Path) -> tuple[Keys, tuple[int, ...]]:

@@ -35,9 +35,9 @@ def read(path: Path, renew: str, missing: str) -> tuple[str, os.stat_result]:
     try:
         return read_private(path, _BYTES_MAX, "the keys", renew)
     except FileNotFoundError as error:
-        raise KeyFileMissing(f"{path}: there is no key file{missing}") from error
+        raise KeyFileMissing(f"key file {path} does not exist{missing}") from error
     except OSError as error:
-        raise KeyFileError(f"{path}: the key file cannot be read: {error.strerror or error}") from error
+        raise KeyFileError(f"cannot read key file {path}: {error.strerror or error}") from error
     except NotPrivate as error:
         raise KeyFileError(str(error)) from error
 
@@ -51,7 +51,7 @@ def keys_in(text: str, where: str) -> Iterator[tuple[str, bytes, bool]]:
         found = _LINE.fullmatch(line)
         if found is None:
             raise KeyFileError(
-                f"{where}:{number}: not a key: expected 64 hexadecimal digits on a line of its own, as "
+                f"{where}:{number}: invalid key: expected 64 hexadecimal digits on a line of its own, as "
                 "`prime cluster key new` writes them"
             )
         yield f"{where}:{number}", bytes.fromhex(found[1]), found[2] is not None

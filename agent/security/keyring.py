@@ -56,9 +56,9 @@ class Keyring:
         keys: 32 bytes each, the current one first. following: the index of the key that will become the first; 0: none.
         """
         if not keys:
-            raise KeyFileError("a keyring needs a key")
+            raise KeyFileError("a keyring needs at least one key")
         if any(len(key) != KEY_BYTES for key in keys):
-            raise KeyFileError(f"a key must have {KEY_BYTES} bytes")
+            raise KeyFileError(f"a key must be {KEY_BYTES} bytes long")
         self._ciphers = {_key_id(key): AESGCM(key) for key in keys}  # the current one first
         if len(self._ciphers) != len(keys):
             raise KeyFileError("two keys have the same id; if a key is in the file twice, remove one")
@@ -206,4 +206,4 @@ def create_key_file(path: Path, text: str) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_whole(path, f"{text.rstrip()}\n")
     except OSError as error:
-        raise KeyFileError(f"{path}: the key file cannot be created: {error.strerror or error}") from error
+        raise KeyFileError(f"cannot create key file {path}: {error.strerror or error}") from error

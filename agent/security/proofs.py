@@ -69,7 +69,7 @@ def check(proof: str, keys: Sequence[PyJWK], issuer: str, audience: str) -> dict
     algorithm = header.get("alg")
     key_id = header.get("kid")
     if algorithm not in ALGORITHMS.values():
-        raise ProofError(f"expected a signature with RS256 or ES256, got {shown(algorithm)}")
+        raise ProofError(f"expected an RS256 or ES256 signature, got {shown(algorithm)}")
     for key in keys:
         if key.algorithm_name != algorithm or key_id not in (None, key.key_id):
             continue
@@ -86,19 +86,19 @@ def check(proof: str, keys: Sequence[PyJWK], issuer: str, audience: str) -> dict
         except jwt.InvalidSignatureError:
             continue
         except jwt.ExpiredSignatureError:
-            raise ProofError("it has expired; get a new one, or check the provider's and agent's clocks") from None
+            raise ProofError("token expired; get a new one, or check the provider's and agent's clocks") from None
         except jwt.ImmatureSignatureError:
-            raise ProofError("it is not valid yet; check the provider's and agent's clocks") from None
+            raise ProofError("the token is not valid yet; check the provider's and agent's clocks") from None
         except jwt.InvalidIssuerError:
-            raise ProofError(f"expected the issuer {issuer!r}, got {shown(addressing(proof)[0])}") from None
+            raise ProofError(f"expected issuer {issuer!r}, got {shown(addressing(proof)[0])}") from None
         except jwt.InvalidAudienceError:
-            raise ProofError(f"expected the audience {audience!r}, got {shown(addressing(proof)[1])}") from None
+            raise ProofError(f"expected audience {audience!r}, got {shown(addressing(proof)[1])}") from None
         except (jwt.PyJWTError, TypeError, OverflowError) as error:  # PyJWT 2.10 lets the last two through
             raise ProofError(str(error)) from None
         if not claims["sub"]:
-            raise ProofError("its `sub` claim is empty")
+            raise ProofError("the `sub` claim is empty")
         return claims
-    raise UnknownKey(f"it is not signed with a known key of {issuer}; if the key is new, retry in a minute")
+    raise UnknownKey(f"the signing key is not a known key of {issuer}; if the key is new, retry in a minute")
 
 
 def _unchecked(proof: str) -> dict[str, Any]:
@@ -107,4 +107,4 @@ def _unchecked(proof: str) -> dict[str, Any]:
     try:
         return jwt.decode_complete(proof, options={"verify_signature": False})
     except (jwt.PyJWTError, ValueError, RecursionError):
-        raise ProofError("expected a JWT: three parts in base64url, separated by dots") from None
+        raise ProofError("expected a JWT: three base64url parts separated by dots") from None

@@ -155,12 +155,12 @@ class Provider:
         form = {"code": code.code, "redirect_uri": code.redirect, "code_verifier": code.verifier}
         tokens = await self._tokens(found, {**form, "grant_type": "authorization_code"}, client_id, secret)
         if not isinstance(tokens.get("id_token"), str):
-            raise ProviderError(f"{found.token_endpoint} sent no ID token; allow the scope `openid` for the client")
+            raise ProviderError(f"{found.token_endpoint} sent no ID token; allow the `openid` scope for the client")
         claims = await self.check(tokens["id_token"], client_id, PROBE_S)  # the code cannot be used again later
         if claims.get("nonce") != nonce_of(code.verifier):
-            raise ProofError("its nonce belongs to another sign-in")
+            raise ProofError("the nonce belongs to another sign-in")
         if claims.get("azp", client_id) != client_id:
-            raise ProofError(f"it was issued to the client {shown(claims['azp'])}, not to {client_id!r}")
+            raise ProofError(f"the token was issued to client {shown(claims['azp'])}, not to {client_id!r}")
         return claims, str(tokens.get("access_token", ""))
 
     async def _tokens(self, found: _Discovery, form: dict[str, str], client_id: str, secret: str) -> dict[str, Any]:
@@ -191,7 +191,7 @@ class Provider:
             return {}
         claims = await self._request(_endpoint(found, "userinfo_endpoint"), {"Authorization": f"Bearer {access_token}"})
         if claims.get("sub") != subject:
-            raise ProofError("the provider's user info is about another person")
+            raise ProofError("the provider's user info belongs to a different user")
         return claims
 
     async def check(self, proof: str, audience: str, refresh_s: float = REFRESH_S) -> dict[str, Any]:
@@ -215,7 +215,7 @@ class Provider:
         except msgspec.ValidationError as error:
             raise ProviderError(f"{url} is not a discovery document: {error}") from None
         if found.issuer != self._url:
-            raise ProviderError(f"its issuer is {shown(found.issuer)}; set `url` in the access file to exactly that")
+            raise ProviderError(f"the issuer is {shown(found.issuer)}; set `url` in the access file to that value")
         return found
 
     async def _read_keys(self) -> list[PyJWK]:
@@ -235,7 +235,7 @@ class Provider:
         try:
             document = msgspec.json.decode(body, type=dict[str, Any])
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            raise failure(f"{url}: expected a JSON object, got HTTP {status} without one") from None
+            raise failure(f"{url}: the response (HTTP {status}) is not a JSON object") from None
         if status == 200:
             return document
         said = shown(": ".join(str(document[key]) for key in ("error", "error_description") if key in document))
@@ -259,7 +259,7 @@ class Provider:
             async for piece in response.content.iter_any():
                 body += piece
                 if len(body) > RESPONSE_BYTES_MAX:
-                    raise ProviderError(f"{url}: expected at most {RESPONSE_BYTES_MAX} bytes")
+                    raise ProviderError(f"{url}: the response exceeds {RESPONSE_BYTES_MAX} bytes")
             return response.status, bytes(body)
 
 
@@ -281,5 +281,5 @@ def _endpoint(found: _Discovery, name: str) -> URL:
         url = URL()
     local = url.scheme == "http" and {url.host, URL(found.issuer).host} <= LOOPBACK
     if not (url.host and (url.scheme == "https" or local)):
-        raise ProviderError(f"expected an https URL as `{name}` of its discovery document, got {shown(text)}")
+        raise ProviderError(f"expected an https URL for `{name}` in the discovery document, got {shown(text)}")
     return url

@@ -19,7 +19,7 @@ def read(path: Path, flag: str) -> str:
     try:
         text, _status = read_private(path, _BYTES_MAX, "the token", "create a new token")
     except OSError as error:
-        raise ConfigError(f"{flag}: {path} cannot be read: {error.strerror or error}") from error
+        raise ConfigError(f"{flag}: cannot read {path}: {error.strerror or error}") from error
     except NotPrivate as error:
         raise ConfigError(f"{flag}: {error}") from error
     return check(text.strip(), f"{flag}: {path}")
@@ -29,7 +29,7 @@ def check(text: str, where: str) -> str:
     """Return the text if it is a valid token. where: for the message, which does not show it. Raises ConfigError."""
     if not TOKEN.fullmatch(text):
         raise ConfigError(
-            f"{where} has no token: expected one line of 32 to 256 letters, digits or '._~+/=-', as "
+            f"{where} contains no token: expected one line of 32 to 256 letters, digits or '._~+/=-', as "
             "`prime token new` and `prime token bootstrap` write it"
         )
     return text
@@ -42,4 +42,4 @@ def create(path: Path, token: str) -> None:
     except FileExistsError as error:
         raise ConfigError(f"{path} already exists; choose another name, or remove it yourself") from error
     except OSError as error:
-        raise ConfigError(f"{path} cannot be written: {error.strerror or error}") from error
+        raise ConfigError(f"cannot write {path}: {error.strerror or error}") from error

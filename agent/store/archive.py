@@ -157,7 +157,7 @@ class Archive(UrlStore):
             self._sync(f"{path}/{segment.name}")
             size = fs.info(f"{path}/{segment.name}")["size"]
             if size != segment.size:
-                raise OSError(f"{path}/{segment.name} has {size} bytes there and {segment.size} here")
+                raise OSError(f"{path}/{segment.name} is {size} bytes in the archive, but {segment.size} locally")
         data = msgspec.json.encode(manifest)
         if self._flat:
             fs.pipe_file(f"{path}/{MANIFEST}", data)
@@ -184,7 +184,7 @@ class Archive(UrlStore):
         return ArchivedLog(path, manifest)
 
     def _away(self, text: str) -> ArchiveAway:
-        return ArchiveAway(f"the archive {self.url}: {text}")
+        return ArchiveAway(f"log archive {self.url}: {text}")
 
     def _path(self, key: AttemptKey, generation: int) -> str:
         run, instance, number = key

@@ -57,7 +57,7 @@ def prepare(data_dir: Path, key_file: Path | None = None, *, run_as: str = "") -
             sync_directory(data_dir)
         _make_private(data_dir, {ATTEMPTS} if run_as or _is_passable(data_dir / ATTEMPTS) else set())
     except OSError as error:
-        raise ConfigError(f"{error.filename or data_dir}: cannot be prepared: {error.strerror or error}") from error
+        raise ConfigError(f"cannot prepare {error.filename or data_dir}: {error.strerror or error}") from error
 
 
 def check(data_dir: Path, key_file: Path | None = None) -> None:
@@ -104,19 +104,19 @@ def _refuse_other_owner(data_dir: Path) -> None:
         if not os.path.lexists(path) or (found := path.lstat()).st_uid == me or found.st_mode & _SHARED:
             continue
         raise ConfigError(
-            f"{path}: belongs to user {found.st_uid}, and this agent runs as user {me}. Nothing was changed. "
+            f"{path} belongs to user {found.st_uid}, but this agent runs as user {me}. Nothing was changed. "
             f"Run: chown -R {me} {data_dir}"
         )
 
 
 def _check_kinds(data_dir: Path) -> None:
     if data_dir.exists() and not data_dir.is_dir():
-        raise ConfigError(f"{data_dir}: is not a directory; choose another one with --data-dir")
+        raise ConfigError(f"{data_dir} is not a directory; choose another one with --data-dir")
     for names, is_right, kind in ((_DIRECTORIES, Path.is_dir, "directory"), (_FILES, Path.is_file, "file")):
         for name in names:
             path = data_dir / name
             if os.path.lexists(path) and not is_right(path):
-                raise ConfigError(f"{path}: is not a {kind}, but the agent needs a {kind} there; move it aside")
+                raise ConfigError(f"{path} must be a {kind}; move it aside")
 
 
 def _refuse_missing(data_dir: Path, key: Path) -> None:
@@ -143,7 +143,7 @@ def _refuse_without_identity(data_dir: Path) -> None:
     found = [name for name in (LOG, *DATABASES) if _has_content(data_dir / name)]
     if found:
         raise ConfigError(
-            f"{data_dir / IDENTITY}: is missing, but the directory has {', '.join(found)}; restore it from a copy "
+            f"{data_dir / IDENTITY} is missing, but the directory contains {', '.join(found)}; restore it from a copy "
             "of the data directory, or start with an empty one (leave keep/ in it)"
         )
 

@@ -276,4 +276,4 @@ class FinishedBlobs:
             if is_damage(error):
                 self.close()
                 self._delete()
-            raise BlobError(f"the index of referenced blobs: {error}; check the disk and its free space") from error
+            raise BlobError(f"blob reference index: {error}; check the disk and its free space") from error

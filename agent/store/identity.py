@@ -47,10 +47,10 @@ def load_identity(data_dir: Path) -> Identity:
             return _identity(json.loads(path.read_text()))
         except (ValueError, TypeError, OSError) as error:
             raise ConfigError(
-                f"{path}: is not an agent's identity ({error}); restore it from a copy of the data directory"
+                f"{path} is not a valid identity file ({error}); restore it from a copy of the data directory"
             ) from error
     if any(data_dir.glob("log/*.wal")):
-        raise ConfigError(f"{path}: is missing, but a log exists; restore it from a copy of the data directory")
+        raise ConfigError(f"{path} is missing, but a Raft log exists; restore it from a copy of the data directory")
     host = re.sub(r"[^a-z0-9-]", "-", socket.gethostname().lower()).strip("-")[:30] or "agent"
     identity = Identity(f"{host}-{ids.spelled(secrets.randbits(ids.BITS))[:6]}", secrets.randbelow(NODE_MAX) + 1)
     write_whole(path, _encoded(identity))
@@ -69,7 +69,7 @@ def _encoded(identity: Identity) -> str:
 def _identity(found: Any) -> Identity:
     identity = msgspec.convert(found, Identity)
     if not identity.agent or not 0 < identity.node <= NODE_MAX or bool(identity.cluster) != (identity.generation > 0):
-        raise ValueError("expected a string for agent, a positive number for node, and a generation with a cluster")
+        raise ValueError("`agent` must be a string, `node` must be positive, and `cluster` requires `generation`")
     return identity
 
 

@@ -38,9 +38,7 @@ def run_of(row: history.HistoryRow) -> Run:
     """Return the run in a history row. Raises HistoryError for a record of a later version."""
     run = unpack_run(row.record)
     if run is None:
-        raise HistoryError(
-            f"run {row.run_id}: its record cannot be read by this version; start the version that wrote it"
-        )
+        raise HistoryError(f"this version cannot read the record of run {row.run_id}; use the version that wrote it")
     return run
 
 

@@ -58,5 +58,5 @@ def _encode(data: bytes) -> str:
 def _decode(text: str) -> bytes:
     data = base64.urlsafe_b64decode(f"{text}==")
     if _encode(data) != text:
-        raise ValueError("not in the form of a capability")
+        raise ValueError("malformed capability")
     return data

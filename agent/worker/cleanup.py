@@ -112,7 +112,7 @@ class AttemptCleaner:
     async def _is_removed_by_engine(self, kind: str, name: str, directory: Path) -> bool:
         """Remove the files that a container has written as another user. After False the next start tries it again."""
         executor: object = self.executors.get(kind)
-        why = "the agent's user may not delete them"
+        why = "the agent's user lacks permission to delete the files"
         try:
             if isinstance(executor, Privileged):
                 await executor.drop_folder(directory)

@@ -41,8 +41,8 @@ log = logging.getLogger(__name__)
 
 _VALUE: Final = ""  # the only target of a job without tables
 _NO_REPORT: Final = (
-    "its task did not report its data; update the project's copy of the plugin, "
-    "or give a pod more room with metadata.kubernetes.large_outputs"
+    "the task did not report its data; update the project's copy of the plugin, "
+    "or, for a pod, set metadata.kubernetes.large_outputs"
 )
 
 
@@ -115,7 +115,7 @@ class DataHashes:
         if run.batch:
             raise _NotCompared("a batch always counts as changed")
         if note.facts.get(OUTPUTS_FACT) == DROPPED:
-            raise _NotCompared("some of its outputs were dropped")
+            raise _NotCompared("some of the task's outputs were dropped")
         ended = _Ended(
             bundle=bundle,
             tick_ms=run.scheduled_at_ms,
@@ -182,7 +182,7 @@ def _targets(bundle: Bundle, tick_ms: int) -> dict[str, str]:
     writers = [task for task in tasks_of(bundle.job).values() if bundle.plugins[task.name].destination_urn_template]
     for task in writers:
         if not runs_sql(bundle, task):
-            raise _NotCompared(f"the plugin {task.name} writes a table, which is not in the job's `writes`")
+            raise _NotCompared(f"the {task.name} plugin writes a table that is not in the job's `writes`")
     return {} if writers else {_VALUE: _VALUE}
 
 
@@ -194,7 +194,7 @@ def _report_of(ended: _Ended) -> _Report:
         return _Report()
     header = header_of(ended.outputs)
     if header is not None and header.gone:
-        raise _NotCompared("its return value is no longer available")
+        raise _NotCompared("the return value is no longer available")
     if kind is Kind.FUNCTION:
         return _own_report(ended)
 
@@ -204,7 +204,7 @@ def _report_of(ended: _Ended) -> _Report:
         own = _own_report(ended)
         return replace(own, hash=own.hash + outputs_hash)
     if header is not None:
-        raise _NotCompared("its task is not a function, but wrote a return value file")
+        raise _NotCompared("the task is not a function, but wrote a return value file")
     has_value = outputs not in ({}, {RETURN_KEY: None})
     return _Report(outputs_hash, _tables_in(outputs), has_value)
 

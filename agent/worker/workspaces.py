@@ -151,7 +151,7 @@ class Workspaces:
         """Delete a discarded workspace. An engine deletes what its containers have written as other users."""
         if await asyncio.to_thread(self.disk.remove, name):
             return True
-        why = "it contains files owned by another user"
+        why = "the workspace contains files owned by another user"
         folders = [self.disk.files(name)]
         if await asyncio.to_thread((volumes := volumes_beside(folders[0])).exists):
             folders.append(volumes)

@@ -147,7 +147,7 @@ class Bootstrap:
             return
         until_ms = _now_ms() + (1000 * WATCH_S if has_name(address) else 0)
         while (other := await self._other_at(address)) is not None:
-            text = f"--advertise {address}: agent {other} uses this address; give each agent its own address"
+            text = f"--advertise {address}: agent {other} already uses this address; give each agent its own address"
             if _now_ms() >= until_ms:
                 raise ConfigError(text)
             log.warning(text)

@@ -51,7 +51,7 @@ class PromiseFile:
             return cls(slots, _decode(slots.value))
         except msgspec.DecodeError as error:
             slots.close()
-            raise LogDamaged(path, 0, f"it is not a valid bootstrap record: {error}") from error
+            raise LogDamaged(path, 0, f"invalid bootstrap record: {error}") from error
 
     @property
     def record(self) -> Record:

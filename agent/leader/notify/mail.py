@@ -211,7 +211,7 @@ def _failure(error: Exception) -> DeliveryResult:
         return _refusal(error.code, error.message, type(error).__name__)
     cause = error.__cause__ if isinstance(error.__cause__, OSError) else error
     if isinstance(cause, ReservedAddress):
-        return DeliveryResult(f"the address is not allowed: {cause}", final=True)
+        return DeliveryResult(f"the mail server address is not allowed: {cause}", final=True)
     if isinstance(error, TimeoutError):
         return DeliveryResult(f"the mail server did not accept the email within {TIMEOUT_S:g} s")
     if isinstance(cause, ssl.SSLError):

@@ -214,6 +214,6 @@ class SlackClient:
             error = f"Slack's {method}: the response is not from the Slack API; check the agents' slack-url and proxy"
             raise _Failure(error, final=False) from None
         code = status.error if _CODE.fullmatch(status.error) else "an unknown error"
-        remedy = f"give the Slack app the scope {SCOPES[method]}" if code == "missing_scope" else REMEDIES.get(code)
+        remedy = f"give the Slack app the {SCOPES[method]} scope" if code == "missing_scope" else REMEDIES.get(code)
         error = f"Slack's {method}: {code}" + (f"; {remedy}" if remedy else "")
         raise _Failure(error, final=code not in TRANSIENT, wait_ms=result.wait_ms)

@@ -197,7 +197,7 @@ def _of_image(request: Request) -> Path | None:
     if _is_ready(folder := Path(built, "environments", request.key)):
         return folder
     if request.install:
-        warn(f"the image lacks the current packages of {request.source}, so they are installed now; rebuild the image")
+        warn(f"the image's packages do not match {request.source}, so they are being installed; rebuild the image")
     return None
 
 
@@ -350,7 +350,7 @@ def _prune(cache: Path, limit_bytes: int) -> None:
             del files[part]
             used_bytes = _total(files.values())
         except OSError as error:
-            warn(f"{part} cannot be removed from the cache: {error}")
+            warn(f"cannot remove {part} from the cache: {error}")
         finally:
             os.close(descriptor)
 

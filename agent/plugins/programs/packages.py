@@ -98,12 +98,12 @@ def unused(settings: Mapping[str, str], request: Request, script: Path | None) -
     """Yield a warning for each declaration or setting that the job has, and that a request does not follow."""
     folder = _folder_of(request, script)
     if settings.get("PACKAGES", "").strip() and request.source != TASK:
-        yield f"the config PACKAGES is ignored, because {request.source} declares the packages"
+        yield f"PACKAGES is ignored, because {request.source} declares the packages"
     runs_code = script is not None or settings.get("FILE", "").startswith("-m")
     if runs_code and not request.install:
         files = (place / name for place in (folder, Path()) for name in ("requirements.txt", "pyproject.toml"))
         if file := next(filter(Path.is_file, files), None):
-            yield f"no packages are installed; set the config REQUIREMENTS to {file} to install its packages"
+            yield f"no packages are installed; set REQUIREMENTS to {file} to install its packages"
     if request.source.endswith("pyproject.toml") and not re.search(_DECLARES, _text(Path(request.source))):
         yield (
             f"no packages are installed, because {request.source} has no [project] table; "
@@ -118,7 +118,7 @@ def unused_version(request: Request, script: Path | None, environment: Path) -> 
     file = next(filter(Path.is_file, files), None)
     version = re.search(r"(?m)^[^#\n]*?(\d\.\d+)", _text(file)) if file else None
     if version and not any(environment.glob(f"lib/*{version[1]}*")):
-        yield f'{file} is ignored; to run with Python {version[1]}, set the config PYTHON: "{version[1]}"'
+        yield f'{file} is ignored; to run with Python {version[1]}, set PYTHON: "{version[1]}"'
 
 
 def _folder_of(request: Request, script: Path | None) -> Path:

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 IGNORED: Final = {
-    "UV_PYTHON": "set the config PYTHON instead",
-    "UV_ENV_FILE": "put its variables into the config",
+    "UV_PYTHON": "set PYTHON in the task's config instead",
+    "UV_ENV_FILE": "move the variables to the task's config",
 }
 """Variables that change what `uv run` does and have no effect on a task, each with the remedy."""
 _WITHOUT_EFFECT: Final = re.compile(

@@ -84,7 +84,7 @@ def open_file(path: Path) -> tuple[sqlite3.Connection, sqlite3.Connection]:
         if isinstance(error, HistoryError):
             raise
         raise HistoryError(
-            f"history {path} cannot be opened: {error}; check that it is a prime history file, and check the disk"
+            f"cannot open history {path}: {error}; check that it is a prime history file, and check the disk"
         ) from error
     return writer, reader
 
@@ -133,7 +133,7 @@ def _migrate(path: Path, sql: sqlite3.Connection) -> None:
     (version,) = sql.execute("PRAGMA user_version").fetchone()
     if version > len(_MIGRATIONS):
         raise HistoryError(
-            f"history {path} has version {version}, this release supports {len(_MIGRATIONS)}: "
+            f"history {path} has version {version}, but this release supports {len(_MIGRATIONS)}; "
             "start the newer release that wrote it"
         )
     for number in range(version, len(_MIGRATIONS)):

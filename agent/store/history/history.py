@@ -280,12 +280,12 @@ class History(SummaryReader):
         covered = history_gaps.covered(self._gaps, self.covered_index)
         if covered < snapshot_index and snapshot_index > 1:
             raise HistoryError(
-                f"{self._path}: has finished runs up to {covered}, and the log begins after {snapshot_index}: "
-                "records of runs are missing; restore the whole data directory from one copy"
+                f"{self._path} contains runs up to {covered}, but the log begins after {snapshot_index}: "
+                "run records are missing; restore the whole data directory from one copy"
             )
         if last > last_index:
             raise HistoryError(
-                f"{self._path}: has runs up to {last}, and the log ends at {last_index}: the files do not match; "
+                f"{self._path} contains runs up to {last}, but the log ends at {last_index}: the files do not match; "
                 "restore the whole data directory from one copy"
             )
 

@@ -84,7 +84,7 @@ class Fencing:
             is_same_log = False
             is_same_cluster = writer.generation > 1  # presumably an earlier restore wrote that run
             if not is_same_cluster and fence.generation != _UNCLAIMED:
-                raise MirrorError(f"it contains the runs of another cluster; {_TAKE_OVER}")
+                raise MirrorError(f"the mirror contains another cluster's runs; {_TAKE_OVER}")
         elif owner is None or is_same_log:
             self._check_term(fence)
 
@@ -103,7 +103,7 @@ class Fencing:
         """Return the fence, and the owner if one is recorded."""
         fence = tables.Fence.select().first(self._database)
         if fence is None:
-            raise MirrorError("it has no row in prime_fence; restore it, or drop all prime_ tables to start over")
+            raise MirrorError("prime_fence is empty; restore its row, or drop all prime_ tables to start over")
         if not self._records_owner:
             return fence, None
         row = tables.FenceOwner.select().first(self._database)
@@ -120,16 +120,16 @@ class Fencing:
             return
         own = self._writer.owner
         if owner.cluster != own.cluster:
-            raise MirrorError(f"it belongs to cluster {owner.cluster}, and this is cluster {own.cluster}; {_TAKE_OVER}")
+            raise MirrorError(f"the mirror belongs to cluster {owner.cluster}, not {own.cluster}; {_TAKE_OVER}")
         if owner.generation_ms > own.generation_ms:
-            raise MirrorError(f"it belongs to a later restore of cluster {own.cluster}; {_TAKE_OVER}")
+            raise MirrorError(f"the mirror belongs to a later restore of cluster {own.cluster}; {_TAKE_OVER}")
 
     def _check_term(self, fence: tables.Fence) -> None:
         writer = self._writer
         if (fence.generation, fence.term) <= (writer.generation, writer.term):
             return
         raise FencedOut(
-            f"it was written by generation {fence.generation}, term {fence.term}; this agent has generation "
+            f"the mirror was written by generation {fence.generation}, term {fence.term}; this agent has generation "
             f"{writer.generation}, term {writer.term}. If that was another cluster, {_TAKE_OVER}"
         )
 

@@ -116,11 +116,11 @@ def open_database(url: str) -> Database:
         parts = urlsplit(url)
     except ValueError as error:
         # The error may repeat the password.
-        raise MirrorError(f"the database URL cannot be read: {_URLS}; {_ENCODE}") from error
+        raise MirrorError(f"cannot parse the database URL; {_URLS}; {_ENCODE}") from error
     if parts.scheme == "sqlite":
         path = parts.path[1:]
         if parts.netloc or not path or path == ":memory:":
-            raise MirrorError(f"database {_redacted(url)}: a SQLite database is a file: {_URLS}")
+            raise MirrorError(f"database {_redacted(url)}: a SQLite URL must name a file; {_URLS}")
         return _Sqlite(path, pragmas={"journal_mode": "wal", "synchronous": "full"}, timeout=_BUSY_S)
     if parts.scheme in ("postgres", "postgresql"):
         if find_spec("psycopg") is None:
@@ -131,10 +131,10 @@ def open_database(url: str) -> Database:
         kind = PostgresqlDatabase if "options" in given else _Postgresql  # they have the operator's own limits
         # The default is the database's encoding, and with SQL_ASCII psycopg returns bytes for all text.
         return kind(dsn, prefer_psycopg3=True, prepare_threshold=None, client_encoding="utf8", **limits)
-    raise MirrorError(f"database {_redacted(url)}: the mirror writes to SQLite and PostgreSQL only: {_URLS}")
+    raise MirrorError(f"database {_redacted(url)}: the mirror supports only SQLite and PostgreSQL; {_URLS}")
 
 
-_URLS = "give sqlite:////absolute/path, sqlite:///relative/path or postgresql://user:password@host:5432/name"
+_URLS = "use sqlite:////absolute/path, sqlite:///relative/path or postgresql://user:password@host:5432/name"
 
 
 _ENCODE = "percent-encode special characters in the username and password"
@@ -289,7 +289,7 @@ class Mirror:
             found = self._version() or 0
         if found > len(tables.MIGRATIONS):
             raise MirrorError(
-                f"database {self.name} has schema {found}, this release supports {len(tables.MIGRATIONS)}: "
+                f"database {self.name} has schema {found}, but this release supports {len(tables.MIGRATIONS)}; "
                 "upgrade this agent"
             )
         number = "INTEGER PRIMARY KEY" if self._is_sqlite else "BIGSERIAL PRIMARY KEY"
@@ -400,7 +400,7 @@ class Mirror:
             return self._decode(run)
         except Exception as error:
             raise MirrorError(
-                f"database {self.name}: the record of run {run.run_id} at {run.position} does not decode ({error!r}): "
+                f"database {self.name}: cannot decode the record of run {run.run_id} at {run.position} ({error!r}): "
                 "the mirror continues when it can be decoded"
             ) from error
 

@@ -199,7 +199,7 @@ def _writer(path: Path, form: Format) -> sqlite3.Connection:
         (number,) = sql.execute("PRAGMA user_version").fetchone()
         if number > form.number:
             text = (
-                f"it has format {number}, and this release reads up to {form.number}; start the release that wrote it"
+                f"unsupported file format {number} (the newest known is {form.number}); use the release that wrote it"
             )
             raise OSError(errno.ENOTSUP, text, str(path))  # noqa: TRY301 - the handler closes the connection
         if not number:

@@ -46,7 +46,7 @@ def _events(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dic
     extras = {one["dest_asset_key"]["uri"]: one["extra"] for one in reported if "source_alias_name" not in one}
     for uri in (uri for uri, extra in extras.items() if extra and uri not in attempt.task["outlets"]):
         found = ", ".join(attempt.task["outlets"])
-        warn(f"warning: dropped the extra of {uri}, because `prime job apply` found only the outlets {found}")
+        warn(f"warning: dropped the `extra` of {uri}, because `prime job apply` found only the outlets {found}")
     defined = {one["uri"]: one for one in attempt.task["assets"]}  # Airflow 2 has only the URI
     source = [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index]
     events: list[dict[str, Any]] = []
@@ -89,7 +89,7 @@ def publish(attempt: Attempt, update: Update) -> None:
         consumer = attempt.dag["consumers"][dag_id]
         is_due = not (attempt.task["aliases"] and _assets_of([update]).isdisjoint(consumer["assets"]))
         if is_due and attempt.runs.is_paused(dag_id):
-            say(f"the DAG {dag_id} is paused, so it ignores this update of its assets")
+            say(f"DAG {dag_id} is paused, so it ignores this asset update")
             is_due = False
         if consumer["producers"]:
             counts[dag_id] = is_due
@@ -199,14 +199,14 @@ def _start_sets(attempt: Attempt, dag_id: str, after_ms: int, before_ms: int) ->
         if first := next(source, None):
             firsts += (first, *(source if first[1].get("varies") else ()))
     if not holds(consumer["condition"], updated := _assets_of(update for _, update in firsts)):
-        say(f"the DAG {dag_id} is still waiting for updates to {', '.join(sorted({*consumer['assets']} - updated))}")
+        say(f"DAG {dag_id} is still waiting for updates to {', '.join(sorted({*consumer['assets']} - updated))}")
         return None
     pending = [*chain(firsts, *sources)]
     for until_ms, updates in complete_sets(consumer["condition"], pending):
         name = f"set_after_{after_ms or min(at_ms for at_ms, _ in pending) - 1}"  # a key can outlast the last run
         if not _start(attempt, dag_id, updates, name, "its assets have been updated", until_ms=until_ms):
             return after_ms
-        say(f"the DAG {dag_id} has a run for the updates of {', '.join(sorted(_assets_of(updates)))}")
+        say(f"DAG {dag_id} has a run for the updates to {', '.join(sorted(_assets_of(updates)))}")
         after_ms = until_ms
     return None
 

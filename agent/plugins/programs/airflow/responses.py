@@ -112,7 +112,7 @@ class Responder:
     def ended(self, message: Message) -> None:
         self.state = message.get("state") or "success"
         if message.get("retry_delay_seconds") is not None:  # a custom policy's delay is only known at run time
-            warn("warning: the delay that retry_policy chose has no effect; retries wait for the task's retry_delay")
+            warn("warning: the delay from retry_policy is ignored; retries use the task's retry_delay")
         if self.state == "success":
             with suppress(Failure), self._required():  # the process ends anyway
                 self.events = assets.events_of(self._attempt, message.get("outlet_events") or ())
@@ -522,7 +522,7 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "GetPreviousTI": Responder.previous_instance,
     "GetTaskBreadcrumbs": Responder.breadcrumbs,
     "GetAssetsByAlias": lambda _self, _message: {"type": "AssetsByAliasResult", "assets": []},  # an alias has no events
-    "UpdateDagRunNote": lambda _self, message: say(f"note on the run, kept only in this log: {message.get('note')}"),
+    "UpdateDagRunNote": lambda _self, message: say(f"run note (recorded only in this log): {message.get('note')}"),
     "GetDRCount": Responder.count_runs,
     "GetTICount": Responder.count_instances,
     "GetTaskStates": Responder.instance_states,

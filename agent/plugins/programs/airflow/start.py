@@ -103,7 +103,7 @@ def without_airflow(attempt: Attempt) -> int | None:
         previous = runs.before(attempt.dag["dag_id"], runs.own.logical_date, scheduled=attempt.dag["catchup"])
         if previous is not None and (awaited := rules.blocks(previous, attempt.dag["tasks"], attempt.task_id)):
             why = "depends_on_past" if awaited == attempt.task_id else "wait_for_downstream"
-            say(f"waiting for {awaited} in the run {previous.id} to succeed ({why})")
+            say(f"waiting for {awaited} in run {previous.id} to succeed ({why})")
             if previous.state == "queued":
                 say("that run is queued; if it waits for max_active_runs, cancel this run and retry it later")
             return attempt.wait(attempt.next_look())

@@ -57,7 +57,7 @@ def why_incomplete(project: ParsedProject, node_id: str) -> str:
         if project.reads_flag(one):
             return f"{project.nodes[one].name} reads flags.FULL_REFRESH, so a batch can miss rows in its period"
     if _OWN_FILTER.search(project.nodes[node_id].raw_code):
-        return "it calls is_incremental(), so a batch can miss rows in its period"
+        return "the model calls is_incremental(), so a batch can miss rows in its period"
     return ""
 
 
@@ -114,7 +114,7 @@ class Replacement:
         in_period = f"{column} >= '{start}' and {column} < '{end}'"  # as dbt filters the parents
         if obstacle := self._obstacles.get(model["unique_id"]) or _obstacle(adapter, context, relations, in_period):
             self._unsafe.add(model["unique_id"])
-            warn(f"warning: {REPLACE_KEY} cannot replace the batches of {model['name']}: {obstacle}; removed rows stay")
+            warn(f"warning: {REPLACE_KEY} cannot replace the batches of {model['name']}: {obstacle}; stale rows remain")
             return ""
         say(f"replacing the rows of {model['name']} from {start:%Y-%m-%d %H:%M} until {end:%Y-%m-%d %H:%M}")
         return f"delete from {relations['target_relation']} where {in_period};\n"  # noqa: S608  the project's own SQL
@@ -132,12 +132,12 @@ def _obstacle(adapter: Any, context: _Values, relations: _Values, in_period: str
     types = {one.name.lower(): one.dtype for one in relations["dest_columns"]}
     column_type = types.get(column.strip('"').lower())
     if column_type is None:
-        return f"its event_time {column} is not one of its columns"
+        return f"the event_time column {column} does not exist"
     if not column_type.startswith(("date", "timestamp")):
-        return f"its event_time {column} has the type {column_type}"
+        return f"the event_time column {column} has type {column_type}"
     start, end = _period(model)
     if column_type == "date" and end - start < _DAY:
-        return f"its event_time {column} is a date, but a batch covers only part of a day"
+        return f"the event_time column {column} is a date, but a batch covers only part of a day"
     is_filtered = f"{start:%Y-%m-%d}" in model["compiled_code"]
     if not is_filtered:  # no parent has an `event_time`, so each batch has all rows
         return ""

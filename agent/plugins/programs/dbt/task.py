@@ -198,11 +198,11 @@ class Attempt:
         paths = [path for path, state in found if before.get(path) != state and path not in named]
         for path in sorted(paths)[:_FILES_NAMED_MAX]:
             warn(
-                f"warning: dbt wrote {path.relative_to(copy)}, which is deleted with the attempt's folder; "
+                f"warning: dbt wrote {path.relative_to(copy)}, which will be deleted with the attempt's folder; "
                 "give it an absolute path or a URL to keep it"
             )
         if len(paths) > _FILES_NAMED_MAX:
-            warn(f"warning: {len(paths) - _FILES_NAMED_MAX} more files are deleted in the same way")
+            warn(f"warning: {len(paths) - _FILES_NAMED_MAX} more files will also be deleted")
 
     def _on_event(self, event: Any) -> None:
         if event.info.name == "NoNodesForSelectionCriteria":
@@ -292,7 +292,7 @@ class Attempt:
                 self._databases.add(path)
                 if ":" not in path and self._vanishes(path):
                     warn(
-                        f"warning: the database {path} is deleted with the attempt's folder; "
+                        f"warning: database {path} will be deleted with the attempt's folder; "
                         "give it an absolute path in profiles.yml to keep it"
                     )
             return when_unlocked(lambda: original(database, *arguments, **named), path, self._stop)

@@ -63,7 +63,7 @@ class WrittenFiles:
     def warn_of_all(self) -> None:
         """Name each written file."""
         for path in self._written():
-            warn(f"warning: {path} is deleted with the attempt's folder; to keep it, {_CURE}")
+            warn(f"warning: {path} will be deleted with the attempt's folder; to keep it, {_CURE}")
 
     def _written(self) -> list[str]:
         changed = (path for path, state in self._walk("", self._before) if self._before.get(path) != state)

@@ -85,7 +85,7 @@ def read_checks(url: Url) -> list[Statement]:
     for name in (str(Path(folder, file)) for file in files):
         found = sql_transaction.for_one_transaction(read(_read(name), name, url.dialect))
         if not found:
-            warn(f"warning: {name} has no query, so it checks nothing")
+            warn(f"warning: {name} contains no query, so it checks nothing")
         checks += found
     return checks
 

@@ -36,10 +36,10 @@ def outputs_with_table(database: Database, rows: int) -> dict[str, object]:
         elif _NAME.fullmatch(table):
             columns = _columns(database, table)
     except Exception as error:  # each driver has its own, and its text could show the URL
-        say(f"the columns of {table} are not reported: {type(error).__name__}")
+        say(f"cannot report the columns of {table}: {type(error).__name__}")
     outputs = {"rows": rows, "tables": {name: {"rows": rows, "columns": columns}}}
     if len(encode_outputs(outputs)) > int(os.environ.get(VALUE_ROOM) or OUTPUTS_BYTES_MAX):
-        say(f"the columns of {table} are not reported: they need metadata.kubernetes.large_outputs")
+        say(f"cannot report the columns of {table}: set metadata.kubernetes.large_outputs")
         columns.clear()
     return outputs
 
