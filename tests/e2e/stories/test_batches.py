@@ -93,7 +93,8 @@ class Shop:
         """Return what a job has noted since the last call."""
         file = self.folder / job
         lines = file.read_text().splitlines() if file.exists() else []
-        file.unlink(missing_ok=True)
+        if lines:  # otherwise a job may have opened the file for its first note
+            file.unlink()
         return sorted(lines)
 
     def work(self, line, code=0):
@@ -163,7 +164,7 @@ def test_a_cancelled_batch_resumes_within_the_size_of_the_new_definition(three, 
     (tmp_path / "slow").touch()
     backfill = shop.read(f"backfill {THREE_DAYS} --yes")["repair"]["id"]
     until(lambda: shop.notes("orders"), "the batch starts")
-    oldest = shop.runs()[0]["id"]
+    oldest = until(shop.runs, "this agent has the runs")[0]["id"]
     for reading in (f"run show {oldest}", f"run explain {oldest}", f"backfill show {backfill}", "days"):
         shop.command(reading)
     shop.command(f"run mark {oldest} success", code=4)
