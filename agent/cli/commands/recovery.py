@@ -125,7 +125,7 @@ def _contents_of(file: Path | StoredFile) -> Contents:
 
 
 def _print_snapshot(summary: dict[str, Any], lacking: Sequence[str]) -> None:
-    click.echo(f"{summary['snapshot']}: intact; {_summary_text(summary)}")
+    click.echo(f"{summary['snapshot']}: sound; {_summary_text(summary)}")
     click.echo(f"saved {summary['saved_at']} by {summary['agent']}, version {summary['version']}")
     click.echo(f"agents: {listed(summary['agents']) or 'none'}; projects: {listed(summary['projects']) or 'none'}")
     _print_keys(summary)

@@ -54,7 +54,7 @@ def _show_verdict(verdict: dict[str, Any], report: Report) -> None:
         files = report.files
         records = sum(segment.last_index - segment.first_index + 1 for segment in files.segments)
         snapshots = count(len(files.snapshots), "snapshot")
-        click.echo(f"{files.directory}: intact; {count(records, 'record')}, {snapshots}")
+        click.echo(f"{files.directory}: sound; {count(records, 'record')}, {snapshots}")
     _show_torn(report)
 
 
