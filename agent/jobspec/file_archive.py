@@ -81,7 +81,7 @@ class Listing:
             while (path := path.rpartition("/")[0]) and path not in folders:
                 folders.add(path)
             if len(folders) > FILES_MAX:
-                raise ArchiveTooLarge(f"it has more than {FILES_MAX} folders; {LEAVE_OUT}")
+                raise ArchiveTooLarge(f"the entry contains more than {FILES_MAX} folders; {LEAVE_OUT}")
         if both := folders & files.keys():
             raise ArchiveError(f"{shorten(min(both))} is both a file and a folder")
         tops = frozenset(path.partition("/")[0] for path in files)
@@ -205,13 +205,13 @@ class Unpacker:
         for member in self.listing.files.values():
             self.skip(member)
         if self._output or self._inflate() or self._stream.unused_data or next(self._pieces, b""):
-            raise ArchiveError("it has more bytes than its listing states")
+            raise ArchiveError("the content is longer than the file list declares")
         return self.listing
 
     def _next_piece(self) -> bytes:
         piece = self._inflate()
         if not piece:
-            raise ArchiveError("it has fewer bytes than its listing states")
+            raise ArchiveError("the content is shorter than the file list declares")
         return piece
 
     def _inflate(self) -> bytes:
@@ -220,13 +220,13 @@ class Unpacker:
             try:
                 piece = self._stream.decompress(self._input, PIECE_BYTES)
             except zlib.error as error:
-                raise ArchiveError(f"it cannot be decompressed: {error}") from error
+                raise ArchiveError(f"decompression failed: {error}") from error
             self._input = self._stream.unconsumed_tail
             if piece or self._stream.eof:
                 return piece
             self._input = next(self._pieces, b"")
             if not self._input:
-                raise ArchiveError("it is cut off")
+                raise ArchiveError("the data is truncated")
         return b""
 
 

@@ -84,7 +84,7 @@ def _on_clock(interval: Interval, zone: ZoneInfo) -> Interval:
     try:
         return Interval(window.on_clock(interval.start, zone), window.on_clock(interval.end, zone))
     except OverflowError as error:
-        raise ValueError("the window must be in the years 1 to 9999 on the clock of its location") from error
+        raise ValueError("the window must fall within the years 1 to 9999 in its time zone") from error
 
 
 def _has_zone_of_schedule(bundle: Bundle) -> bool:

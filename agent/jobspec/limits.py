@@ -68,9 +68,9 @@ def asset_problems(paths: Collection[str], noun: str = "asset") -> Iterator[str]
 def _path_problem(path: str) -> str | None:
     parts = _parts(path)
     if leaves_folder(path):
-        return "leaves its folder; use a relative path without '..'"
+        return "points outside its folder; use a relative path without '..'"
     if parts[0] in RESERVED:
-        return f"has the name of a file that every attempt finds ({', '.join(RESERVED)}); rename it"
+        return f"uses a reserved file name ({', '.join(RESERVED)}); rename it"
     return name_problem(path)
 
 
@@ -82,7 +82,7 @@ def name_problem(path: str) -> str | None:
         return f"has a path of {len(path.encode())} bytes; the limit is {PATH_BYTES_MAX}"
     longest = max(map(len, path.encode().split(b"/")))
     if longest > NAME_BYTES_MAX:
-        return f"has a name of {longest} bytes; the limit between two slashes is {NAME_BYTES_MAX}"
+        return f"has a name of {longest} bytes; the limit per path component is {NAME_BYTES_MAX}"
     return None
 
 
@@ -94,7 +94,7 @@ def size_problems(sizes: Mapping[str, int]) -> Iterator[str]:
     """Yield a message for each asset, and for all together, that is too large to be applied. sizes: {path: bytes}."""
     for path, size in sizes.items():
         if size > ASSET_BYTES_MAX:
-            yield f"the asset {path} has {size} bytes; {ASSET_BYTES_MAX >> 20} MiB at most"
+            yield f"asset {path} is {size} bytes, above the limit of {ASSET_BYTES_MAX >> 20} MiB"
     total = sum(sizes.values())
     if total > JOB_ASSETS_BYTES_MAX:
-        yield f"its assets have {total} bytes; {JOB_ASSETS_BYTES_MAX >> 20} MiB a job at most"
+        yield f"the job's assets total {total} bytes, above the limit of {JOB_ASSETS_BYTES_MAX >> 20} MiB"

@@ -41,5 +41,5 @@ def size_bytes(text: str) -> int | None:
     digits = size.rstrip("kKMGTPEi")
     unit = size[len(digits) :]
     if unit not in _UNITS:
-        raise ValueError(f"{text!r} is not an amount of bytes; write one such as 512Mi or 2G")
+        raise ValueError(f"{text!r} is not a valid size; use a value such as 512Mi or 2G")
     return int(float(digits) * _UNITS[unit])

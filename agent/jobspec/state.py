@@ -75,4 +75,4 @@ def for_templates(job: JobSpec, outputs: Mapping[str, TaskOutputs] | None) -> di
 
 def why_not_repeated(job: str) -> str:
     """Return why backfills, replays and repairs repeat no work of a job with state."""
-    return f"its state decides what a run processes; to go back, use `prime job state {job} --set JSON --reason TEXT`"
+    return f"the job's state decides what runs process; to rewind, use `prime job state {job} --set JSON --reason TEXT`"

@@ -205,7 +205,7 @@ def is_null(node: Node) -> bool:
 def kind_of(node: Node) -> str:
     """Return a description of a node, for a message."""
     if isinstance(node, Scalar):
-        return "an empty value" if is_null(node) else f"the text {shorten(node.text)}"
+        return "an empty value" if is_null(node) else f"the string {shorten(node.text)}"
     return "a list" if isinstance(node, Sequence) else "a mapping"
 
 
@@ -220,7 +220,7 @@ def compose(text: str, file: str, problems: Problems) -> Node | None:
         problems: new problems are added here.
     """
     if len(text) > TEXT_MAX:
-        problems.add(Position(file, 1, 1), "", f"the text has {len(text)} characters; at most {TEXT_MAX} are read")
+        problems.add(Position(file, 1, 1), "", f"the file is {len(text)} characters long; the limit is {TEXT_MAX}")
         return None
     if bad := _NOT_PRINTABLE.search(text):
         line = text.count("\n", 0, bad.start()) + 1
@@ -262,7 +262,7 @@ def _unquoted(error: yaml.MarkedYAMLError, text: str) -> str:
     before = lines[mark.line][: mark.column]
     begin = lines[mark.line][mark.column : mark.column + 1]
     if begin == ":" and ": " in before:
-        return "; put a value that contains a colon and a space in quotes, or in its own lines below `|`"
+        return "; put a value that contains a colon and a space in quotes, or use a `|` block"
     return f"; put a value that begins with {begin} in quotes" if begin and begin in _NEEDS_QUOTES else ""
 
 
@@ -275,7 +275,7 @@ def likely_cause(text: str, line: int, *, is_yaml: bool = True) -> str:
         if begin.startswith("```"):
             cause = "is a code fence; remove it"
         elif re.match(r"<{7}|={7}|>{7}", found):
-            cause = "is left over from a merge; choose one of the versions"
+            cause = "is a merge conflict marker; resolve the conflict"
         elif is_yaml and "\t" in found[: len(found) - len(begin)]:
             cause = "is indented with a tab; use spaces"
         elif is_yaml and begin and begin[0] in _DASHES:
@@ -349,7 +349,7 @@ class _Composer:
         elif isinstance(event, yaml.AliasEvent):
             self._alias(str(event.anchor), self._at(event))
         elif isinstance(event, yaml.DocumentStartEvent) and self.root is not None:
-            raise _Refused(self._at(event), "a second document starts here; one file holds one document")
+            raise _Refused(self._at(event), "a second document starts here; use only one YAML document per file")
 
     def _at(self, event: yaml.Event) -> Position:
         mark = event.start_mark
@@ -358,13 +358,11 @@ class _Composer:
 
     def _check_tag(self, tag: str, position: Position) -> None:
         if not _CORE_TAG.fullmatch(tag):
-            self._problems.add(
-                position, "", f"the tag {shorten(tag)} is not known; leave it out", code=Code.TAG_OR_ALIAS
-            )
+            self._problems.add(position, "", f"unknown YAML tag {shorten(tag)}; remove it", code=Code.TAG_OR_ALIAS)
 
     def _alias(self, name: str, position: Position) -> None:
         if name not in self._anchors:
-            raise _Refused(position, f"*{name} refers to nothing: there is no &{name} above it", Code.TAG_OR_ALIAS)
+            raise _Refused(position, f"*{name} is undefined: there is no anchor &{name} above it", Code.TAG_OR_ALIAS)
         anchored = self._anchors[name]
         if anchored is None:
             raise _Refused(position, f"*{name} refers to a value that contains it", Code.TAG_OR_ALIAS)
@@ -408,7 +406,7 @@ class _Composer:
                 merged.append(value)
             elif key.text in entries:
                 line = entries[key.text].position.line
-                message = f"the key {shorten(key.text)} is given twice, first in line {line}"
+                message = f"duplicate key {shorten(key.text)}, first defined on line {line}"
                 self._problems.add(key.position, "", message)
             else:
                 entries[key.text] = Entry(key.position, value)

@@ -148,7 +148,7 @@ def try_bundle(
 
 def _item_warnings(bundle: Bundle, count: int) -> list[Problem]:
     """Return a warning if the lists of all steps give a run so many instances that each change of it is slow."""
-    text = f"a run has {count} items, and runs with over {ITEMS_OF_A_RUN} slow down the agents; split the job"
+    text = f"each run creates {count} items, and runs with over {ITEMS_OF_A_RUN} slow down the agents; split the job"
     return [Problem(spec_file(bundle.job), 1, 1, "steps", text, Severity.WARNING)] if count > ITEMS_OF_A_RUN else []
 
 

@@ -126,7 +126,7 @@ def check_job(
 def _check_for_each(job: JobSpec, report: _Report) -> None:
     for task in tasks_of(job).values():
         if task.for_each is not None and not task.for_each.values:
-            message = "has no values, so the task would always be skipped"
+            message = "is empty, so the task would always be skipped"
             report(f"{task_path(task)}.for_each.values", message, Severity.WARNING)
     for index, hook in enumerate(job.hooks):
         name = instance_name(job, hook)
@@ -361,7 +361,7 @@ def _check_store(job: JobSpec, report: _Report) -> None:
 def _check_memory(request: str, report: _Report) -> None:
     with suppress(OverflowError):  # hundreds of digits
         if 0 < (size := size_bytes(request) or 0) < 2**20:
-            message = f"this requests only {size} bytes of memory; use a unit such as Mi or Gi, as in 512Mi"
+            message = f"the memory request is only {size} bytes; use a unit such as Mi or Gi, as in 512Mi"
             report("metadata.resource.request.memory", message, Severity.WARNING)
 
 

@@ -31,7 +31,7 @@ def lookback_problems(bundle: Bundle, file: str) -> list[Problem]:
         return []
     problems = [] if found is None else [Problem(file, 1, 1, KEY, *found)]
     if bundle.job.schedule.end_date:
-        cure = "load them with `prime backfill --again` when their late rows have arrived"
+        cure = "reload those days with `prime backfill --again` once their late rows arrive"
         message = (
             "reloads are triggered by later runs, "
             f"so the last {text} before schedule.end_date will miss some reloads; {cure}"
@@ -81,7 +81,7 @@ def _misfit(windows: DataWindows, text: str) -> tuple[str, Severity] | None:
 
     gaps_ms = [later_ms - earlier_ms for earlier_ms, later_ms in pairwise(ticks)]
     if max(gaps_ms, default=0) >= lookback.AGE_MAX_MS:
-        cure = "load the older ones with `prime repair --stale`"
+        cure = "reload the older ticks with `prime repair --stale`"
         return (
             f"only ticks from the last 31 days are rerun automatically, and this job runs too infrequently; {cure}",
             Severity.WARNING,

@@ -87,7 +87,7 @@ def sql_warnings(bundle: Bundle, assets: Mapping[str, bytes], tasks: Iterable[Co
         *(_warning(path, f"the task cannot see this file, so it will not run: {why}") for path, why in late.items()),
         *islice(_Quoting(job, texts).warnings(instances), _WARNINGS_MAX),
         *(_warning(path, message) for path, message in idle),
-        *(_warning(path, "this check has no query, so it checks nothing") for path in islice(empty, _WARNINGS_MAX)),
+        *(_warning(path, "this check contains no query and has no effect") for path in islice(empty, _WARNINGS_MAX)),
     ]
 
 
@@ -174,7 +174,7 @@ class _Quoting:
         first, name, *_rest = *path, "", ""
         if first == "params":
             free = [key for key, param in self._job.params.items() if name in ("", key) and param.is_free_text]
-            return f"the param {free[0]}" if free else ""
+            return f"the {free[0]} param" if free else ""
         if first == "tasks":
             return "an output"
         if first == ITEM:

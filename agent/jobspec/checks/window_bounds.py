@@ -29,17 +29,17 @@ def misused_bound(query: str, other: str, dialect: str) -> str:
     parsed = [node for node in bounds if not isinstance(node.root(), exp.Command)]
     misuse = next(filter(None, map(_misuse, parsed)), "")
     if not misuse and len(parsed) < len(bounds):
-        raise SqlError("it uses the window in a statement that prime cannot parse")
+        raise SqlError("prime cannot parse a statement that uses the window")
     return misuse
 
 
 def _values(query: str, dialect: str) -> list[Any]:
     if len(query) > QUERY_CHARACTERS_MAX:
-        raise SqlError("it is too long")
+        raise SqlError("the query is too long")
     try:
         statements = sqlglot.parse(query.lstrip("\ufeff"), dialect)
     except (SqlglotError, RecursionError) as error:
-        raise SqlError(f"it cannot be parsed as {dialect}") from error
+        raise SqlError(f"the query cannot be parsed as {dialect}") from error
     return [node for tree in statements if tree for node in tree.find_all(*_VALUES)]
 
 

@@ -162,7 +162,7 @@ def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: da
     remedy = f"set `location: {zone}` in the window, or `location: UTC` to keep UTC"
     if version < 3:  # only the truncation depends on a zone
         probe = WindowSpec(truncate_to=spec.truncate_to)
-        remedy = f"with `version: 3`, a window can have `location: {zone}`"
+        remedy = f"use `version: 3` and set `location: {zone}` in the window"
     in_utc = probe.parsed(3)
     local = replace(probe, location=zone).parsed(3)
     if all(in_utc.interval(at) == local.interval(at) for at in (tick, tick + 26 * _WEEK)):

@@ -112,9 +112,9 @@ def read_airflow(reader: Reader) -> AirflowConfig:
     if image:
         requirements = reader.string("requirements", "")
     else:
-        requirements = reader.required("requirements", "the file that pins the Airflow version")
+        requirements = reader.required("requirements", "the requirements file that pins the Airflow version")
     config = AirflowConfig(
-        dags=folder("dags", reader.required("dags", "the folder of the DAG files")),
+        dags=folder("dags", reader.required("dags", "the DAG folder")),
         requirements=_place(reader, "requirements", requirements),
         python=reader.string("python", ""),
         plugins=folder("plugins", reader.string("plugins", "")),
@@ -132,7 +132,7 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         upgraded_from=reader.string("upgraded_from", ""),
     )
     if config.workspace and "WORKSPACE" in config.env:
-        reader.problem("workspace", "sets the variable WORKSPACE, which env also defines; rename your variable")
+        reader.problem("workspace", "sets WORKSPACE, which `env` also defines; rename your variable")
     if config.shared_home and not config.workspace:
         reader.problem("shared_home", "needs `workspace: true`, because the shared home is in the run's workspace")
     _check_kept_code(reader, config)
@@ -141,7 +141,7 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         _check_secret_files(reader, config)
     else:
         for key in filter(reader.has, ("home", "image", "shared_home", "secret_files")):
-            reader.problem(key, f"needs the key mounts, such as {{{home}/dags: dags}}")
+            reader.problem(key, f"requires `mounts`, such as {{{home}/dags: dags}}")
     reader.close()
     return config
 
@@ -150,7 +150,7 @@ def _place(reader: Reader, key: str, text: str) -> str:
     try:
         return (place_of(normal_entry(text)) or ".") if text else ""
     except ValueError:
-        reader.problem(key, f"expected a path below the folder of optimus.yaml, got {shorten(text)}")
+        reader.problem(key, f"expected a path inside the project folder, got {shorten(text)}")
         return ""
 
 
@@ -169,9 +169,9 @@ def _mounts(airflow: Reader) -> dict[str, str]:
     for key, source in given.items():
         reader = airflow.child("mounts")
         if (target := _target(reader, key, key)) in mounts:
-            reader.problem(key, f"{target} is given twice")
+            reader.problem(key, f"{target} is listed twice")
         if not source:
-            reader.problem(key, "expected a file or folder of the project, or a folder of airflow.keep")
+            reader.problem(key, "expected a file or folder in the project, or a folder listed in airflow.keep")
         mounts[target] = _place(reader, key, source)
     return dict(sorted(mounts.items()))
 
@@ -187,7 +187,7 @@ def _secret_files(airflow: Reader) -> dict[str, str]:
         if problem := target_problem(path):
             reader.problem(path, problem)
         elif not _SECRET_NAME.fullmatch(name):  # the text is not quoted, because it may be the key itself
-            reader.problem(path, f"expected the name of a secret, such as KEY_FILE or {BASE64}KEY_FILE")
+            reader.problem(path, f"expected a secret name, such as KEY_FILE or {BASE64}KEY_FILE")
         elif name.startswith((VARIABLE, CONNECTION)):
             reader.problem(path, f"{name} is a Variable or a Connection; use a separate secret for the file")
     return dict(sorted(given.items()))
@@ -198,17 +198,18 @@ def _check_secret_files(reader: Reader, config: AirflowConfig) -> None:
         others = (config.home, config.dags, config.plugins, *config.mounts, *config.secret_files.keys() - {path})
         if path in config.mounts:
             reader.problem(
-                "secret_files", f"{path} is also a mount; remove it from mounts, because viewers can read mounted files"
+                "secret_files",
+                f"{path} is also a mount; remove it from `mounts`, because viewers can read mounted files",
             )
         elif inside := [other for other in others if is_within(other, path)]:
-            reader.problem("secret_files", f"expected the path of a file, got {path}, which contains {inside[0]}")
+            reader.problem("secret_files", f"expected a file path, got {path}, which contains {inside[0]}")
 
 
 def _check_kept_code(reader: Reader, config: AirflowConfig) -> None:
     paths = (config.source_of(config.dags), config.source_of(config.plugins), config.requirements)
     for folder in config.keep or ():
         if code := [path for path in paths if is_within(path, folder)]:
-            why = f"{folder} would include {code[0]}, which each run gets from the deployment"
+            why = f"{folder} would include {code[0]}, which must come from the deployed code"
             reader.problem("keep", f"{why}; use a separate data folder, such as {folder}/data")
 
 
@@ -217,13 +218,13 @@ def _check_mounts(reader: Reader, config: AirflowConfig) -> None:
         inside = (source for target, source in config.mounts.items() if is_within(target, path))
         is_covered = any(is_within(path, target) for target in config.mounts)
         if path and not is_covered and all(map(config.is_kept, inside)):
-            reader.problem(key, f"nothing is mounted at {path}; add it to mounts")
+            reader.problem(key, f"nothing is mounted at {path}; add it to `mounts`")
     for folder in config.keep or ():
         if not any(source == "." or is_within(folder, source) for source in config.mounts.values()):
-            reader.problem("keep", f"{folder} is not mounted; add `{config.home}/{folder}: {folder}` to mounts")
+            reader.problem("keep", f"{folder} is not mounted; add `{config.home}/{folder}: {folder}` to `mounts`")
     if config.is_kept(config.source_of(config.home)):
         reader.problem("keep", f"{config.home} is Airflow's home, which cannot persist; list folders inside it")
     for target, source in config.mounts.items():
         above = config.source_of(posixpath.dirname(target))
         if config.is_kept(above) and source != f"{above}/{posixpath.basename(target)}":
-            reader.problem("mounts", f"{target} is inside the kept folder {above}; move {source} into that folder")
+            reader.problem("mounts", f"{target} is inside the persistent folder {above}; move {source} there")

@@ -17,7 +17,7 @@ def read_approval(task: Reader) -> ApprovalSpec | UnsetType:
     """Read an approval. An empty value is an error, because the work would start unasked, or for anybody."""
     if not task.has("approval"):
         if "approval" in task.names():
-            task.problem("approval", "has no value; write `approval: {}` to ask every operator, or remove the key")
+            task.problem("approval", "is empty; write `approval: {}` to ask every operator, or remove the key")
         return UNSET
     reader = task.child("approval")
     by = reader.texts("by")
@@ -40,9 +40,9 @@ def check_approvals(job: JobSpec, reader: Reader) -> None:
     for name, approval in approvals.items():
         task = reader.child("steps").child(name) if job.steps else reader.child("task")
         if APPROVAL_OF + name in taken:
-            task.problem("approval", f"adds the instance {APPROVAL_OF}{name}; rename the existing one with that name")
+            task.problem("approval", f"reserves the name {APPROVAL_OF}{name}; rename the step or hook that uses it")
         if len(APPROVAL_OF + name) > NAME_MAX:
-            task.problem("approval", f"needs a step whose name has at most {NAME_MAX - len(APPROVAL_OF)} characters")
+            task.problem("approval", f"requires a step name of at most {NAME_MAX - len(APPROVAL_OF)} characters")
         if approval.within_s >= job.behavior.timeout_s:
             wait, limit = (duration.format(timedelta(seconds=s)) for s in (approval.within_s, job.behavior.timeout_s))
             message = f"the approval waits for {wait}, but the run times out after {limit}"

@@ -42,8 +42,8 @@ _OPTIMUS: Final = {
     "maxcompute": ("hive", "maxcompute://<CATALOG>.<SCHEMA>.<TABLE>"),
 }
 """The parsers of Optimus: the dialect of each, and how its resources are called."""
-_LEFT_OUT: Final = "no upstreams are inferred by this parser"
-_STILL: Final = "no upstreams are inferred from it, but the job's `dependencies` still apply"
+_LEFT_OUT: Final = "this parser will not infer any upstream jobs"
+_STILL: Final = "no upstream jobs are inferred from this query, but the job's `dependencies` still apply"
 _PARTS: Final = ("CATALOG", "SCHEMA", "TABLE")
 _WHOLE: Final = "NAME"
 _PART: Final = re.compile(r"<([A-Z]+)>")
@@ -118,7 +118,7 @@ def read_parser(reader: Reader, key: str) -> AssetParser:
         if (message := unknown_dialect(dialect)) is not None:
             reader.problem("", f"{message}; Optimus' parsers are bq and maxcompute")
     if not (parser.filepath or parser.env):
-        reader.missing("filepath", "the asset with the query, or `env` with the config key that holds it")
+        reader.missing("filepath", "set it to the query's asset, or set `env` to the config key that holds the query")
     parts = _PART.findall(parser.resource)
     for part in parts:
         if part not in ((_WHOLE,) if _WHOLE in parts else _PARTS):
@@ -252,8 +252,8 @@ def _has_unknown_table(text: str, dialect: str) -> bool:
 
 def _too_long(text: str) -> str:
     if len(text) > QUERY_CHARACTERS_MAX:
-        return f"the query has {len(text)} characters, but the limit for inferring tables is {QUERY_CHARACTERS_MAX}"
-    return f"this query is past the {QUERIES_CHARACTERS_MAX} characters per task that are searched for tables"
+        return f"the query is {len(text)} characters long, but table inference is limited to {QUERY_CHARACTERS_MAX}"
+    return f"the task's queries exceed the {QUERIES_CHARACTERS_MAX}-character limit for table inference"
 
 
 def _resource(template: str, table: tuple[str, ...], config: Mapping[str, str]) -> str:

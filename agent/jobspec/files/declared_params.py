@@ -74,10 +74,10 @@ def _choices(param: Reader, spec: ParamSpec) -> tuple[str, ...]:
     if not param.has("choices"):
         return ()
     if spec.type is ParamType.BOOLEAN:
-        param.problem("choices", "a boolean is true or false, and has no other choices")
+        param.problem("choices", "boolean params cannot have choices; remove this key")
         return ()
     if spec.type is ParamType.JSON:
-        param.problem("choices", "a json param accepts any value; use type: string to limit the choices")
+        param.problem("choices", "a json param accepts any value; use `type: string` to limit the choices")
         return ()
     if not 0 < len(choices) <= params.CHOICES_MAX:
         param.problem("choices", f"expected a list of 1 to {params.CHOICES_MAX} values, got {len(choices)}")

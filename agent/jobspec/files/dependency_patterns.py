@@ -53,14 +53,14 @@ class Patterns:
             self._origins += [index] * len(made)
         if self.added and len(resolved) > MATCHES_MAX:
             reader = next(reader for reader, dependency in written if is_pattern(dependency.job))
-            text = f"the job would have {len(resolved)} dependencies, and a run can wait for at most {MATCHES_MAX}"
+            text = f"the job would have {len(resolved)} dependencies, above the limit of {MATCHES_MAX}"
             reader.problem("job", f"{text}; split them among intermediate jobs, and depend on those")
         return resolved
 
     def _matches(self, job: str, reader: Reader, pattern: str) -> list[str]:
         found = [name for name in matching(pattern, self.names()) if name != job]
         if not found:
-            reader.problem("job", f"no other job of this project matches {pattern}; correct the pattern or remove it")
+            reader.problem("job", f"no other job in this project matches {pattern}; correct the pattern or remove it")
         self.matches.update(found)
         return found
 

@@ -178,7 +178,7 @@ def _merge(own: Node, inherited: Node, path: str, problems: Problems) -> Node:
 def _mismatch(own: Node) -> str:
     kind = {Scalar: "a string", SequenceNode: "a list", MappingNode: "a mapping"}[type(own)]
     place = f"{own.position.file}:{own.position.line}"
-    return f"this cannot be merged with {kind} at {place}; both must be the same type"
+    return f"cannot merge this value with {kind} at {place}; both must be the same type"
 
 
 def _mappings(own: MappingNode, inherited: MappingNode, path: str, problems: Problems) -> MappingNode:

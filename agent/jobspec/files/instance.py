@@ -153,7 +153,7 @@ def _alert(instance: Reader) -> AlertSpec:
         threshold_s = item.duration("duration_threshold", None)
         auto = item.boolean("auto_threshold", False)
         if item.has("duration_threshold") is auto:
-            item.problem("", "either a duration_threshold or `auto_threshold: true` is required")
+            item.problem("", "either `duration_threshold` or `auto_threshold: true` is required")
         severity = item.string("severity", "")
         team = item.string("team", default_team)
         alerts.append(SlaMissAlert(duration_threshold_s=threshold_s, auto_threshold=auto, severity=severity, team=team))
@@ -201,7 +201,7 @@ def read_window(task: Reader, version: int) -> WindowSpec | None:
 def _check_window(reader: Reader, spec: WindowSpec, version: int) -> None:
     """Add the problems of a window to its reader. version 0 = unknown."""
     if spec.preset and spec != WindowSpec(preset=spec.preset):
-        reader.problem("preset", "a preset cannot be combined with size, shift_by, truncate_to or location")
+        reader.problem("preset", "a preset cannot be combined with `size`, `shift_by`, `truncate_to` or `location`")
     if spec.preset or not version:
         return
     try:
@@ -230,4 +230,4 @@ def read_tables(reader: Reader, key: str) -> tuple[str, ...] | UnsetType:
 
 def _check_table(text: str) -> None:
     if not text.strip():
-        raise ValueError("expected the name of a table, such as raw.orders or s3://drop/orders")
+        raise ValueError("expected a table name, such as raw.orders or s3://drop/orders")

@@ -84,7 +84,7 @@ _IN_NOTIFY: Final = "has no effect; events are sent to the channels in behavior.
 _NOTES: Final = {
     "asset": "has no effect; assets are the files in the job's `assets` folder",
     "notify": "has no effect here; move it to behavior.notify",
-    "behavior.notify[].channel": "has no effect; the key is called channels",
+    "behavior.notify[].channel": "has no effect; rename this key to `channels`",
     "hooks[].type": "has no effect; the type comes from the plugin, or from the hook's `hooktype` key",
     **{
         f"{instance}.alert.{key}": text
@@ -305,9 +305,9 @@ def _schedule(reader: Reader) -> ScheduleSpec:
         interval = ""
     if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
         cure = 'set the first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
-        reader.missing("start_date", f"a job with {'times' if times else 'an interval'} needs one; {cure}")
+        reader.missing("start_date", f"a job with {'`times`' if times else '`interval`'} requires a start date; {cure}")
     if start and end and end <= start:
-        reader.problem("end_date", f"the end {end} must be after the start {start}")
+        reader.problem("end_date", f"{end} must be after start_date ({start})")
     if interval and location:
         # Only the expression is checked here, so any date will do.
         begin = datetime.fromisoformat(start or "2000-01-01").replace(tzinfo=cron.load_location(location))
@@ -469,7 +469,7 @@ def _dependency(reader: Reader) -> DependencySpec:
     implied = DependencyType.EXTRA if outside else DependencyType.INTER if "/" in job else DependencyType.INTRA
     kind = reader.choice("type", DependencyType, implied)
     if (kind is DependencyType.EXTRA) is not outside and reader.has("type"):
-        text = "type extra is for `http` and `command`; a `job` is intra (this project) or inter (another one)"
+        text = "type `extra` is for `http` and `command`; for a `job`, use `intra` (same project) or `inter`"
         reader.problem("type", text)
     dependency = DependencySpec(
         type=kind,
@@ -492,7 +492,7 @@ def _dependency(reader: Reader) -> DependencySpec:
 def _http(dependency: Reader) -> HttpDependencySpec:
     reader = dependency.child("http")
     http = HttpDependencySpec(
-        name=reader.required("name", "a name for the request"),
+        name=reader.required("name", "a name for the HTTP dependency"),
         url=reader.required("url", "an http:// or https:// address", pattern=_URL),
         headers=reader.string_map("headers"),
         params=reader.string_map("params"),
@@ -505,7 +505,7 @@ def _command(dependency: Reader) -> CommandDependencySpec:
     reader = dependency.child("command")
     command = CommandDependencySpec(
         name=reader.required("name", f"a name of 1 to 100 {CHARACTERS}", pattern=INSTANCE_NAME),
-        run=reader.required("run", "a shell command that exits with 0 once the job may run"),
+        run=reader.required("run", "a shell command that exits with 0 when the job is ready to run"),
         every_s=reader.duration("every", COMMAND_EVERY_S),
     )
     if command.every_s < WAIT_S_MIN:

@@ -34,6 +34,6 @@ def _folder(text: str) -> str:
     except ValueError:
         place = ""
     if not place or place.startswith(".") or {*place} & {*"*?"}:
-        expected = "a subfolder of the project, such as data, without a wildcard or a leading dot"
+        expected = "a project subfolder, such as `data`, without a wildcard or a leading dot"
         raise ValueError(f"expected {expected}, got {shorten(text)}")
     return place

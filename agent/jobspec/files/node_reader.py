@@ -200,7 +200,7 @@ class Reader:
         if seconds is None:
             return default
         if seconds < 0 or (seconds == 0 and not allow_zero) or seconds > DURATION_S_MAX:
-            limit = "of zero or more" if allow_zero else "above zero"
+            limit = "of at least 0s" if allow_zero else "greater than zero"
             if seconds > DURATION_S_MAX:
                 limit = f"of at most ten years ({DURATION_S_MAX // 3600}h)"
             self.problem(key, f"expected a duration {limit}, got {node.text}")
@@ -282,7 +282,7 @@ class Reader:
                 self._reading.problems.add(entry.value.position, path, message)
                 texts[name] = ""
             elif not name.strip():
-                self._reading.problems.add(entry.position, self.path(key), "a key is empty; give it a name")
+                self._reading.problems.add(entry.position, self.path(key), "keys cannot be empty")
             else:
                 self._reading.positions[path] = entry.value.position
                 if message := misleading(name, plain=True):

@@ -32,7 +32,7 @@ DEFAULT: Final = "default"
 _PROMPTS = "has no effect; prime does not prompt for input"
 _NOTES: Final = {
     "apiversion": "has no effect; every plugin is read the same way",
-    "pluginmods": "has no effect; upstreams are inferred by the keys asset_parsers and destination_urn_template",
+    "pluginmods": "has no effect; use asset_parsers and destination_urn_template to infer upstream jobs",
     "questions": _PROMPTS,
     "secretpath": "has no effect; use .secret.NAME in a config value to read a secret",
 }
@@ -220,7 +220,7 @@ def read_plugin(reader: Reader, appended: str = "") -> Plugin:
     """Read the keys of a plugin, except `asset_parsers`. appended: the text with its programs."""
     name = reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME)
     if name in BUILTIN:
-        reader.problem("name", f"the plugin {name} is built in; choose another name")
+        reader.problem("name", f"{name} is a built-in plugin; choose another name")
     newer = reader.has("plugin_versions")
     for key in _NOTES:
         reader.find(key)
@@ -242,7 +242,7 @@ def read_plugin(reader: Reader, appended: str = "") -> Plugin:
         executor=executor,
         command=command,
         destination_urn_template=reader.string("destination_urn_template", ""),
-        image_key=reader.string("image_config", "", pattern=_CONFIG_NAME, expected="the name of a config value"),
+        image_key=reader.string("image_config", "", pattern=_CONFIG_NAME, expected="a config key"),
         programs=programs or UNSET,
         sources={programs[path]: text for path, text in sources.items()} or UNSET,
     )
@@ -254,7 +254,7 @@ def read_plugin(reader: Reader, appended: str = "") -> Plugin:
 def _kind(reader: Reader, *, newer: bool) -> PluginKind:
     declared = reader.choice("plugintype", _DeclaredKind, None)
     if not newer and not reader.has("plugintype"):
-        reader.missing("plugintype", "task or hook is required")
+        reader.missing("plugintype", "expected `task` or `hook`")
     return PluginKind(declared.value) if declared else PluginKind.ANY
 
 
@@ -263,7 +263,7 @@ def _hook_type(reader: Reader) -> HookType:
         return HookType.POST
     hook_type = reader.choice("hooktype", HookType, HookType.POST)
     if hook_type in (HookType.SETUP, HookType.TEARDOWN):
-        reader.problem("hooktype", f"a plugin's hooktype is {_HOOK_TYPES}; setup and teardown are set by a job's hook")
+        reader.problem("hooktype", f"expected {_HOOK_TYPES}; set `setup` or `teardown` on the job's hook instead")
     return hook_type
 
 
@@ -337,9 +337,9 @@ def _pairs(reader: Reader, key: str) -> dict[str, str]:
         return reader.string_map(key)
     pairs: dict[str, str] = {}
     for item in reader.children(key):
-        name = item.required("name", "the name of the value")
+        name = item.required("name", "the entry's name")
         if name in pairs:
-            item.problem("name", f"{name} is given twice")
+            item.problem("name", f"{name} is defined twice")
         pairs[name] = item.string("value", "")
         item.close()
     return pairs
@@ -349,7 +349,7 @@ def _check_runnable(reader: Reader, plugin: Plugin, *, newer: bool) -> None:
     if plugin.executor == "process":
         runnable = plugin.command or all(version.entrypoint.script for version in plugin.versions.values())
         if not runnable:
-            reader.missing("command", "the process executor runs a command or an entrypoint's script")
+            reader.missing("command", "the process executor requires a command or an entrypoint script")
     elif plugin.executor in ("", "docker", "kubernetes"):
         for name, version in plugin.versions.items():
             if not version.image and not plugin.image_key:

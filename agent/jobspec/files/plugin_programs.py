@@ -45,10 +45,10 @@ def read_programs(reader: Reader, name: str, appended: str) -> dict[str, str]:
         )
         return {}
     wrong = list(asset_problems(paths, noun="program"))
-    missing = [f"there is no file plugins/{name}/{shorten(path)}" for path in paths if path not in contents]
+    missing = [f"plugins/{name}/{shorten(path)} does not exist" for path in paths if path not in contents]
     programs = {path: contents[path] for path in paths if path in contents}
     for message in wrong or missing:
         reader.problem(KEY, message)
     if (size := sum(len(text.encode()) for text in programs.values())) > BYTES_MAX:
-        reader.problem(KEY, f"the programs have {size} bytes, and the limit is {BYTES_MAX}; use `files` in the jobs")
+        reader.problem(KEY, f"the programs total {size} bytes, above the limit of {BYTES_MAX}; use `files` in the jobs")
     return programs

@@ -32,9 +32,9 @@ def pools_of(config: Mapping[str, str]) -> tuple[dict[str, int], dict[str, str]]
             continue
         name = key.removeprefix(POOL_PREFIX)
         if not name.strip():
-            wrong[key] = "a pool needs a name: pool.NAME"
+            wrong[key] = "the pool name is missing; use pool.NAME"
         elif not _SLOTS.fullmatch(text.strip()):
-            wrong[key] = f"a pool is a whole number of slots, up to 999999999, not {shorten(text)}"
+            wrong[key] = f"expected a whole number of slots, up to 999999999, got {shorten(text)}"
         else:
             pools[name] = int(text)
     return pools, wrong

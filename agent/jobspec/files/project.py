@@ -178,7 +178,7 @@ def seconds_of(config: Mapping[str, str], key: str) -> float | None:
         return None
     seconds = duration.parse(config[key]).total_seconds()
     if seconds <= 0:
-        raise ValueError(f"expected a duration above zero, got {shorten(config[key])}")
+        raise ValueError(f"expected a positive duration, got {shorten(config[key])}")
     return seconds
 
 
@@ -230,11 +230,11 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
     for reader in project.children("namespaces"):
         name = reader.required("name", _NAME_EXPECTED, pattern=_NAME)
         if name in namespaces:
-            reader.problem("name", f"the namespace {name} is defined twice")
+            reader.problem("name", f"namespace {name} is defined twice")
         job = reader.child("job")
         airflow = read_airflow(reader.child("airflow")) if reader.has("airflow") else None
         only_dags = airflow is not None and not reader.has("job")
-        path = "" if only_dags else job.required("path", "the folder of the namespace's jobs")
+        path = "" if only_dags else job.required("path", "the namespace's job folder")
         job.close()
         config = plain_values(reader, "config")
         variables = plain_values(reader, "variables")

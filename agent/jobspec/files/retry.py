@@ -56,11 +56,11 @@ def _retry_rules(retry: Reader) -> tuple[RetryRule, ...]:
         delay_s = reader.duration("delay", None, allow_zero=True)
         for key in ("exit_code", "action"):
             if not reader.has(key):
-                reader.missing(key, "each rule needs an exit_code and an action")
+                reader.missing(key, "each rule requires `exit_code` and `action`")
         if action is RetryAction.WAIT and delay_s is not None and delay_s < WAIT_S_MIN:
-            reader.problem("delay", f"expected at least {WAIT_S_MIN:g}s with action wait")
+            reader.problem("delay", f"expected at least {WAIT_S_MIN:g}s with `action: wait`")
         if exit_code in rules:
-            reader.problem("exit_code", f"there is a rule for exit code {exit_code} already")
+            reader.problem("exit_code", f"duplicate rule for exit code {exit_code}")
         if exit_code is not None and action is not None:
             rules.setdefault(exit_code, RetryRule(exit_code=exit_code, action=action, delay_s=delay_s))
         reader.close()

@@ -101,7 +101,7 @@ def read_times(schedule: Reader, location: str, start: str) -> str:
     times = sorted({at for text in texts if (at := _instant(text, zone)).astimezone(zone).date() not in days_off})
     begin = datetime.fromisoformat(start or "1970-01-01").replace(tzinfo=zone)
     if not times or times[-1] <= begin:
-        schedule.problem("times", "has no tick: expected a time after the start_date, on a day that is not in `except`")
+        schedule.problem("times", "the job would never run; add a time after start_date, on a day not in `except`")
         return ""
     if begin in times:
         message = (

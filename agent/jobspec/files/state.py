@@ -19,7 +19,7 @@ def read_state(reader: Reader) -> state.State:
     if node is None:
         return {}
     if not (isinstance(node, MappingNode) and node.entries):
-        reader.problem("state", 'expected at least one key with its value, such as {last: ""}')
+        reader.problem("state", 'expected at least one key with an initial value, such as {last: ""}')
         return {}
     reader.warn_of_capital_booleans("state", node)
     try:
@@ -37,7 +37,7 @@ def with_state(job: JobSpec, reader: Reader) -> JobSpec:
     behavior = job.behavior
     for key, contradicts, cure in (
         ("max_active_runs", behavior.max_active_runs not in (None, 1), "1"),
-        ("overlap", behavior.overlap is Overlap.ALLOW, "queue or skip"),
+        ("overlap", behavior.overlap is Overlap.ALLOW, "`queue` or `skip`"),
         ("needs_ticks", behavior.needs_ticks is NeedsTicks.ALL, "latest"),
         ("catch_up", behavior.catch_up, "false"),
         ("depends_on_past", behavior.depends_on_past, "false"),
@@ -46,5 +46,5 @@ def with_state(job: JobSpec, reader: Reader) -> JobSpec:
             message = f"conflicts with `state`, where each run continues from the last successful one; set it to {cure}"
             reader.child("behavior").problem(key, message)
     for name in sorted(written_names(job) & {STATE_LOAD, STATE_SAVE}):
-        reader.problem("state", f"adds the instance {name}; rename the job's existing {name}")
+        reader.problem("state", f"reserves the name {name}; rename the step or hook that uses it")
     return replace(job, state=first, behavior=replace(behavior, max_active_runs=1, needs_ticks=NeedsTicks.LATEST))

@@ -23,10 +23,10 @@ def read_work(job: Reader, version: int) -> tuple[TaskSpec, tuple[StepSpec, ...]
     if not job.has("steps"):
         return read_task(job.child("task"), version), ()
     if job.has("task"):
-        job.problem("task", "a job has either `task` or `steps`; make the task one of the steps")
+        job.problem("task", "conflicts with `steps`; move the task into `steps`")
     readers = job.named("steps")
     if not 0 < len(readers) <= STEPS_MAX:
-        job.problem("steps", f"expected 1 to {STEPS_MAX} steps, each under its name; got {len(readers)}")
+        job.problem("steps", f"expected 1 to {STEPS_MAX} steps keyed by name, got {len(readers)}")
         readers = []
     steps = tuple(_step(name, reader) for name, reader in readers)
     _check_graph(job, steps, [reader for _name, reader in readers])
@@ -35,7 +35,7 @@ def read_work(job: Reader, version: int) -> tuple[TaskSpec, tuple[StepSpec, ...]
 
 def _step(name: str, reader: Reader) -> StepSpec:
     if not INSTANCE_NAME.fullmatch(name):
-        reader.problem("", f"expected a step's name of 1 to 100 {CHARACTERS}")
+        reader.problem("", f"expected a step name of 1 to 100 {CHARACTERS}")
     step = StepSpec(
         **task_keys(reader, "task"),
         instance=name,
@@ -53,7 +53,7 @@ def _step(name: str, reader: Reader) -> StepSpec:
         writes=read_tables(reader, "writes"),
     )
     if step.trigger_rule is not None and not step.after:
-        reader.problem("trigger_rule", "applies to the steps in `after`, which is empty; list them there")
+        reader.problem("trigger_rule", "requires upstream steps; list them in `after`")
     reader.close({"window": "the top level of the job", "name": "`task`, which names the plugin"})
     return step
 
@@ -62,10 +62,10 @@ def _check_graph(job: Reader, steps: Sequence[StepSpec], readers: Sequence[Reade
     by_name = {step.instance: (step, reader) for step, reader in zip(steps, readers, strict=True)}
     for name, (step, reader) in by_name.items():
         for unknown in (each for each in step.after if each not in by_name):
-            reader.problem("after", f"there is no step {unknown!r}{nearest(unknown, by_name)}")
+            reader.problem("after", f"unknown step {unknown!r}{nearest(unknown, by_name)}")
         item = _OF_ITEM.fullmatch(name)
         if item and item[1] in by_name and by_name[item[1]][0].for_each is not None:
-            reader.problem("", f"{name} is the name of an item of the step {item[1]}; rename it")
+            reader.problem("", f"{name} conflicts with the for_each item names of {item[1]}; rename it")
     try:
         TopologicalSorter({step.instance: step.after for step in steps}).prepare()
     except CycleError as error:

@@ -42,15 +42,15 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     params = dict(job.params)
     for name, implied in sent.items():
         if params.setdefault(name, implied).type is not ParamType.JSON:
-            trigger.problem("webhook", f"it sets the param {name}; give that param the type json, or remove it")
+            trigger.problem("webhook", f"the webhook sets the {name} param; declare it as `type: json`, or remove it")
     for name, param in params.items():
         if name not in sent and param.must_be_set:
-            trigger.problem("webhook", f"a webhook sets only {' and '.join(sent)}; give the param {name} a default")
+            trigger.problem("webhook", f"a webhook sets only {' and '.join(sent)}; give the {name} param a default")
     return replace(job, params=params, trigger=TriggerSpec(webhook=webhook))
 
 
 def _webhook(reader: Reader) -> WebhookTriggerSpec:
-    secret = reader.required("secret", "the name of a secret, such as SHOP_HOOK", pattern=_SECRET_NAME)
+    secret = reader.required("secret", "a secret name, such as SHOP_HOOK", pattern=_SECRET_NAME)
     signature = _signature(reader.child("signature")) if reader.has("signature") else None
     check = partial(_check_readable, signature=signature)
     id_header = reader.string("id_header", "")
@@ -69,14 +69,14 @@ def _webhook(reader: Reader) -> WebhookTriggerSpec:
 def _check_readable(header: str, signature: SignatureSpec | None) -> None:
     """Raise ValueError unless a header may be stored with a run, where each viewer can read it."""
     if not _HEADER.fullmatch(header):
-        raise ValueError(f"expected the name of a header, such as X-Shopify-Topic, got {shorten(header)}")
+        raise ValueError(f"expected a header name, such as X-Shopify-Topic, got {shorten(header)}")
     is_proof = signature is not None and header.lower() == signature.header.lower()
     if is_proof or _CREDENTIAL.search(header):
         raise ValueError(f"the header {header} can contain a credential, and any viewer can read events; remove it")
 
 
 def _signature(reader: Reader) -> SignatureSpec:
-    header = reader.required("header", "the name of a header, such as X-Signature", pattern=_HEADER)
+    header = reader.required("header", "a header name, such as X-Signature", pattern=_HEADER)
     encoding = reader.choice("encoding", SignatureEncoding, SignatureEncoding.HEX)
     reader.close()
     return SignatureSpec(header=header, encoding=encoding)

@@ -558,8 +558,8 @@ class _Compiler:
         """Add a warning for actions such as `{{8}}`. They come from other languages, and their braces are lost."""
         for constant, line, column in islice(template.bare_constants(), _CONSTANTS_MAX):
             action = f"{{{{{constant}}}}}"
-            within = "" if file else f" in line {line} of the text"
-            cure = f"to keep them, write {{{{ {go_quote(action)} }}}}"
+            within = "" if file else f" on line {line} of the value"
+            cure = f"to keep the braces, write {{{{ {go_quote(action)} }}}}"
             message = f"{action}{within} is a template action and loses its braces; {cure}"
             place = (file, line, column + 1, "") if file else (spec_file(self.job), *_START, key)
             self.warnings.append(Problem(*place, message, Severity.WARNING))

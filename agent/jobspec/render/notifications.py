@@ -247,7 +247,7 @@ def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
             if problem := _channel_problem(channel):
                 yield f"{key}.channels[{at}]", f"nothing is sent to this channel: {problem}", warning
         if not notify.channels:
-            yield key, "has no effect: it has no channels", warning
+            yield key, "has no effect, because `channels` is empty", warning
         timed = "duration" in notify.config or any(_deadlines(notify))
         if notify.on == SLA_MISS and not timed and not any(_alerts(job)):
             yield key, "has no deadline; set config.duration, or alert.sla_miss on the task or a hook", warning
@@ -279,7 +279,7 @@ def _channel_problem(channel: str) -> str:
 
 def _unknown_event(key: str, on: str) -> Iterator[tuple[str, str, Severity]]:
     if on not in EVENTS:
-        yield f"{key}.on", f"there is no event {on!r}, so nothing is sent{nearest(on, EVENTS)}", Severity.WARNING
+        yield f"{key}.on", f"unknown event {on!r}, so nothing is sent{nearest(on, EVENTS)}", Severity.WARNING
 
 
 def unresolved(

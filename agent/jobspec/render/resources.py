@@ -318,7 +318,7 @@ def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
     task = next(iter(listed_tasks(bundle).values()))
     key = f"{task_path(task)}.config.{dbt_models.KEY}"
     if LISTING not in assets:
-        text = "the models are not listed; fix the job's errors, and apply it with prime 0.22.0 or later"
+        text = "the dbt model list is missing; fix the job's errors, and apply it with prime 0.22.0 or later"
         return Resources(problems=(_warning(bundle, key, text),) if task.config[dbt_models.KEY] == "true" else ())
     try:
         graph = dbt_models.decode(assets[LISTING])
@@ -368,7 +368,7 @@ def _with_all_values(first: Resources, trials: _Trials, items: Sequence[str], at
                 problems[for_each.key_of(trials.spec)] = _left_out(trials, number, len(items))
             break
         if found is None:
-            text = f"the task cannot be rendered for the value {shorten(item)}, so its tables are not known"
+            text = f"cannot render the task for item {shorten(item)}, so its tables are unknown"
             problems.setdefault("task", _warning(trials.bundle, for_each.key_of(trials.spec), text))
             continue
         reads.update(found.reads)
@@ -384,7 +384,7 @@ def _with_all_values(first: Resources, trials: _Trials, items: Sequence[str], at
 
 
 def _left_out(trials: _Trials, counted: int, values: int) -> Problem:
-    why = "its templates are too large" if trials.budget.used_up else f"it reads more than {READS_MAX} tables"
+    why = "the templates are too large" if trials.budget.used_up else f"the task reads over {READS_MAX} tables"
     text = f"tables are inferred for only the first {counted} of {values} values, because {why}; {_NAME_THEM}"
     return _warning(trials.bundle, for_each.key_of(trials.spec), text)
 
@@ -408,18 +408,18 @@ def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, value
             yield _warning(
                 bundle,
                 for_each.key_of(trials.spec),
-                f"{unknown}, so the tables it reads are unknown; {_NAME_THEM}",
+                f"{unknown}, so the task's input tables are unknown; {_NAME_THEM}",
             )
         if writes:
             yield _warning(
-                bundle, for_each.key_of(trials.spec), f"{unknown}, so the table it writes is unknown; {_NAME_IT}"
+                bundle, for_each.key_of(trials.spec), f"{unknown}, so the output table is unknown; {_NAME_IT}"
             )
         return
     for file in sources.unknown:
         text = f"the query reads tables whose names are only known at run time; {_NAME_THEM}"
         yield Problem(file, 1, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
     if writes:
-        yield _warning(bundle, plugin_key(path), f"the table it writes is only known at run time; {_NAME_IT}")
+        yield _warning(bundle, plugin_key(path), f"the output table is only known at run time; {_NAME_IT}")
 
 
 def _names_reads(bundle: Bundle, task: TaskSpec) -> bool:

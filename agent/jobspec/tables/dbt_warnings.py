@@ -31,7 +31,7 @@ def incremental_warnings(
         for model in graph.models:
             if model.instance == name and model.late_rows_period and model.looks_back is None:
                 wrong = f"expected a period such as 3d, or true, got {model.late_rows_period!r}"
-                yield f"{config}.{KEY}", f"`{EXEMPTION_KEY}` of the model {model.name} has no effect: {wrong}"
+                yield f"{config}.{KEY}", f"`{EXEMPTION_KEY}` has no effect on model {model.name}: {wrong}"
         microbatch = [model.name for model in graph.models if model.instance == name and model.kind == MICROBATCH]
         if microbatch and needs_all and not _has_event_times(task):
             text = f"dbt always builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)}"
@@ -45,11 +45,11 @@ def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:
         return ""
     if mode_of(task) is Incremental.SHOW:
         matters = keeps_ledger(job) and any(model.is_incremental for model in graph.models)
-        return "its value is not show, repair or refresh" if matters else ""
+        return "the value must be `show`, `repair` or `refresh`" if matters else ""
     if not graph.models:
-        return 'it needs MODELS: "true"'
+        return 'this setting requires `MODELS: "true"`'
     if not keeps_ledger(job):
-        return "it needs a job with a schedule and `needs_ticks: latest`, and without `state`"
+        return "this setting requires a scheduled job with `needs_ticks: latest` and no `state`"
     return ""
 
 

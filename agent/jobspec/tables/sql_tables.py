@@ -204,7 +204,7 @@ def _scan(text: str, dialect: str) -> _Scan:
     try:
         tokens = tokens_of(text, dialect)
     except (SqlglotError, RecursionError) as error:
-        raise SqlError(f"the query cannot be read as {dialect}: {_first_line(error)}") from error
+        raise SqlError(f"cannot parse the query as {dialect}: {_first_line(error)}") from error
     scan = _Scan(text, tokens, dialect)
     scan.run()
     return scan
@@ -337,7 +337,7 @@ class _Scan:
     def _close(self, place: int) -> None:
         if len(self._levels) == 1:
             line = self._tokens[place].line
-            raise SqlError(f"line {line} of the query closes a bracket that was not opened")
+            raise SqlError(f"line {line} of the query contains an unmatched closing bracket")
         self._levels.pop()
         level = self._levels[-1]
         if level.defining and self._kind(place + 1) is not TokenType.ALIAS:  # else it was the list of its columns

@@ -140,7 +140,7 @@ def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) ->
     parts, days = split(text)
     rules = tuple(_rule(part, zone, start) for part in parts)
     if any(part.lower() == _ONCE for part in parts):
-        raise ValueError(f'cron "{_ONCE}" cannot be combined with others, or have exceptions')
+        raise ValueError(f'cron "{_ONCE}" cannot be combined with other expressions or `except`')
     rule = rules[0] if len(rules) == 1 else UnionRule(rules)
     return Schedule(text, zone.key, ExceptRule(rule, days, zone) if days else rule)
 
@@ -180,7 +180,7 @@ def load_location(name: str) -> ZoneInfo:
 def _instant(t: datetime) -> datetime:
     """Return an aware time in UTC, as the rules need it."""
     if t.tzinfo is None:
-        raise ValueError(f"time {t.isoformat()} has no zone: expected an aware datetime")
+        raise ValueError(f"time {t.isoformat()} has no time zone: expected an aware datetime")
     if not _YEAR_MIN <= t.year <= _YEAR_MAX:
         raise _out_of_range(t)
     return t if t.tzinfo is UTC else t.astimezone(UTC)

@@ -150,7 +150,7 @@ class _Field:
             return self.names.index(text) + self.low
         high = _SUNDAY_AGAIN if self.names == _WEEKDAYS else self.high
         if not text.isdecimal() or not self.low <= int(text) <= high:
-            raise _Fault("is out of range" if text.isdecimal() else "is not understood")
+            raise _Fault("is out of range" if text.isdecimal() else "is invalid")
         return int(text)
 
 
@@ -198,7 +198,7 @@ def _range(field: _Field, item: str) -> Iterable[int]:
     """Parse `*`, `5`, `1-5`, `22-2` (over the end), each with a step: `*/15`, `10/15` (from 10 on), `1-5/2`."""
     match = _ITEM.fullmatch(item)
     if match is None or (match["low"] == "*" and match["high"]):
-        raise _Fault("is not understood")
+        raise _Fault("is invalid")
     step = int(match["step"] or 1)
     if step == 0:
         raise _Fault("has a step of 0")
@@ -268,7 +268,7 @@ def read_fields(text: str) -> Fields:
         longest = max(calendar.monthrange(_LEAP_YEAR, m)[1] for m in months)
         if min(days | near) > longest:
             raise ValueError(
-                f'cron "{text}": day of month "{day}" never comes in month "{month}": expected at most {longest}'
+                f'cron "{text}": day of month "{day}" never occurs in month "{month}": expected at most {longest}'
             )
     minutes = sorted(_read(text, _MINUTE, minute, partial(_range, _MINUTE)))
     hours = sorted(_read(text, _HOUR, hour, partial(_range, _HOUR)))

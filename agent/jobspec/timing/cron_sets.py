@@ -134,5 +134,5 @@ def days_of(text: str) -> tuple[date, ...]:
         try:
             days.add(date.fromisoformat(word))
         except ValueError:
-            raise ValueError(f"expected a day of the calendar as YYYY-MM-DD, got {shorten(word)}") from None
+            raise ValueError(f"expected a valid date as YYYY-MM-DD, got {shorten(word)}") from None
     return tuple(sorted(days))

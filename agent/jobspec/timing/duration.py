@@ -71,7 +71,7 @@ def parse(text: str, *, longest: timedelta = _GO_MAX) -> timedelta:
 def parse_go(text: str) -> timedelta:
     """Parse a duration as `parse` does, but only in Go's syntax. Raises ValueError."""
     if not is_go(text):
-        raise ValueError(f'expected a duration in the syntax of Go, such as "1h30m", got "{text[:_TEXT_MAX]}"')
+        raise ValueError(f'expected a Go-style duration, such as "1h30m", got "{text[:_TEXT_MAX]}"')
     return parse(text)
 
 

@@ -84,7 +84,7 @@ def parse(version: int, *, size: str, offset: str, shift_by: str, truncate_to: s
         ValueError: a value is not valid, or belongs to another version. The message names it and what is expected.
     """
     if version not in {1, 2, 3}:
-        raise ValueError(f"window version {version} is not known: expected 1, 2 or 3")
+        raise ValueError(f"unknown window version {version}: expected 1, 2 or 3")
     if version == 3:
         _refuse_foreign(version, offset=offset)
         return _parse_v3(size=size, shift_by=shift_by, truncate_to=truncate_to, location=location)
@@ -140,23 +140,23 @@ def incremental(schedule: Schedule, reference: datetime) -> Interval:
 def _refuse_foreign(version: int, **given: str) -> None:
     for key, value in given.items():
         if value:
-            expected = "expected shift_by" if key == "offset" else "expected in version 3 only"
-            raise ValueError(f'window {key} "{value}" has no meaning in version {version}: {expected}')
+            expected = "use `shift_by` instead" if key == "offset" else "use version 3"
+            raise ValueError(f'window {key} "{value}" is not supported in version {version}; {expected}')
 
 
 def _check_truncate(text: str, known: tuple[str, ...]) -> None:
     if text and text not in known:
-        raise ValueError(f'window truncate_to "{text}" is not known: expected one of {", ".join(known)}')
+        raise ValueError(f'unknown window truncate_to "{text}": expected one of {", ".join(known)}')
 
 
 def _utc(reference: datetime) -> datetime:
     if reference.tzinfo is None:
-        raise ValueError(f"reference {reference.isoformat()} has no zone: expected an aware datetime")
+        raise ValueError(f"reference {reference.isoformat()} has no time zone: expected an aware datetime")
     return reference.astimezone(UTC)
 
 
 def _out_of_range(reference: datetime) -> ValueError:
-    return ValueError(f"window of {reference.isoformat()} leaves the years 1 to 9999: expected a smaller size or shift")
+    return ValueError(f"the window for {reference.isoformat()} is outside years 1 to 9999; reduce its size or shift")
 
 
 # --- versions 1 and 2
@@ -254,12 +254,12 @@ def _rest(key: str, text: str, rest: str) -> timedelta:
         return duration.parse_go(rest)
     except ValueError as error:
         expected = 'months and a Go duration, such as "24h", "1M" or "1M24h"'
-        raise ValueError(f'window {key} "{text[:_SPAN_TEXT_MAX]}" is not understood: expected {expected}') from error
+        raise ValueError(f'window {key} "{text[:_SPAN_TEXT_MAX]}" is invalid: expected {expected}') from error
 
 
 def _refuse_negative(text: str, *, negative: bool) -> None:
     if negative:
-        raise ValueError(f'window size "{text}" is negative: expected at least 0; offset and shift_by move a window')
+        raise ValueError(f'window size "{text}" must not be negative; to shift the window, use `offset` or `shift_by`')
 
 
 def _truncate(at: datetime, unit: str) -> datetime:
@@ -359,7 +359,7 @@ def _span_v3(key: str, text: str) -> _SpanV3:
     found = _SPAN_V3.fullmatch(text)
     if found is None:
         expected = 'one number with h, d, w, M or y, such as "1d" or "-2h"'
-        raise ValueError(f'window {key} "{text[:_SPAN_TEXT_MAX]}" is not understood: expected {expected}')
+        raise ValueError(f'window {key} "{text[:_SPAN_TEXT_MAX]}" is invalid: expected {expected}')
     return _SpanV3(int(found[1]), found[2])
 
 
