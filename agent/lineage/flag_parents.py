@@ -34,7 +34,7 @@ def refresh_warnings(models: Collection[Model], refreshed_ids: Iterable[str]) ->
         for parent, names in sorted(unbuilt.items())
     ]
     texts += [
-        f"{_name(parent)} sees the full refresh, and also feeds incremental models that are not refreshed: "
+        f"{_name(parent)} runs with --full-refresh, but also feeds incremental models that are not refreshed: "
         f"{listed(names)}. It is rebuilt for them without the flag, so its hooks run again"
         for parent, names in sorted(shared.items())
     ]

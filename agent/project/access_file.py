@@ -139,7 +139,7 @@ def _issuer(name: str, reader: Reader, secrets: dict[str, str]) -> Issuer:
         text = "CI jobs would match the bindings for people; move `audience` to a second issuer with the same `url`"
         reader.problem("audience", text)
     elif not issuer.client_id and (secret or issuer.redirects):
-        reader.missing("client_id", "`client_secret` and `redirects` require it")
+        reader.missing("client_id", "required when `client_secret` or `redirects` is set")
     if "openid" not in issuer.scopes:
         reader.problem("scopes", "must include `openid`, because the provider sends no ID token without it")
     if issuer.ca and not _is_pem(issuer.ca):
@@ -194,12 +194,12 @@ def _is_pem(text: str) -> bool:
 
 
 def _binding(reader: Reader, issuers: Mapping[str, Issuer]) -> Binding:
-    issuer = reader.required("issuer", "the name of one of `issuers`")
+    issuer = reader.required("issuer", "a name from `issuers`")
     if issuer and issuer not in issuers:
-        reader.problem("issuer", f"there is no issuer {shorten(issuer)}{nearest(issuer, issuers)}")
+        reader.problem("issuer", f"unknown issuer {shorten(issuer)}{nearest(issuer, issuers)}")
     claims = reader.string_map("claims")
     if not claims:
-        reader.missing("claims", "without any, everyone with an account at the provider would get the grants")
+        reader.missing("claims", "without claims, every account at the provider would get these grants")
     elif len(claims) > ITEMS_MAX or not all(claims.values()):
         reader.problem("claims", f"expected at most {ITEMS_MAX} claims, each with one value")
     elif issuer in issuers and issuers[issuer].audience and fit_any_project(claims):
@@ -224,7 +224,7 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
     elif named is not None and tested_project(named[1]):
         reader.problem("", f"tests use the policy of the project under test; use {tested_project(named[1])}")
     policy = Policy(
-        executors=_texts(reader, "executors", _WORD, "the name of an executor"),
+        executors=_texts(reader, "executors", _WORD, "an executor name"),
         run_as=reader.string("run_as", "", pattern=_USER, expected="the name or UID of a non-root user"),
         agents=tuple(sorted(reader.string_map("agents").items())),
         kubernetes=_kubernetes(reader.child("kubernetes")),
@@ -232,7 +232,7 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
         unfinished_runs=reader.integer("unfinished_runs", None, minimum=1),
         max_priority=reader.integer("max_priority", None, minimum=1),
         writes=_texts(reader, "writes", _PATTERN, "at most 300 characters") if reader.has("writes") else None,
-        max_memory=reader.size("max_memory", _MEMORY, "a whole amount such as 512Mi or 2Gi"),
+        max_memory=reader.size("max_memory", _MEMORY, "a whole-number size such as 512Mi or 2Gi"),
     )
     if not reader.has("executors"):
         reader.missing("executors", "expected a list such as [docker], or [] for none")
@@ -263,7 +263,7 @@ def _check_user(scope: str, policy: Policy, reader: Reader, users: dict[str, str
 def _kubernetes(reader: Reader) -> KubernetesPolicy:
     policy = KubernetesPolicy(
         reader.string("namespace", "", pattern=pod_templates.NAME, expected=pod_templates.NAME_EXPECTED),
-        _texts(reader, "service_accounts", _ACCOUNT, "the name of a service account"),
+        _texts(reader, "service_accounts", _ACCOUNT, "a service account name"),
         _texts(reader, "pod_templates", pod_templates.NAME, pod_templates.NAME_EXPECTED),
     )
     reader.close()

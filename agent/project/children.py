@@ -55,7 +55,7 @@ def installed(scratch: Path, config: Mapping[str, str]) -> list[str]:
     try:
         return [output_of("python_find", scratch, config)]
     except ChildFailed as error:
-        raise ChildFailed(f"its packages cannot be installed: {error}; fix that, or use --python") from None
+        raise ChildFailed(f"cannot install the required packages: {error}; fix the error, or use --python") from None
 
 
 def has_python(python: str) -> bool:

@@ -68,7 +68,7 @@ def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[dict[st
     except SpecError:
         return {}, []
     except (ChildFailed, OSError, ValueError) as error:
-        problem = Problem(file.path, 1, 1, key, f"the models cannot be listed: {error}")
+        problem = Problem(file.path, 1, 1, key, f"cannot list the dbt models: {error}")
         return {}, [relocate(problem, file.path, file.parsed.positions)]
     descriptions, left_out = dbt_models.encode_descriptions(graph)
     text = f"the descriptions of {left_out} tables are omitted, because the total exceeds the asset size limit"
@@ -110,7 +110,7 @@ def _checked(graph: Graph) -> Graph:
     if not (graph.models or graph.tested):
         raise ChildFailed("dbt selects no model, seed or snapshot; correct the selection in ARGS")
     if hidden := sorted(table for table in graph.writes | graph.reads if MASK in table):
-        raise ChildFailed(f"the name of the table {hidden[0]} comes from a secret; use a variable for it")
+        raise ChildFailed(f"the table name {hidden[0]} comes from a secret; use a variable instead")
     return graph
 
 
@@ -185,7 +185,7 @@ def _listing(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str
     is_given = config.get("INSTALL", "").strip().lower() == "false"  # else `--python` is meant for other jobs
     python = children.interpreter(scratch, config) if is_given else children.installed(scratch, config)
     result = scratch / "result.json"
-    cure = "check that it can reach its package hosts"
+    cure = "check that dbt can reach its package hosts"
     command = [*python, "-c", _START, str(children.PLUGINS), str(result)]
     found: dict[str, Any] = children.result_of(command, scratch, {**machine, **config}, result, LIST_S, cure, "dbt")
     if "error" in found:

@@ -17,7 +17,7 @@ from agent.project.layout import ASSETS, almost_named
 from agent.project.sent_files import EXECUTE_BITS, LEFTOVER
 from agent.util.files import closing_fd
 
-LINK: Final = "is a link to a folder and is ignored; copy the folder here, or link its files"
+LINK: Final = "is a symlink to a folder and is ignored; copy the folder here, or symlink its files"
 _PIECE_BYTES: Final = 1024 * 1024
 
 
@@ -97,7 +97,7 @@ class Reader:
             before = data[: error.start]
             line = before.count(b"\n") + 1
             column = len(before) - before.rfind(b"\n")
-            message = f"this is not UTF-8: {error.reason}; save the file as UTF-8"
+            message = f"invalid UTF-8: {error.reason}; save the file as UTF-8"
             self._add(Problem(self.name(Path(path)), line, column, "", message))
             return ""
 
@@ -110,7 +110,7 @@ class Reader:
             status = os.stat(path)
             if named or stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR):
                 return _read_all(path, status.st_size), status.st_mode
-            reason = "it is a pipe, a socket or a device"
+            reason = "not a regular file"
         except OSError as error:
             reason = error.strerror or str(error)
         self._add(Problem(self.name(Path(path)), 1, 1, "", f"cannot be read: {reason}"))

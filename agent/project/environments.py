@@ -95,7 +95,7 @@ def read_secrets(reader: Reader) -> dict[str, Secret]:
             secrets[name] = reader.required(name, "a string, or {env: NAME}")
             continue
         variable = reader.child(name)
-        secrets[name] = EnvironmentVariable(variable.required("env", "the name of an environment variable"))
+        secrets[name] = EnvironmentVariable(variable.required("env", "an environment variable name"))
         variable.close()
     return secrets
 

@@ -221,7 +221,7 @@ class Folder(Reader):
         for path in map(Path, self._modules):
             is_read = jobs_files.NAME.fullmatch(path.name) or self.name(path) in read
             if not is_read and jobs_files.defines_jobs(quiet.read(path)):
-                self.ignore(path, f"jobs in this file are ignored due to its name; rename it to {path.stem}_jobs.py")
+                self.ignore(path, f"this file's jobs are ignored because of its name; rename it to {path.stem}_jobs.py")
 
     def _job_folders(self) -> list[str]:
         return [os.path.normpath(space.job_path) for space in self.valid_project.namespaces if space.job_path]

@@ -93,7 +93,7 @@ class Followers:
         spec = job.spec
         name = job.spec["schedule"]["after"]
         if self._depth > CHAIN_MAX:
-            return spec, f"more than {CHAIN_MAX} jobs inherit their window in a row; {_CURE}", Severity.ERROR
+            return spec, f"more than {CHAIN_MAX} chained jobs inherit their window; {_CURE}", Severity.ERROR
         upstream = self._job(name)
         if upstream is None:
             if unread := self._project().unread:

@@ -174,7 +174,7 @@ class Importer:
 
     def _import(self, file: str, packages: _Packages, namespaces: Sequence[str]) -> Found:
         if "." in file.removesuffix(".py"):
-            raise ChildFailed("Python cannot import it: it must be below optimus.yaml, with no other dot in its path")
+            raise ChildFailed("cannot import this file; put it in the project, with no dot in its path before .py")
         with _scratch() as scratch:
             python = self._python(packages, scratch)
             begin_ns = time.time_ns()
@@ -262,8 +262,8 @@ class Importer:
             paths = []
         outside = [path for path in paths if path.startswith(("..", "/"))]
         local, messages = self._packer.pack(file, [path for path in paths if path not in outside])
-        messages += [f"{path}: it is outside the project; {_MOVE_INSIDE}" for path in outside]
-        return _Packages(name, texts, local, [f"tasks do not get the local package {text}" for text in messages])
+        messages += [f"{path}: the path is outside the project; {_MOVE_INSIDE}" for path in outside]
+        return _Packages(name, texts, local, [f"cannot upload the local package {text}" for text in messages])
 
     def _texts(self, *names: str) -> dict[str, str]:
         return {name: path.read_text("utf-8") for name in names if (path := self._root / name).is_file()}

@@ -76,7 +76,7 @@ def read_plugins(folder: Reader, *, shared: bool) -> PluginFolder:
         if plugin is None:
             continue
         if plugin.name in names:
-            message = f"the plugin {plugin.name} is also defined in {names[plugin.name]}; keep one"
+            message = f"plugin {plugin.name} is also defined in {names[plugin.name]}; keep one"
             folder.problems.append(Problem(name, 1, 1, "name", message))
         names[plugin.name] = name
         found.valid[plugin.name] = plugin

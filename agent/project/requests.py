@@ -99,7 +99,7 @@ def _post(post: Callable[[Any], T], body: dict[str, Any]) -> T:
     try:
         return post(body)
     except Refused as error:
-        for key, what in ((FILES, f"the job key {FILES}"), (MATCHES, "patterns in dependencies")):
+        for key, what in ((FILES, f"the `{FILES}` job key"), (MATCHES, "patterns in dependencies")):
             if error.code == "invalid" and f"unknown field `{key}`" in error.detail:
                 text = f"this agent is too old for {what}; upgrade all agents in the cluster first"
                 raise Refused(409, "feature_level", text) from error

@@ -180,7 +180,7 @@ class Packer:
             if _is_data_dir(direct):
                 raise ArchiveError(f"{self._name(path)} is an agent's data directory and contains keys; {LEAVE_OUT}")
             if (folders := folders + 1) > FILES_MAX:
-                raise ArchiveTooLarge(f"it has more than {FILES_MAX} folders; {LEAVE_OUT}")
+                raise ArchiveTooLarge(f"the entry contains more than {FILES_MAX} folders; {LEAVE_OUT}")
             rules = (*self._rules_in(path), *rules)
             pending += [(*child, rules, (*above, identity)) for child in self._children(path, direct, rules)]
 

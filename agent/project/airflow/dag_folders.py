@@ -184,14 +184,14 @@ def _import_error(file: str, text: str, source: AirflowConfig, imported: Importe
     lacks_value = _NO_VARIABLE.search(cause) or _NO_CONNECTION.search(cause)
     for pattern, prefix in ((_NO_VARIABLE, VARIABLE), (_NO_CONNECTION, CONNECTION)):
         if key := pattern.search(cause):
-            cause = "it reads {}, which is not set during import; {}".format(
+            cause = "the file reads {}, which is not set during import; {}".format(
                 *_lack(secret_name(prefix, key[1]), key[1], source, imported)
             )
     if cause.startswith("ModuleNotFoundError"):
         place = "airflow.mounts and PYTHONPATH" if source.mounts else "airflow.files"
         cause += f"; add its package to the requirements, or its folder to {place}"
     if source.upgraded_from and imported.facts is not None and not lacks_value:
-        cause += f". The project had Airflow {source.upgraded_from}, and may need a change for {imported.facts.version}"
+        cause += f". This code targets Airflow {source.upgraded_from} and may need changes for {imported.facts.version}"
     return Problem(file, int(lines[-1]) if lines else 1, 1, "", f"cannot be imported: {cause}")
 
 
@@ -270,7 +270,7 @@ def _job(
     try:
         text = as_yaml(translation.spec(namespace))
     except ValueError as error:
-        return None, [f"its schedule is not supported: {error}"]
+        return None, [f"the DAG's schedule is not supported: {error}"]
     path = f"{file}#{dag.job}"
     problems = (one for one in parse_job(text, path, above).problems if one.severity is Severity.ERROR)
     if errors := [f"{one.key}: {one.message}" for one in problems if one.file == path]:

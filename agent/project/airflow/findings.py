@@ -63,7 +63,7 @@ _IN_SOURCE: Final = {
     ),
     r"airflow\.api\.": "seems to use airflow.api, which needs Airflow's database; use TriggerDagRunOperator",
     r"Variable\.keys\(": "lists the Variables, which fails the task; keep the keys in one Variable",
-    r"\binlet_events\b": "reads past asset events, which prime does not keep; use the triggering events",
+    r"\binlet_events\b": "reads past asset events, which prime does not keep; use triggering_asset_events",
 }
 _IN_AIRFLOW_3: Final = {
     r"session\.query\((Connection|Variable|Pool)\b": (
@@ -102,15 +102,15 @@ def refusals(dag: Dag, *, is_mixed: bool = False) -> Iterator[str]:
         if is_mixed and HUMAN_INPUT in task.classes:
             yield f"{task_id}: human input needs prime 0.24 on every agent; {_UPGRADE}"
         if task.expansions > 1:
-            yield f"{task_id}: mapping inside a mapped group is not supported; expand one of them"
+            yield f"{task_id}: mapping inside a mapped group is not supported; expand either the task or the group"
         elif task.length and "'unknown'" in str(task.length):
             yield f"{task_id}: this argument of expand() is not supported; return the list from a task"
     mapped = sum(task.length is not None for task in dag.tasks.values())
     if not dag.tasks:
         yield "has no tasks; add one, or list the file in .airflowignore"
     if len(dag.tasks) + mapped > STEPS_MAX:
-        twice = f", and each of its {mapped} mapped tasks needs two" if mapped else ""
-        yield f"has {len(dag.tasks)} tasks; a job has at most {STEPS_MAX:,} steps{twice}"
+        twice = f", and each of its {mapped} mapped tasks counts as two" if mapped else ""
+        yield f"has {len(dag.tasks)} tasks, but a job is limited to {STEPS_MAX:,} steps{twice}"
 
 
 def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
@@ -126,16 +126,16 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.retries > RETRIES_MAX]:
         yield f"{listed(tasks)}: retries are limited to {RETRIES_MAX}"
     if (runs := dag.schedule.listed) is not None and not runs.runs:
-        yield "its timetable has no runs from the start_date onwards, so the DAG runs only on demand"
+        yield "the timetable schedules no runs on or after start_date, so the DAG runs only on demand"
     elif runs is not None and runs.stray is not None:
-        yield "prime counts its runs from the start_date; without catchup, Airflow counts from when it finds the DAG"
+        yield "prime schedules runs from start_date, but without catchup Airflow starts when it first sees the DAG"
     for asset in dag.schedule.assets:
         if asset not in producers:
             yield f"no DAG in this namespace has the outlet {asset}, so nothing updates it; use `prime job run`"
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.group and "BranchMixIn" in task.classes]:
         yield f"{listed(tasks)}: each item of the mapped group follows its own branch; Airflow 3 runs all branches"
     if dag.job != dag.dag_id:
-        yield f"its job is named {dag.job}, because the DAG ID is not a valid job name"
+        yield f"the job is named {dag.job}, because the DAG ID is not a valid job name"
 
 
 def hazards(dag: Dag, major: int = 3) -> Iterator[tuple[str, int, str]]:

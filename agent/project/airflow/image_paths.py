@@ -145,7 +145,7 @@ def _in_file(name: str, code: str, source: AirflowConfig, image: _Image) -> Iter
         if not _works(use, code[max(0, use.start - 400) : use.start], source):
             edits.setdefault(_edit(name, use, source), []).append(use)
     for edit, (use, *others) in islice(edits.items(), _EDITS_MAX):
-        more = f"; the file has {len(others) + 1} such paths" if others else ""
+        more = f"; the file contains {len(others) + 1} such paths" if others else ""
         message = f"{use.path} is a path in the Airflow image, which only airflow.mounts creates; {edit}{more}"
         yield Problem(name, code.count("\n", 0, use.start) + 1, 1, "", message, Severity.WARNING)
 
@@ -173,7 +173,7 @@ def _edit(name: str, use: _Use, source: AirflowConfig) -> str:
     forms = {".py": in_python, **dict.fromkeys((".sh", ".bash"), f"$AIRFLOW_HOME{below}")}
     in_dbt = Path(name).name == "profiles.yml"  # dbt seldom runs at the top of the project
     form = f"{{{{ env_var('AIRFLOW_HOME') }}}}{below}" if in_dbt else forms.get(Path(name).suffix)
-    edit = f"replace {use.prefix} by {form}" if form else f"use a relative path, {use.relative}"
+    edit = f"replace {use.prefix} with {form}" if form else f"use a relative path, {use.relative}"
     if _is_known(use.relative, source):
         return edit
     top = use.folder if below else use.relative.partition("/")[0]

@@ -22,7 +22,7 @@ def refusal(listed: Listed, *, is_own: bool) -> str:
     if listed.error:
         return f"cannot list its runs: {listed.error}"
     if listed.is_too_long:
-        return f"has more than {TIMES_MAX:,} runs until next year; use cron, or a later start_date"
+        return f"has more than {TIMES_MAX:,} runs through next year; use cron, or a later start_date"
     if listed.stray is not None and is_own:
         at = timestamp(1000 * listed.stray)
         return f"runs at {at} only without catchup; make it count from the start_date instead of the current time"

@@ -155,7 +155,7 @@ def _text(file: Path) -> str:
 def _unpinned(root: Path, source: AirflowConfig, sent: Collection[str], version: str) -> Iterator[_Found]:
     files = {source.requirements, *(file for file in sent if file.endswith((".txt", ".in", "uv.lock")))}
     if not any(_PIN.search(_text(root / file)) for file in files):
-        why = f"each agent installs the latest that fits (here {version}), and run dates differ in Airflow 2 and 3"
+        why = f"each agent installs the latest compatible one (here {version}), and run dates differ in Airflow 2 and 3"
         yield source.requirements, 1, f"does not pin {AIRFLOW}, so {why}; add {AIRFLOW}==VERSION with your version"
 
 
@@ -172,7 +172,7 @@ def _unread(root: Path, source: AirflowConfig, sent: Collection[str], major: int
         if not has_config and (missing := list(_missing(root / config, source.env, major))):
             yield config, 1, f"tasks do not read this file; set these in airflow.env: {listed(missing, 20)}"
         if not has_module and (root / module).is_file():
-            yield module, 1, f"its policies have no effect; add {folder.rstrip('/') or module} to {key}"
+            yield module, 1, f"these cluster policies have no effect; add {folder.rstrip('/') or module} to {key}"
 
 
 def _uncalled(root: Path, sent: Collection[str], major: int) -> Iterator[_Found]:
@@ -190,7 +190,7 @@ def _missing(file: Path, env: Mapping[str, str], major: int) -> Iterator[str]:
     try:
         parser.read_string(_text(file).removeprefix("\ufeff"))
     except configparser.Error:
-        yield "those that your DAGs need (the file cannot be parsed)"
+        yield "any settings that your DAGs need (the file cannot be parsed)"
         return
     for section in parser.sections():
         for key, value in parser.items(section):

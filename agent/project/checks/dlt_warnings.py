@@ -24,7 +24,7 @@ _SHARED: Final = (
     'pass pipelines_dir=".tmp/dlt" to dlt.pipeline, or set `max_active_runs: 1` if the job has no for_each'
 )
 _FORGETS: Final = (
-    "a custom dlt destination keeps no state, and a relative pipelines_dir is deleted, so each run loads all rows "
+    "a custom dlt destination stores no state, and a relative pipelines_dir is deleted, so each run loads all rows "
     "again; keep the cursor in the job's `state`, or use an absolute pipelines_dir with `max_active_runs: 1`"
 )
 

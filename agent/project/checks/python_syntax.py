@@ -75,7 +75,7 @@ def _error_in(source: bytes) -> SyntaxError | None:
         except SyntaxError as error:
             return error
         except (ValueError, RecursionError, MemoryError) as error:  # a NUL byte, or thousands of brackets
-            return SyntaxError(str(error) or "it is nested too deeply")
+            return SyntaxError(str(error) or "the code is nested too deeply")
     return None
 
 

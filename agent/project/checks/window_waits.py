@@ -113,7 +113,7 @@ def _undeclared_builds(reader: Reader) -> Iterator[str]:
     names = [key[1] for key, windows in others.items() if windows and windows.latest and not windows.bundle.job.state]
     if names:
         yield (
-            f"this job needs all its ticks, but a later success hides a failed tick of {listed(names)}; "
+            f"this job needs every tick, but a later successful run hides a failed tick of {listed(names)}; "
             "in those jobs, set `behavior.needs_ticks: latest` if each run replaces all data, or `all` otherwise"
         )
 

@@ -15,7 +15,7 @@ from agent.util.text import listed
 
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 _Version = Annotated[str, msgspec.Meta(pattern=r"^[23]\.\d+")]
-_WITH_DATABASE = "capture the scheduler, and put its entrypoint before `python` if that sets the database or the key"
+_WITH_DATABASE = "capture the scheduler, and put its entrypoint before `python` if it sets the database or Fernet key"
 
 
 class Success(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,8 +66,8 @@ class Capture(msgspec.Struct, frozen=True, kw_only=True):
             parts.setdefault(reason, []).append(part)
         for reason, names in parts.items():
             needs_database = not set(names).isdisjoint(OF_THE_DATABASE)
-            cure = _WITH_DATABASE if needs_database else "set what tasks need with `prime secret set`"
-            yield f"lacks {listed(names, 20)}, because {reason}; {cure}"
+            cure = _WITH_DATABASE if needs_database else "set the values that tasks need with `prime secret set`"
+            yield f"is missing {listed(names, 20)}, because {reason}; {cure}"
 
 
 def read_capture(data: bytes) -> Capture:

@@ -178,7 +178,7 @@ class Database:
             keys = [fernet.Fernet(key.encode()) for key in self._settings.get("core.fernet_key").split(",")]
             return str(fernet.MultiFernet(keys).decrypt(text.encode()).decode())
         except (ValueError, fernet.InvalidToken):
-            raise Unavailable("the Fernet key of this process cannot decrypt it") from None
+            raise Unavailable("decryption with this process's Fernet key failed") from None
 
     def connections(self) -> dict[str, dict[str, Any]]:
         """Return the Connections by id."""
@@ -277,7 +277,7 @@ def requirement(name: str, package: Any) -> str:
 
 def reason(error: Exception) -> str:
     """Return why a part is missing. The message of a driver can quote a password."""
-    return str(error) if isinstance(error, Unavailable) else f"reading it raised {type(error).__name__}"
+    return str(error) if isinstance(error, Unavailable) else f"reading failed with {type(error).__name__}"
 
 
 def leave_out_own(content: dict[str, Any], settings: Settings) -> list[str]:
@@ -338,7 +338,7 @@ def gather() -> dict[str, Any]:
         database = Database(settings, int(version.partition(".")[0]), unread)
         readers.update({part: getattr(database, part) for part in OF_THE_DATABASE})
     except Exception as error:
-        cause = str(error) if isinstance(error, Unavailable) else f"connecting raised {type(error).__name__}"
+        cause = str(error) if isinstance(error, Unavailable) else f"connecting failed with {type(error).__name__}"
         unread.update(dict.fromkeys(OF_THE_DATABASE, cause))
     for part, read in readers.items():
         try:

@@ -112,7 +112,7 @@ def _note_other_files(setup: Setup, taken: compose.Compose, files: list[str]) ->
         try:
             other = compose.Compose(setup.repository, file)
         except Unreadable as error:
-            setup.note(f"another compose file for Airflow cannot be read: {error}")
+            setup.note(f"cannot read another Airflow compose file: {error}")
             continue
         seen |= other.files
         if other.parts or other.changes(taken):

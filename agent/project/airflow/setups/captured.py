@@ -37,7 +37,7 @@ def take_capture(setup: Setup, capture: Capture) -> None:
     setup.replaced_env = setup.env
     _take_variables(setup, capture)
     if problem := target_problem(capture.home):
-        setup.note(f"tasks use {guessed_home} as their home, because Airflow's cannot be mounted: {problem}")
+        setup.note(f"tasks use {guessed_home}, because the captured Airflow home cannot be mounted: {problem}")
         setup.usual_home = guessed_home
     else:
         setup.usual_home = capture.home

@@ -60,7 +60,7 @@ def _parsed(repository: Repository, file: str) -> ast.AST:
             return ast.parse(repository.text(file))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         place = f"{file}:{getattr(error, 'lineno', 1)}"
-        repository.notes.append(f"{place} cannot be parsed as Python; add the packages that this file imports")
+        repository.notes.append(f"cannot parse {place} as Python; add the packages that this file imports")
         return ast.Module([], [])
 
 

@@ -200,7 +200,7 @@ class Compose:
             self._read_volume(setup, volume, part)
         for key in ("secrets", "configs", "volumes_from"):
             if value := part.keys.get(key):
-                setup.note(f"{_place(part.file, value)}: tasks do not get the files of `{key}`")
+                setup.note(f"{_place(part.file, value)}: files from `{key}` are not available to tasks")
 
     def _read_volume(self, setup: Setup, volume: object, part: Part) -> None:
         source, target, is_writable = self._as_written(volume)
@@ -211,7 +211,7 @@ class Compose:
         place = _place(part.file, volume)
         if path.startswith(("..", "/")) or _OF_THE_HOST.match(source):
             guide = "to provide it, see docs/from-airflow.md#files-in-the-home-directory"
-            setup.note(f"{place} mounts {source}, which is outside the project, so tasks do not get it; {guide}")
+            setup.note(f"{place} mounts {source}, which is outside the project, so tasks cannot read it; {guide}")
         elif "$" in target:
             setup.note(f"{place} is ignored, because the path {target} cannot be resolved")
         else:

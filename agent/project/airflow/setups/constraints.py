@@ -29,7 +29,7 @@ def published_constraints(setup: Setup, release: str, python: str) -> dict[str, 
         pins = _download(url)
     except (OSError, HTTPException, ValueError) as error:
         setup.note(
-            f"the Airflow {release} constraints cannot be read from {url} ({getattr(error, 'reason', error)}), so "
+            f"cannot read the Airflow {release} constraints from {url} ({getattr(error, 'reason', error)}), so "
             f"packages may differ from its image. To use them, save {file} in this folder or set {SETTING} to a "
             "mirror, delete the new files, and run `prime init` again"
         )

@@ -109,7 +109,7 @@ def _configured(setup: Setup) -> Iterator[str]:
         try:
             parser.read_string(setup.repository.text(file))
         except configparser.Error:
-            setup.note(f"{file} cannot be read; add its indexes to the requirements")
+            setup.note(f"cannot read {file}; add its package indexes to the requirements")
         settings = ((f"--{key.replace('_', '-')}", urls) for part in parser.values() for key, urls in part.items())
         yield from (f"{option}={url}" for option, urls in settings if "index-url" in option for url in urls.split())
 

@@ -99,7 +99,7 @@ def _read(setup: Setup, one: _Instruction, known: Known) -> None:
             text = shlex.join(_json(one.text)) or (f"{one.text}\n{one.document}" if is_script else one.text)
             Script(setup, known, file, setup.context).read(text, one.line)
         case "COPY" | "ADD" if "--from" in one.flags or one.document:
-            setup.system += [] if "astral-sh/uv" in one.flags else [f"the files of {file}:{one.line}"]
+            setup.system += [] if "astral-sh/uv" in one.flags else [f"files copied at {file}:{one.line}"]
         case "COPY" | "ADD" if words := _words(one.text, known):
             for source in words[:-1]:
                 _copy(setup, source, words[-1], f"{file}:{one.line}")

@@ -75,6 +75,6 @@ def used_services(setup: Setup, texts: Iterable[str]) -> Iterator[str]:
     for host, ports in setup.services.items():
         name = re.escape(host)
         if host in text and re.search(rf"""(?:{before}){name}(?![\w.-]|:\D|:\S*@)|["'=]{name}:\d""", text):
-            where = f"it publishes {', '.join(ports)}" if ports else "it publishes no port"
+            where = f"publishes {', '.join(ports)}" if ports else "publishes no ports"
             cure = "make that name resolvable from the agents, or use an address they can reach"
-            yield f"the host {host} is a service in {setup.compose_file}, and {where}; {cure}"
+            yield f"host {host} is a service in {setup.compose_file}, and {where}; {cure}"

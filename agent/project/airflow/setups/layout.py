@@ -196,7 +196,7 @@ class Layout:
         target = one.target
         source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
         if target == self._logs and self.is_named(target):
-            setup.note(f"files in {target} are lost after each task; to persist them, add it to mounts and keep")
+            setup.note(f"files in {target} are lost after each task; to persist them, add it to `mounts` and `keep`")
         if self._is_unused(one, source):
             return
         if problem := target_problem(target) or self._inside_kept(source, target):
@@ -204,7 +204,7 @@ class Layout:
         elif self._is_kept(one, source):
             self._keep(one, source)
         elif one not in self._given and self._is_large_data(source):
-            setup.note(f"{source} is too large to upload; if tasks read it, add it to mounts and to keep")
+            setup.note(f"{source} is too large to upload; if tasks read it, add it to both `mounts` and `keep`")
         elif one.source and sent.below(source):
             self.mounts[target] = source
         elif posixpath.splitext(source)[1] and not setup.repository.has(source):
@@ -212,7 +212,7 @@ class Layout:
 
     def _keep(self, one: Mount, source: str) -> None:
         if len(self.keep) == FOLDERS_MAX:
-            self._setup.note(f"{source} is not kept, because airflow.keep is limited to {FOLDERS_MAX} folders")
+            self._setup.note(f"{source} will not persist, because airflow.keep is limited to {FOLDERS_MAX} folders")
             if self._sent.below(source):
                 self.mounts[one.target] = source
             return
@@ -241,7 +241,7 @@ class Layout:
         for above, kept in self.mounts.items():
             is_inside = kept in self.keep and is_below(target, above)
             if is_inside and source != kept + target.removeprefix(above):
-                return f"it is inside the kept folder {kept}; move it there"
+                return f"that path is inside the persistent folder {kept}; move {source} into {kept}"
         return ""
 
     def _is_kept(self, one: Mount, source: str) -> bool:

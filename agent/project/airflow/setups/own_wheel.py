@@ -48,7 +48,7 @@ def _mount_code(setup: Setup, folders: list[str]) -> None:
     sources = [joined(setup.context, folder) for folder in folders]
     sources = list(filter(setup.repository.has_python, sources))
     if not sources:
-        setup.note("the code of the project's own wheel was not found; add its folder to airflow.mounts and PYTHONPATH")
+        setup.note("cannot find the source of the project's own wheel; add its folder to airflow.mounts and PYTHONPATH")
         return
     setup.own_code = f"{setup.home}/own-wheel"
     for source in sources:

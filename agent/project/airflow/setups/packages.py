@@ -59,7 +59,7 @@ def read_freeze(setup: Setup, file: Path) -> list[str]:
         raise Unreadable(f"{file} is a capture; pass it with --capture")
     lines = _frozen(setup, text, str(file.absolute()))
     if AIRFLOW not in pins_in(lines):
-        raise Unreadable(f"{file} has no line {AIRFLOW}==VERSION; expected the output of `pip freeze` in your Airflow")
+        raise Unreadable(f"{file} has no {AIRFLOW}==VERSION line; expected `pip freeze` output from your Airflow")
     return lines
 
 
@@ -113,7 +113,7 @@ def choose_packages(setup: Setup, declared: Declared, code: Code, types: Iterabl
     try:
         pins = find_versions(setup, wanted)
     except ChildFailed as error:
-        setup.note(f"not all packages are pinned, because they cannot be resolved; correct {OWN_FILE}: {error}")
+        setup.note(f"dependency resolution failed, so some packages are unpinned; correct {OWN_FILE}: {error}")
         pins = {**wanted.locked, **pins_in(lines)}
         pins = {name: pins[name] for name in map(package_name, lines) if name in pins}
     else:

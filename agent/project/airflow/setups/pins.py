@@ -72,7 +72,7 @@ def find_versions(setup: Setup, wanted: Wanted) -> dict[str, str]:
     elif date is not None:
         setup.note(f"cannot resolve versions as of {date:%Y-%m-%d}, so some packages use the latest version")
     if not {*uv.constraints} <= {*attempt[0]}:
-        setup.note("the constraints cannot be read or satisfied, and were ignored")
+        setup.note("the constraints were ignored, because they are unreadable or unsatisfiable")
     changed = [name for name in own if name in versions and Version(versions[name]) != Version(own[name])]
     if texts := [f"{name} {own[name]} to {versions[name]}" for name in changed if not is_airflow(name)]:
         setup.note(f"changed versions that conflict with {wanted.airflow} or each other: {listed(texts)}")

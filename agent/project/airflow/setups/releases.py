@@ -34,7 +34,7 @@ def choose_airflow(setup: Setup, declared: Declared, code: Code, frozen: str) ->
         return fallback, fallback
     minor = ".".join(had.split(".")[:2])
     if minor not in RELEASES:
-        setup.note(f"{file} has Airflow {had}, which prime does not support; pinned {fallback} instead")
+        setup.note(f"{file} specifies Airflow {had}, which prime does not support; pinned {fallback} instead")
         return had, fallback
     if own.startswith(f"{minor}."):
         version = own.partition("+")[0]

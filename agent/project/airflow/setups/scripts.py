@@ -93,7 +93,7 @@ class Script:
     def _pip(self, words: Sequence[str], at: int, place: str) -> None:
         has_own_python = any(re.search(r"env[^/]*/bin/|/opt/dbt[^/]*/bin/", word) for word in words)
         if self._setup.image is not None and (has_own_python or self._in_other_environment):
-            self._setup.system.append(f"the virtual environment of {place}")
+            self._setup.system.append(f"the virtual environment at {place}")
         elif "xargs" in words[:at]:
             self._setup.note_unread(place, "this `pip install` is ignored, because its packages come from xargs")
         else:

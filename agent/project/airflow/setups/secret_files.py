@@ -41,7 +41,7 @@ def choose_secret_files(setup: Setup, layout: Layout, sent: Sent) -> dict[str, s
         if file.target in chosen or file.target in layout.mounts:
             continue
         if problem := _problem(setup, file, len(chosen)):
-            setup.note(f"tasks do not get the private file {file.target}: {problem}")
+            setup.note(f"the private file {file.target} is not available to tasks: {problem}")
             continue
         name = _secret_name(file.target, {*setup.env, *(one.removeprefix(_ENCODED) for one in chosen.values())})
         is_here = bool(file.source) and setup.repository.has(file.source)
@@ -107,7 +107,7 @@ def _unshown(setup: Setup, layout: Layout) -> Iterator[tuple[str, str]]:
 def _note_other_paths(setup: Setup, layout: Layout, chosen: dict[str, str]) -> None:
     paths = [f"{path} ({name})" for path, name in _unshown(setup, layout) if path not in chosen and path != "/tmp"]  # noqa: S108
     if paths:
-        setup.note(f"your Airflow has these paths; mount them, or create them on the agents: {listed(paths, 20)}")
+        setup.note(f"your Airflow uses these paths; mount them, or create them on the agents: {listed(paths, 20)}")
 
 
 def _problem(setup: Setup, file: _File, chosen: int) -> str:
