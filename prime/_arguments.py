@@ -52,7 +52,7 @@ def sources_of(
         source = {"run": True} if name == "run" else given.get(name, {})
         source = {"state": True} if hint is prime.State else source
         if name in args and source and "item" not in source:
-            raise ValueError(f"args: the argument {name!r} gets the {next(iter(source))} of that name; rename it")
+            raise ValueError(f"args: {name!r} already receives the {next(iter(source))} of that name; rename it")
         if name not in args:
             sources[name] = _with_hint(source, name, hint) if source else _own_source(argument, hint, given, declared)
     return sources | {name: _constant(name, value) for name, value in args.items()}
@@ -74,7 +74,7 @@ def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], 
         return {"partition_secret": argument.name.upper()}
     kind = _declaration(argument, hint).get("type")
     if kind is None and argument.default is argument.empty and argument.name not in declared:
-        known = f"it could be {', '.join(given)}" if given else "the job has no upstream jobs or steps"
+        known = f"available inputs: {', '.join(given)}" if given else "the job has no upstream jobs or steps"
         remedy = _remedy(argument.name)
         raise ValueError(f"the argument {argument.name!r} has no value ({known}); {remedy}")
     return {"param": kind or "any"}
@@ -83,12 +83,12 @@ def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], 
 def _remedy(name: str) -> str:
     """Return how an argument can get a value. Its name alone creates no dependency, unlike in Dagster."""
     if any(job.name == name for job in prime.DEFINED):
-        return f'to pass it the result of the job {name}, add after="{name}" or needs=["{name}"]'
+        return f'to pass the result of job {name}, add after="{name}" or needs=["{name}"]'
     if name == "partition":
         return 'to run the job once per key, add partitions="SET" or a list of keys'
     if own := equivalent("argument", name):
         return own
-    upstream = f'for the result of another job, add after="{name}" or needs={{"{name}": "JOB"}}'
+    upstream = f'to pass the result of another job, add after="{name}" or needs={{"{name}": "JOB"}}'
     return f"{upstream}; otherwise give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
 
 

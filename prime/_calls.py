@@ -154,9 +154,9 @@ class Calls:
         declared = [*self._keys.get("params", ()), *_webhook_params(self._keys)]
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
-            raise ValueError('prime.State needs the keyword `state` with initial values, such as state={"last": ""}')
+            raise ValueError('prime.State requires the `state` keyword with initial values, such as state={"last": ""}')
         if any("partition_secret" in source for source in sources.values()) and not self._keys.get("partitions"):
-            raise ValueError("prime.PartitionSecret requires the keyword `partitions`; add it, or use prime.Secret")
+            raise ValueError("prime.PartitionSecret requires the `partitions` keyword; add it, or use prime.Secret")
         merge(step, self._task(function, sources, reads))
         merge(step, retry_of(keys) | approval_of(keys))
         self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})
@@ -222,7 +222,7 @@ def _functions(own: _Function, steps: object, upstreams: Upstreams) -> dict[str,
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise ValueError(f"{name} uses `yield`, so calling it would run none of its code; return a value or a list")
         if name in functions:
-            raise ValueError(f"steps: two steps are named {name}; each function runs once, and the job's own runs last")
+            raise ValueError(f"steps: duplicate step {name}; list each function once, and omit the job's own function")
         if function is not own and (name in upstreams or name in ("run", "item")):
             raise ValueError(f"steps: {name} is a reserved name or an upstream job; rename the function")
         functions[name] = function
@@ -242,8 +242,8 @@ def importable(function: _Function) -> str:
     outer = found.function if isinstance(found, prime.Job) else found
     if not any(one is function for one in layers(outer)) or _is_in_loop(function):
         remedy = "define it once at the top level of a module, and pass what differs in `args`"
-        decorators = "another decorator must use functools.wraps"
-        raise ValueError(f"a task cannot import the function {name or function!r} by its name; {remedy}; {decorators}")
+        decorators = "other decorators must use functools.wraps"
+        raise ValueError(f"tasks cannot import the function {name or function!r} by name; {remedy}; {decorators}")
     return f"{module}:{name}"
 
 

@@ -159,7 +159,7 @@ def _jobs(root: Path, file: str, namespaces: tuple[str, ...], errors: list[_Erro
         try:
             found = _job(job, namespaces)
             if job.name in lines:
-                raise ValueError(f"the name is taken by line {lines[job.name]}; give each job its own `name`")  # noqa: TRY301
+                raise ValueError(f"the name is already used on line {lines[job.name]}; set a unique `name`")  # noqa: TRY301
         except (ValueError, TypeError, AttributeError, OSError) as error:
             errors.append((file, job.line, f"job {job.name}: {error}"))
         else:

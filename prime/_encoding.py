@@ -449,7 +449,7 @@ def _has_plain_form(tag: Tag) -> bool:
 def _warn_of_class(named: str, plain: str) -> None:
     module, _, name = named.partition(":")
     cure = f"import {module} at the top of the module that reads it" if named else "add numpy to this job's packages"
-    sys.stderr.write(f"warning: a {name or 'NumPy value'} arrives as a plain {plain}; to keep its type, {cure}\n")
+    sys.stderr.write(f"warning: a {name or 'NumPy value'} was loaded as a plain {plain}; to keep its type, {cure}\n")
 
 
 def _row(decoder: Decoder, tag: Tag) -> Row:

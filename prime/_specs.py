@@ -121,13 +121,13 @@ def _hint_for(keyword: str) -> str:
         return f'write behavior={{"{keyword}": ...}}'
     if near := get_close_matches(keyword, _SHORT | _KEYS, 1):
         return f"did you mean {near[0]!r}?"
-    return f"expected one of {', '.join(sorted(_SHORT))} or a job's key"
+    return f"expected one of {', '.join(sorted(_SHORT))} or a job.yaml key"
 
 
 def _without_function(keys: Spec) -> Spec:
     """Return the task or the steps of a job from `prime.spec`."""
     for keyword in keys.keys() & {"args", "store"}:
-        raise ValueError(f"{keyword}: only a job with a function has this keyword")
+        raise ValueError(f"{keyword}: only supported for @prime.job functions")
     steps = keys.get("steps", {})
     tasks = (
         [step.get("task") for step in steps.values() if isinstance(step, Mapping)]
@@ -135,7 +135,7 @@ def _without_function(keys: Spec) -> Spec:
         else steps
     )
     if any(map(callable, tasks)):
-        raise ValueError("steps: a step of prime.spec names a plugin; for functions, write @prime.job(steps=[...])")
+        raise ValueError("steps: prime.spec steps must name a plugin; for functions, write @prime.job(steps=[...])")
     if "steps" in keys:
         for keyword in keys.keys() & _OF_TASK:
             raise ValueError(f"{keyword}: not allowed on a job with steps; set it on one of the steps")
@@ -146,7 +146,7 @@ def _without_function(keys: Spec) -> Spec:
 
 def _plain_items(values: Any) -> str:
     if callable(values):
-        raise TypeError("for_each: only a job with a function can take the list of another job; use a template")
+        raise TypeError("for_each: only @prime.job functions can iterate over another job's result; use a template")
     return constant_items(values if isinstance(values, str) else json.loads(json.dumps([*values], default=plain)))[0]
 
 
