@@ -88,7 +88,7 @@ def _remedy(name: str) -> str:
         return 'to run the job once per key, add partitions="SET" or a list of keys'
     if own := equivalent("argument", name):
         return own
-    upstream = f'to pass the result of another job, add after="{name}" or needs={{"{name}": "JOB"}}'
+    upstream = f'for the result of an upstream job, rename it after that job or add needs={{"{name}": "JOB"}}'
     return f"{upstream}; otherwise give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
 
 

@@ -45,7 +45,7 @@ _HABITS: Final = {
         "--start-date --from-date --start": "--from",
         "--end-date --to-date --end": "--to",
         "--exec-date --logical-date --date": "--day",
-        "--conf --params": "--param",
+        "--conf --params": "--param NAME=VALUE",
         "--json --format": "--output json",
         "--reset-dagruns --reprocess-behavior --force": "--again",
     },

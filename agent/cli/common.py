@@ -292,7 +292,7 @@ def _apply_advice(error: Refused) -> str:
 
         params = click.get_current_context().params
         if params.get("partitions"):
-            return ". `prime partition list` shows the applied sets; add a key with `prime partition add`"
+            return ". Pass only the key to --partition; see `prime partition list`, or use `prime partition add`"
         name = params.get("name") or ""
         if not has_job(load_folder(folder.root), str(name)):
             return ""

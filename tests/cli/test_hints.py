@@ -35,12 +35,39 @@ def project(folder: Path, name: str, text: str) -> Path:
         (f"{LOAD}load >> load", "write after=JOB"),
         ('@prime.job(start_date="2026-01-01")\ndef load(): pass', 'write start="YYYY-MM-DD"'),
         (f'@prime.job({DAILY}, timezone="Berlin")\ndef load(): pass', "the keyword timezone="),
+        ('@prime.job(cron="0 0 2 * * ?", start="2026-01-01")\ndef load(): pass', "remove the field for seconds"),
+        (f"{LOAD}@prime.job(after=load)\ndef report(data): pass", "rename it after that job"),
     ],
 )
 def test_a_mistake_in_python_gets_one_error_with_its_fix(tmp_path: Path, source: str, fix: str) -> None:
     done = prime("job", "validate", folder=project(tmp_path, "jobs.py", f"import prime\n{source}\n"))
     assert ", 1 error," in done.out
     assert fix in done.err
+
+
+@pytest.mark.parametrize(
+    ("text", "fix"),
+    [
+        (SHELL % "{{ START_DATE }}", "write {{ .START_DATE }}"),
+        (SHELL % "hi" + "depends_on: [other]\n", "move it to dependencies"),
+        (SHELL % "hi" + "dependencies: [other]\n", "write `- job: NAME`"),
+    ],
+)
+def test_a_mistake_in_yaml_gets_one_error_with_its_fix(tmp_path: Path, text: str, fix: str) -> None:
+    done = prime("job", "validate", folder=project(tmp_path, "job.yaml", text))
+    assert ", 1 error," in done.out
+    assert fix in done.err
+
+
+@pytest.mark.parametrize(
+    ("expression", "fix"),
+    [("run.logical_date", "use run.day"), ("os.environ['API_TOKEN']", "`api_token: prime.Secret`"), ("{}['a']", "")],
+)
+def test_a_mistake_in_a_running_function_gets_its_fix(tmp_path, capfd, expression, fix):
+    source = f"import os, prime\n@prime.job({DAILY})\ndef load(run): {expression}\n"
+    done = prime("job", "exec", "load", folder=project(tmp_path, "jobs.py", source))
+    hints = [line for line in capfd.readouterr().err.splitlines() if line.startswith("hint: ")]
+    assert (done.code, [fix in hint for hint in hints]) == (1, [True] if fix else [])
 
 
 def test_a_terminal_shows_the_fix_below_the_source_line_and_a_pipe_does_not(tmp_path: Path) -> None:

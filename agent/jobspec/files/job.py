@@ -106,6 +106,7 @@ _MOVED = {
     "catchup": "behavior.catch_up",
     "cron": "schedule.interval",
     "for_each": "task.for_each",
+    "depends_on": "dependencies",
     "needs": "dependencies",
     "retries": "behavior.retry.count",
     "retry_delay": "behavior.retry.delay",
@@ -213,7 +214,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     """Read the keys of a job."""
     version = _version(reader)
     schedule = _schedule(reader.child("schedule"))
-    written = [(item, _dependency(item)) for item in reader.children("dependencies")]
+    written = [(item, _dependency(item)) for item in reader.children("dependencies", "; write `- job: NAME`")]
     name = reader.required("name", _JOB_EXPECTED, pattern=JOB_NAME)
     dependencies = (patterns or Patterns()).resolve(name, written)
     if schedule.after and all(dependency.job != schedule.after for dependency in dependencies):

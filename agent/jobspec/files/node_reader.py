@@ -305,8 +305,8 @@ class Reader:
             return Reader(None, node.position, self._reading, path, shape)
         return Reader(node, node.position, self._reading, path, shape)
 
-    def children(self, key: str) -> list[Reader]:
-        """Return the readers of a list of mappings. Other items are reported and left out."""
+    def children(self, key: str, hint: str = "") -> list[Reader]:
+        """Return the readers of a list of mappings. Other items are reported with the hint, and left out."""
         readers = []
         for index, node in enumerate(self._items(key)):
             path = f"{self.path(key)}[{index}]"
@@ -315,7 +315,7 @@ class Reader:
                 self._reading.positions[path] = node.position
                 readers.append(Reader(node, node.position, self._reading, path, shape))
             else:
-                self._item_problem(key, index, node, f"expected a mapping, got {kind_of(node)}")
+                self._item_problem(key, index, node, f"expected a mapping, got {kind_of(node)}{hint}")
         return readers
 
     def named(self, key: str) -> list[tuple[str, Reader]]:

@@ -574,6 +574,8 @@ class _Compiler:
         hint = nearest(error.key, error.known) if error.key is not None and error.known else error.hint
         if own := equivalent("template", error.key or ""):
             hint += f"; {own}"
+        elif error.key and error.key.isupper() and "printf" in error.known:  # it was read as a function
+            hint = f"; write {{{{ .{error.key} }}}}, because variables start with a dot"
         problem = Problem(*place, (error.key or "") if file else key, f"{error}{hint}")
         if self.budget.used_up:
             raise SpecError([*self.problems, problem])

@@ -256,7 +256,8 @@ def read_fields(text: str) -> Fields:
     words = text.split()
     if len(words) != len(_FIELDS):
         names = ", ".join(field.name for field in _FIELDS)
-        raise ValueError(f'cron "{text}" has {len(words)} fields: expected {len(_FIELDS)} ({names})')
+        hint = "; remove the field for seconds or years" if len(words) > len(_FIELDS) else ""
+        raise ValueError(f'cron "{text}" has {len(words)} fields: expected {len(_FIELDS)} ({names}){hint}')
     minute, hour, day, month, weekday = (word.lower() for word in words)
     months = _read(text, _MONTH, month, partial(_range, _MONTH))
     plain_days, near = _near(day)

@@ -175,7 +175,8 @@ class _DayTicks:
         else:
             begins_later = first_day > self.days.first
         if begins_later:
-            self.note(key, f"the data begins on {first_day}; for earlier days, set an earlier schedule.start_date")
+            remedy = "for earlier days, set an earlier schedule.start_date (`start=` in Python)"
+            self.note(key, f"the data begins on {first_day}; {remedy}")
 
     def _note_late_days(self, key: JobKey, windows: DataWindows, end_ms: int) -> None:
         """Note if the backfill ends after a job's data: it asks for today, which is due tomorrow or never."""
