@@ -164,7 +164,7 @@ class _Asked(Reader):
     def child(self, key: str) -> _Asked:
         return _Asked(self.found, f"{self.where}{key}.")
 
-    def children(self, key: str, hint: str = "") -> list[Reader]:
+    def children(self, key: str, hint: str = "") -> list[Reader]:  # noqa: ARG002
         return [_Asked(self.found, f"{self.where}{key}[].")]
 
     def named(self, key: str) -> list[tuple[str, Reader]]:
