@@ -19,6 +19,8 @@ Definition = ast.FunctionDef | ast.ClassDef
 _PACKAGE: Final = Path(prime.__file__).parent
 _LINE_WIDTH: Final = 100
 _TABLES: Final = {"Args:": "argument", "Attributes:": "attribute"}
+# Overloads spell out `**keys` for type checkers. The job reference already lists these keys.
+_JOB_YAML_KEYS: Final = re.compile(r"(, \w+: Any = \.\.\.)+$")
 
 
 def names(_now: str) -> str:
@@ -80,6 +82,7 @@ def _parameters(function: ast.FunctionDef) -> str:
     """Return the parameters without `self` and `cls`. A long list gets one line for each."""
     text = ast.unparse(function.args).replace("=", " = ")
     text = re.sub(r"^(self|cls)\b(, )?", "", text)
+    text = _JOB_YAML_KEYS.sub(", **keys: Any", text)
     if len(text) <= _LINE_WIDTH:
         return text
     parameters = re.split(r", (?=\w+:|[*/])", text)
