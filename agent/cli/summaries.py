@@ -52,7 +52,7 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
         "resume": "Start the remaining runs of a backfill or repair",
     },
     "table": {
-        "list": "List tables, and how far their data is complete",
+        "list": "List tables and how complete they are",
         "show": "Show a table with its columns, lineage and last days",
     },
     "schedule": {"list": "List schedules with their last and next run"},

@@ -283,7 +283,7 @@ def _example(setting: Setting) -> str:
 def sample() -> Iterator[str]:
     """Yield the lines of a sample file with every setting."""
     yield from (
-        "# Settings of a prime agent. The agent reads /etc/prime/prime.toml, or the file that",
+        "# prime agent configuration. The agent reads /etc/prime/prime.toml, or the file that",
         "# `prime agent start --config FILE` or PRIME_CONFIG names. `prime config check` reports errors in it.",
         "# Each key is also a flag (--http) and an environment variable (PRIME_HTTP). Flags override the environment,",
         "# and the environment overrides this file. Commented values are defaults or examples.",

@@ -355,7 +355,7 @@ class Housekeeper:
                         log.warning("a blob is missing", extra={"kind": kind, "blob": digest, "error": str(error)})
         except TimeoutError:
             log.warning("more blobs are missing than could be fetched now", extra={"count": len(roots)})
-            return BlobMissing("more blobs are missing than could be fetched so far")
+            return BlobMissing("timed out while fetching missing blobs from other agents")
         return failure
 
 

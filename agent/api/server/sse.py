@@ -103,7 +103,7 @@ class StreamLimiter:
             request.app[CONTEXT].metrics.limited(self._limit)
             message = (
                 f"too many open {self._limit}: you have used your share of the {self._shares.places_max} available; "
-                "close some, or send the request without following"
+                "close some, or retry without `follow`"
             )
             raise Refusal("too_many_followers", message, 429, retry_after_s=10)
         place = self._places[task] = _Place(request, task)

@@ -26,7 +26,7 @@ PLAN_S: Final = 900.0  # for the largest plan on a busy agent
 _QUESTIONS: Final[dict[Literal["older", "full_refresh", "stale"], str]] = {
     "older": (
         "Left out: {runs} of {jobs}, because a later day has run. If the task replaces all its data, old data would "
-        "replace new data. If it writes only its own day, they are safe to run: set `needs_ticks: all` under "
+        "replace new data. If each run writes only its own day, they are safe: set `needs_ticks: all` under "
         "`behavior` in the job, and prime will not ask again."
     ),
     "full_refresh": (  # before "stale", which alone would run dbt without mending the models

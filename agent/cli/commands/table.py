@@ -48,7 +48,7 @@ def table() -> None:
 def list_tables(
     client: api.Client, words: Sequence[str], project: str | None, namespace: str | None, limit: int, *, problems: bool
 ) -> None:
-    """List tables and how far their data is complete. Each search word must match the table name or a column."""
+    """List tables and how complete they are. Each search word must match the table name or a column."""
     project = _project(project)
     query: api.ListTablesQuery = {
         "project": project,

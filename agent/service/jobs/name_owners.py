@@ -26,5 +26,5 @@ def refuse_foreign_names(table: Table, project: str, names: Iterable[str], right
                 continue
             if namespace and not rights.sees(project, namespace):
                 text = f"the name {name!r} belongs to another namespace, and names are unique in a project"
-                raise Refusal("job_elsewhere", f"{text}; use another name, or ask its team", 409)
+                raise Refusal("job_elsewhere", f"{text}; use another name, or contact the team that owns it", 409)
             rights.require(role, project, namespace)
