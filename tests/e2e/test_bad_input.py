@@ -159,7 +159,7 @@ def test_a_directory_of_a_later_release_is_refused_and_left_to_that_one_p9(
         agent.log.write_text("")
         agent.start(wait=False)
         assert agent.wait_exit() == 1
-        assert "error: the agent has stopped" in agent.log.read_text().splitlines()[-1]
+        assert "error: the agent stopped" in agent.log.read_text().splitlines()[-1]
         assert re.search("version (2|99)", agent.log.read_text())
         assert before == {one: one.read_bytes() for one in before}, file
         path.write_bytes(kept)

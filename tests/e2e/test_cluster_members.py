@@ -173,7 +173,7 @@ def test_a_member_that_is_restarted_with_the_address_of_another_ends_and_disturb
         wrong.options += ("--advertise", there.address)
         wrong.start(wait=False)
         assert wrong.wait_exit() == 1
-        assert f"{there.id} uses this address" in wrong.text
+        assert f"{there.id} already uses this address" in wrong.text
         works(three, there, "undisturbed")
         wrong.options = right
         wrong.start()

@@ -135,7 +135,7 @@ def test_a_person_signs_in_to_the_console_behind_a_proxy_until_signing_out_or_re
             page.get_by_role("button", name="Sign out").click()
         expect(begin).to_be_visible()
         admin(second).get(["me"], consistent=True)
-        with pytest.raises(Refused, match="ended"):
+        with pytest.raises(Refused, match="no longer valid"):
             ana.get(["me"])
 
         begin.click()  # the provider remembers her

@@ -40,7 +40,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     (duplicate,) = (place for place, message in errors.items() if "twice" in message)
     del errors[duplicate]
     report["airflow"]["refused"].remove(duplicate.partition(":")[0])
-    assert errors.pop("seconds").startswith(("schedule.interval: ", "its schedule is not supported"))
+    assert errors.pop("seconds").startswith(("schedule.interval: ", "the DAG's schedule is not supported"))
     assert errors.pop("dags/missing.py:2").startswith(
         "cannot be imported: ModuleNotFoundError: No module named 'unsent'"
     )
@@ -50,7 +50,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert errors == {
         "continuous": "the timetable ContinuousTimetable is not supported; use cron, a timedelta or assets",
         "alias": "an alias, a watcher or an unknown reference in the schedule is not supported; name the assets",
-        "large": "has 1001 tasks; a job has at most 1,000 steps",
+        "large": "has 1001 tasks, but a job is limited to 1,000 steps",
     }
     warnings = "\n".join(one["message"] for one in report["warnings"] if one["key"] == "warned")
     for option in ("executor_config", "run_as_user", "queue"):
@@ -89,7 +89,7 @@ def test_apply_leaves_out_a_broken_file_and_keeps_its_job(start_agent: Start, tm
     )
     output = project.prime("job", "apply", code=1)
     assert ("applied 1 job to project moved: new" in output, "no longer" in output) == (True, False)
-    assert "dags/basics.py cannot be read" in project.prime("job", "apply", "--prune", "--yes", code=4)
+    assert "cannot read dags/basics.py" in project.prime("job", "apply", "--prune", "--yes", code=4)
     spec = project.agent.client().get(["projects", "moved", "jobs", "basics"])["spec"]
     assert (spec["metadata"]["scheduler"]["queue"], {step["executor"] for step in spec["steps"]}) == ("etl", {"docker"})
 
