@@ -35,12 +35,12 @@ def test_masking_is_on_in_a_new_cluster_and_can_be_switched(ask: Prime) -> None:
 
 def test_what_is_no_limit_or_no_value_of_one_is_told_and_changes_nothing(ask: Prime) -> None:
     for text, words in {
-        "held=3": "there is no limit 'held'; did you mean 'held_max'?",
+        "held=3": "unknown limit 'held'; did you mean 'held_max'?",
         "held_max": "NAME=VALUE",
         "held_max=many": "a whole number",
         "bytes_max=1e999": "a size such as 512Mi",
         "mask_secrets=8": "on or off",
-        "request_keep=24": "a time such as 720h",
+        "request_keep=24": "a duration such as 720h",
     }.items():
         done = ask("cluster", "limits", text)
         assert (done.code, words in done.err) == (2, True), done.err

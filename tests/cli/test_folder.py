@@ -116,7 +116,7 @@ def test_a_project_that_cannot_be_read_has_no_jobs(tmp_path: Path) -> None:
     folder = load_folder(tmp_path)
     assert (folder.is_project, folder.project, found(folder)) == (True, None, [])
     (tmp_path / "optimus.yaml").write_bytes(b"\xff")
-    assert load_folder(tmp_path).problems[0].message.startswith("this is not UTF-8")
+    assert load_folder(tmp_path).problems[0].message.startswith("invalid UTF-8")
 
 
 def test_a_job_is_found_although_its_name_is_written_with_escapes_or_it_has_errors(tmp_path: Path) -> None:

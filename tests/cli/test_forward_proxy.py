@@ -88,7 +88,7 @@ async def test_a_tunnel_keeps_the_login_from_the_agent_and_checks_its_certificat
     context = tls(certificate, key)
     with serving(says({"n": 1}), tls=context) as agent:
         async with proxying(agent.server_port, tls=context if secure_proxy else None) as proxy:
-            with pytest.raises(Unreachable, match=r"no agent can be reached.*--ca"):  # nothing was sent
+            with pytest.raises(Unreachable, match=r"cannot reach any agent.*--ca"):  # nothing was sent
                 await asyncio.to_thread(through(proxy.url, f"https://{HOST}").post, "/x")
             client = through(proxy.url, f"https://{HOST}", ca=certificate)
             assert await asyncio.to_thread(client.copy().post, "/x") == {"n": 1}

@@ -440,7 +440,7 @@ def test_broken_files_and_unknown_packages_still_give_a_project(init: Init) -> N
     }
     made = init({**broken, "requirements.txt": "nowhere\n", "dags/orders.py": "from airflow.sdk import dag\n"})
     assert made.requirements == ["apache-airflow==3.3.2", "nowhere"]
-    assert ("no Airflow version was found" in made.notes, "cannot be resolved" in made.notes) == (True, True)
+    assert ("no Airflow version was found" in made.notes, "resolution failed" in made.notes) == (True, True)
 
 
 def test_a_folder_with_only_airflow_cfg_is_not_listed_and_an_old_image_decides_the_python(init: Init) -> None:

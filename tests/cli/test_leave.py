@@ -155,7 +155,7 @@ def test_who_waits_for_attempts_is_told_how_many_whenever_that_changes(
 
 def test_a_lost_agent_is_not_waited_for_but_its_work_may_still_run(capsys: pytest.CaptureFixture[str]) -> None:
     wait_until_idle(cast("Client", Busy(2, state="lost")), "a1")
-    assert "2 attempts may still run" in capsys.readouterr().err
+    assert "2 attempts may be running" in capsys.readouterr().err
     wait_until_idle(cast("Client", Busy(0, state="lost")), "a1")
     assert capsys.readouterr().err == ""
 

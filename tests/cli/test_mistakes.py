@@ -313,7 +313,7 @@ def test_compile_tells_a_mistake_where_validate_does(shop: Path) -> None:
 
 def test_a_window_beyond_all_calendars_is_told_at_the_window(shop: Path) -> None:
     done = prime("job", "compile", "daily", "--at", "0001-01-01", folder=shop)
-    assert (done.code, f"{JOB}:10:11: error: task.window: window of" in done.err) == (1, True)
+    assert (done.code, f"{JOB}:10:11: error: task.window: the window for" in done.err) == (1, True)
 
 
 def test_a_plugin_that_its_executor_cannot_run_is_told_with_what_it_lacks(shop: Path) -> None:
@@ -338,8 +338,7 @@ def test_a_thousand_jobs_are_checked(shop: Path) -> None:
 
 def test_a_command_that_stands_in_a_group_is_told_with_it() -> None:
     assert (
-        "there is no command 'retry'; did you mean `prime run retry` or `prime event retry`?"
-        in prime("retry", "4f2a").err
+        "unknown command 'retry'; did you mean `prime run retry` or `prime event retry`?" in prime("retry", "4f2a").err
     )
     assert "did you mean `prime run diff`?" in prime("job", "diff", "daily").err
     assert "did you mean `prime backfill`?" in prime("job", "backfill").err

@@ -301,8 +301,8 @@ def test_assets_too_large_to_be_applied_are_told_without_an_agent(
     (assets / "b.bin").write_bytes(bytes(1 << 19))
     report = validate(load_folder(tmp_path))
     assert [(one.key, one.message) for one in report.of(Severity.ERROR)] == [
-        ("assets", "the asset a.bin has 1048577 bytes; 1 MiB at most"),
-        ("assets", "its assets have 1572865 bytes; 1 MiB a job at most"),
+        ("assets", "asset a.bin is 1048577 bytes, above the limit of 1 MiB"),
+        ("assets", "the job's assets total 1572865 bytes, above the limit of 1 MiB"),
     ]
 
 

@@ -66,7 +66,7 @@ def test_a_folder_is_applied_and_its_first_tick_is_told(ask: Prime, folder: Path
     done = ask("job", "apply")
     assert done.code == 0
     assert done.out.startswith("applied 1 job to project test_a_folder")
-    assert re.search("^note: first runs: .*T00:00:00Z .data of [0-9-]{10}. greet$", done.err, re.MULTILINE)
+    assert re.search("^note: first runs: .*T00:00:00Z .data for [0-9-]{10}. greet$", done.err, re.MULTILINE)
     assert "Optimus" not in done.err
     settings = folder / "optimus.yaml"
     settings.write_text(settings.read_text().replace("project:", "project:\n  config: {STORAGE_PATH: gs://bucket}"))
@@ -442,7 +442,7 @@ def test_params_are_given_one_by_one_and_a_run_with_nothing_to_do_went_well(
         assert words in refused.err
     for wrong, words in (
         (("--param", "word"), "--param 'word'"),
-        (("--param", "word=a", "--param", "word=b"), "--param word is given twice"),
+        (("--param", "word=a", "--param", "word=b"), "--param word was passed more than once"),
     ):
         assert (ask(*wrong).code, words in ask(*wrong).err) == (2, True)
 

@@ -83,7 +83,7 @@ def test_two_primes_do_not_hand_over_to_each_other_for_ever(me: Path, tmp_path: 
 def test_an_original_that_cannot_be_run_is_an_error(me: Path, tmp_path: Path) -> None:
     bad = program(tmp_path / "theirs" / "optimus", "#!/nowhere/interpreter\n")
     done = optimus(me, "resource", search=[me.parent, bad.parent])
-    assert (done.returncode, "cannot be run: No such file" in done.stderr) == (2, True)
+    assert (done.returncode, f"cannot run {bad}: No such file" in done.stderr) == (2, True)
 
 
 def test_completion_is_for_the_name_it_was_asked_under(me: Path) -> None:

@@ -194,7 +194,7 @@ def test_each_refusal_of_steps_names_its_cause(folder: Path) -> None:
     head += ["def other(): ...", "prime.job(other, name='other')", "def stray(): ...", "prime.step(stray, after=[two])"]
     head += ["def lazy(): yield"]
     refused = {
-        "prime.job(takes, name='abc', steps=[one, one])": "two steps",
+        "prime.job(takes, name='abc', steps=[one, one])": "duplicate step",
         "prime.job(one, name='abc', steps=[two])": "share the param n",
         "prime.job(one, name='abc', steps=[run])": "rename",
         "prime.job(one, name='abc', steps=[stray])": "step stray: after: two",

@@ -70,7 +70,7 @@ def test_a_restore_says_what_to_do_next_and_is_done_once(file: Path) -> None:
     again = prime(*words)
     assert (again.code, "is not empty" in again.err) == (USAGE, True)
     without = prime(*RESTORE, file, "--data-dir", file.with_name("other"), "--secret-key", file.with_name("none"))
-    assert (without.code, "there is no key file" in without.err) == (USAGE, True)
+    assert (without.code, f"key file {file.with_name('none')} does not exist" in without.err) == (USAGE, True)
 
 
 def test_nothing_stays_of_a_snapshot_that_nobody_gave(tmp_path: Path) -> None:

@@ -41,7 +41,7 @@ def test_schedules_are_seen_disabled_and_enabled(applied: Prime, folder: Path) -
         assert applied("job", "enable", *words).code == 2
     assert applied("job", "enable", "plain").code == 4
     assert applied("job", "disable", "one-job", "two-job", "--external", "--reason", "back to Airflow").code == 0
-    assert "2 jobs not taken over" in applied("schedule", "list", "-p", project).err
+    assert "2 jobs still on another scheduler" in applied("schedule", "list", "-p", project).err
     for due in ("soon", "-2h"):
         assert applied("schedule", "list", f"--due={due}").code == 2
 

@@ -127,9 +127,9 @@ def run(command: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("command", "code", "words"),
     [
-        ("prime version > /dev/full", 74, "error: the output cannot be written: No space left on device"),
-        ("prime --help > /dev/full", 74, "error: the output cannot be written"),
-        ("prime job validate -o json > /dev/full", 74, "error: the output cannot be written"),
+        ("prime version > /dev/full", 74, "error: cannot write the output: No space left on device"),
+        ("prime --help > /dev/full", 74, "error: cannot write the output"),
+        ("prime job validate -o json > /dev/full", 74, "error: cannot write the output"),
         ("prime rnu > /dev/full 2>&1", 74, ""),
         ("prime version >&-", 0, ""),
     ],

@@ -144,7 +144,7 @@ def test_a_log_without_an_identity_is_shown_as_such(tmp_path: Path) -> None:
         wal.sync()
     answer = prime("wal", "inspect", tmp_path)
     assert answer.code == 0
-    assert "without an identity" in answer.out.splitlines()[0]
+    assert "identity file is missing" in answer.out.splitlines()[0]
     assert prime("wal", "inspect", tmp_path, "-o", "json").json()["identity"] is None
 
 

@@ -89,7 +89,7 @@ def test_a_script_block_can_have_a_path_dependency(folder):
 def test_a_path_outside_the_project_is_reported_and_a_wheel_replaces_it(folder, monkeypatch):
     write(folder.parent, library("tiny"))
     write(folder, {"pyproject.toml": manifest("shop", tiny='{path = "../tiny"}')})
-    assert ["../tiny: it is outside" in one.message for one in load(folder, JOB.format("")).problems] == [True]
+    assert ["../tiny: the path is outside" in one.message for one in load(folder, JOB.format("")).problems] == [True]
     with monkeypatch.context() as patch:
         patch.setenv(INTERPRETER, sys.executable)
         found = load(folder, JOB.format(""))

@@ -100,7 +100,7 @@ async def test_each_tick_of_a_backfill_asks_and_a_question_outlasts_a_rename(tmp
         agent, days = house.agent, {"from": "2024-01-01", "to": "2024-01-02", "again": True}
         await house.begin(job("report", days=2), ticks=2)
         await house.apply(job("report", days=2, task={"approval": {"text": "{{ .DSTART }}?"}}))
-        assert "asks for approval" in str(await agent.ok("POST", PLANS, {"project": "p", "backfill": days}))
+        assert "requires approval" in str(await agent.ok("POST", PLANS, {"project": "p", "backfill": days}))
         await agent.ok("POST", REPAIRS, {"project": "p", "backfill": days, "parallel": 1})
         assert (await question(agent))["text"] == "2024-01-01T00:00:00Z?"
         await decide(house)

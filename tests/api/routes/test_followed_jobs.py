@@ -81,6 +81,6 @@ async def test_the_first_job_of_a_chain_that_backfills_do_not_reach_gets_a_warni
         assert [bool(timeline.parts) for timeline in timelines] == [True, False]
 
         done = await apply(agent, job0=DAILY, job1="{after: job0}")
-        assert len(noted(done, f"from {last} on")) == 1, "a new first job moves the others"
+        assert len(noted(done, f"starting with {last}:")) == 1, "a new first job moves the others"
         done = await apply(agent, job50=DAILY, beyond=f"{{after: {last}}}")
         assert (warned(done), noted(done, "limit")) == ([], [])

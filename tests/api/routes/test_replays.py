@@ -237,7 +237,7 @@ async def test_a_full_table_delays_a_replay_and_the_leader_asks_again(tmp_path: 
         await agent.replica.propose(c.SetLimits(now_ms, Limits(runs_max=0)))
         made = await create(agent)
         shown = (await agent.ok("GET", f"{REPLAYS}/{made['id']}"))["replay"]
-        assert shown["why"] == "waiting for room in the run table, which is full"
+        assert shown["why"] == "waiting because the run table is full; see `prime cluster limits`"
         await agent.replica.propose(c.SetLimits(now_ms, Limits()))
         assert (await ended(agent, made["id"]))["state"] == "success"
 
@@ -257,7 +257,7 @@ async def test_a_replay_that_cannot_go_on_holds_up_no_other(tmp_path: Path, monk
         assert (await ended(agent, made["id"]))["state"] == "success"
         shown = (await agent.ok("GET", f"{REPLAYS}/{stuck['id']}"))["replay"]
         assert shown["state"] == "running"
-        assert "dependencies of its next run" in shown["why"]
+        assert "next run's dependencies" in shown["why"]
         assert row.plan.jobs[0].bundle in shown["why"]
 
 

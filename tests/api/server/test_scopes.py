@@ -144,7 +144,7 @@ def test_a_route_needs_a_scope_that_fits_its_path_and_openapi_shows_it() -> None
     with pytest.raises(TypeError, match="scope"):
         Route(method="GET", path="/", name="x", summary="x", role=Role.VIEWER, handler=route.handler)  # type: ignore[call-arg]
     for scope in (Within.PUBLIC, Within.ANY, Within.FILTERED, Within.RUN):
-        with pytest.raises(ValueError, match="does not fit"):
+        with pytest.raises(ValueError, match="does not match"):
             replace(route, scope=scope)
     operation = document([route], "1")["paths"][route.path]["get"]
     assert (operation["x-role"], operation["x-scope"]) == ("viewer", "job")
@@ -247,7 +247,7 @@ async def test_p8_in_its_namespace_a_role_may_do_what_the_table_of_routes_says(t
                     is_right = answer.status not in {400, 401, 403, 500} and answer.part("code") not in HIDDEN
                 else:
                     scope = {Within.CLUSTER: r"\*", Within.PROJECT: "shop,"}.get(route.scope, "(shop/|PROJECT/)")
-                    named = re.match(f"this needs the grant {route.role}@{scope}", answer.part("detail"))
+                    named = re.match(f"this requires the grant {route.role}@{scope}", answer.part("detail"))
                     is_right = answer.status == 403 and named is not None
                 if not is_right:
                     wrong[route.name, role] = answer

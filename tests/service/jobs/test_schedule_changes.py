@@ -135,7 +135,7 @@ def test_the_notes_of_an_apply_do_not_grow_with_the_number_of_jobs() -> None:
 
 def test_the_notes_of_a_change_name_the_day_of_the_data() -> None:
     ticks, added = changes(daily(), job=timetable("0 5 * * *", "2026-02-26"))["job"].notes
-    assert mentions(ticks, "2026-03-03T02:00:00Z (data of 2026-03-02)", "2026-03-04T05:00:00Z (data of 2026-03-03)")
+    assert mentions(ticks, "2026-03-03T02:00:00Z (data for 2026-03-02)", "2026-03-04T05:00:00Z (data for 2026-03-03)")
     assert mentions(added, "2026-02-26..2026-02-28", "backfill p/job --from 2026-02-26 --to 2026-02-28")
 
 
