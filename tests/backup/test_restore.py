@@ -277,7 +277,7 @@ async def test_a_restore_that_cannot_be_leaves_nothing_behind(tmp_path: Path) ->
     with pytest.raises(RecoveryError, match="--assume-stopped"):
         recovery.restore(file, target, key, NOW_MS)
     assert not target.exists()
-    with pytest.raises(RecoveryError, match=f"^{tmp_path}/a: "):
+    with pytest.raises(RecoveryError, match=f"^{tmp_path}/a "):
         recovery.restore(file, tmp_path / "a", key, NOW_MS)
 
 
@@ -288,7 +288,7 @@ async def test_a_new_disk_counts_as_empty_and_any_other_entry_is_named(tmp_path:
     await saved(tmp_path / "a", file, history=False)
     for name in ("lost+found", "keep", "notes"):
         (disk / name).mkdir(parents=True)
-    with pytest.raises(RecoveryError, match="it has notes;"):
+    with pytest.raises(RecoveryError, match="it contains notes;"):
         recovery.restore(file, disk, key, NOW_MS, paused=True)
     (disk / "notes").rmdir()
     recovery.restore(file, disk, key, NOW_MS, paused=True)
@@ -474,12 +474,12 @@ def test_a_damaged_log_is_not_recovered_from_p9(left: Left) -> None:
 
 
 def test_a_directory_without_a_table_says_that_there_is_nothing(left: Left, tmp_path: Path) -> None:
-    with pytest.raises(RecoveryError, match=f"^{tmp_path}: "):
+    with pytest.raises(RecoveryError, match=f"^{tmp_path} "):
         salvage.inspect(tmp_path)
     waiting = tmp_path / "waiting"
     data_dir.prepare(waiting)
     load_identity(waiting)
-    with pytest.raises(RecoveryError, match=f"^{waiting}: "):
+    with pytest.raises(RecoveryError, match=f"^{waiting} "):
         salvage.inspect(waiting)
 
 

@@ -53,7 +53,7 @@ def test_p8_a_token_that_others_can_read_or_guess_is_refused(tmp_path: Path) -> 
     file.chmod(0o640)
     with pytest.raises(ConfigError, match="0640"):
         Access.of(config)
-    with pytest.raises(ConfigError, match=f"{tmp_path}: "):
+    with pytest.raises(ConfigError, match=f"{tmp_path} "):
         token_file.read(tmp_path, "--x")
     with pytest.raises(ConfigError, match="Not a directory"):
         token_file.create(file / "below", new_token())

@@ -52,7 +52,7 @@ def test_neither_kind_of_agent_uses_the_directory_of_the_other_p9(tmp_path: Path
 def test_no_cluster_is_recovered_from_its_directory_p1(tmp_path: Path) -> None:
     restore.init(tmp_path, None)
     (tmp_path / ephemeral_dir.MARKER).write_text("1")
-    with pytest.raises(PrimeError, match="is ephemeral"):
+    with pytest.raises(PrimeError, match="an ephemeral agent"):
         salvage.inspect(tmp_path)
 
 

@@ -48,7 +48,7 @@ def test_what_is_wrong_is_said_without_the_value() -> None:
 def test_p8_what_does_not_stay_in_its_folder_is_noticed(path: str) -> None:
     assert leaves_folder(path)
     (message,) = asset_problems([path])
-    assert "leaves its folder" in message
+    assert "points outside its folder" in message
 
 
 LONG = "/".join(["x" * 200] * 6)
@@ -57,9 +57,9 @@ LONG = "/".join(["x" * 200] * 6)
 @pytest.mark.parametrize(
     ("paths", "said"),
     [
-        ([".env"], "'.env' has the name of a file that every attempt finds (.env, .secret)"),
-        (["./.secret"], "'./.secret' has the name of a file"),
-        ([".secret/x"], "has the name of a file"),
+        ([".env"], "'.env' uses a reserved file name (.env, .secret)"),
+        (["./.secret"], "'./.secret' uses a reserved file name"),
+        ([".secret/x"], "uses a reserved file name"),
         (["a\nb"], r"'a\nb' has an unprintable"),
         (["a\u2028b"], "unprintable"),
         (["\udc80"], "unprintable"),

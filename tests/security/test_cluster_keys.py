@@ -51,7 +51,7 @@ def test_comments_blanks_and_capitals_are_no_matter() -> None:
         ("# nothing\n", "not 0"),
         (A.hex()[:-1], "file:1: "),
         (f"{A.hex()}\n{B.hex()} soon", "file:2: "),
-        (f"{A.hex()}\n{A.hex()}", "twice"),
+        (f"{A.hex()}\n{A.hex()}", "duplicate"),
         (f"{A.hex()} next\n{B.hex()}", "file:1: .*next"),
         (f"{A.hex()}\n{B.hex()} next\n{C.hex()} next", "file:3: .*next"),
         ("\n".join(bytes([number] * 32).hex() for number in range(5)), "not 5"),
@@ -116,10 +116,10 @@ def test_a_file_that_belongs_to_another_user_is_refused_and_a_change_leaves_it_t
 def test_what_is_no_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(KeyFileError, match="cluster key new --out"):
         KeyRing.open(tmp_path / "none")
-    with pytest.raises(KeyFileError, match=f"^{tmp_path}: "):
+    with pytest.raises(KeyFileError, match=f"^{tmp_path} "):
         KeyRing.open(tmp_path)
     os.mkfifo(tmp_path / "pipe", 0o600)
-    with pytest.raises(KeyFileError, match="pipe: "):
+    with pytest.raises(KeyFileError, match="pipe "):
         KeyRing.open(tmp_path / "pipe")
     with pytest.raises(KeyFileError, match=r"\d+ bytes"):
         KeyRing.open(file_of(tmp_path / "large", "#" * 100_000))

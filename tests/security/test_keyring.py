@@ -163,9 +163,9 @@ def test_a_file_that_holds_something_else_is_refused_without_showing_it(
 
 
 def test_a_missing_file_or_a_directory_says_what_to_do(tmp_path: Path) -> None:
-    with pytest.raises(KeyFileError, match="keys: "):
+    with pytest.raises(KeyFileError, match="keys does not exist"):
         Keyring.open(tmp_path / "keys", create=False)
-    with pytest.raises(KeyFileError, match=f"^{tmp_path}: "):
+    with pytest.raises(KeyFileError, match=f"^{tmp_path} "):
         Keyring.open(tmp_path, create=True)
     (tmp_path / "file").write_text("")
     with pytest.raises(KeyFileError, match="Not a directory"):

@@ -86,7 +86,7 @@ def test_p9_the_rest_of_an_agent_without_its_identity_is_no_new_agent(tmp_path: 
     start_and_stop(tmp_path)
     lose(tmp_path / FILE)
     for found in (r"log, history\.db, journal\.db", r"history\.db, journal\.db", r"journal\.db"):
-        with pytest.raises(ConfigError, match=rf"identity\.json: [a-z, ]* {found}\b"):
+        with pytest.raises(ConfigError, match=rf"identity\.json [a-z, ]* {found}\b"):
             start_and_stop(tmp_path)
         lose(tmp_path / found.partition(",")[0].replace("\\", ""))
 
@@ -183,7 +183,7 @@ def test_what_has_a_parts_name_and_is_something_else_is_told_in_a_sentence(
     done = prime("agent", "start", "--data-dir", str(tmp_path), "--http", "127.0.0.1:0", "--executors", "mock")
     assert done.code == 1
     assert "Traceback" not in done.err
-    assert f"{tmp_path / name}: " in done.err
+    assert f"{tmp_path / name} " in done.err
     assert wanted in done.err
     assert [path.name for path in tmp_path.iterdir()] == [name]
 

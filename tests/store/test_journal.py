@@ -57,7 +57,7 @@ def test_p3_an_intent_for_a_known_attempt_is_refused_whatever_became_of_it(journ
     journal.ended("ended", b"image missing")
     with reopened(journal, path) as again:
         for name in ("meant", "refused", "ended"):
-            with pytest.raises(AlreadyJournaled, match=f"^{name}:"):
+            with pytest.raises(AlreadyJournaled, match=f"^{name} "):
                 again.intend(name, b"", 1.0, BOOT)
         assert [(entry.name, entry.refused) for entry in again.entries()] == [
             ("ended", None),
@@ -88,11 +88,11 @@ def test_p3_a_refused_attempt_cannot_start_and_a_started_one_cannot_be_refused(j
     journal.intend("a", b"", 1.0, BOOT)
     journal.refuse("a", "stop wanted")
     journal.refuse("a", "another reason")
-    with pytest.raises(JournalError, match=r"^a:"):
+    with pytest.raises(JournalError, match=r"^cannot mark a "):
         journal.started("a", b"")
     journal.intend("b", b"", 1.0, BOOT)
     journal.started("b", b"")
-    with pytest.raises(JournalError, match=r"^b:"):
+    with pytest.raises(JournalError, match=r"^cannot reject b:"):
         journal.refuse("b", "too late")
     assert [entry.refused for entry in journal.entries()] == ["stop wanted", None]
 

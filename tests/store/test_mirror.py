@@ -250,7 +250,7 @@ def test_a_missing_fence_row_is_said(mirror: Mirror, history: History, url: str)
 def test_a_schema_of_a_newer_prime_is_refused(mirror: Mirror, history: History, url: str) -> None:
     step_all(mirror, history)
     query(url, "INSERT INTO prime_schema VALUES (99)")
-    with pytest.raises(MirrorError, match=r"99.* 2:"):
+    with pytest.raises(MirrorError, match=r"99.* 2;"):
         mirror.step(history, writer())
 
 

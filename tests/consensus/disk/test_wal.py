@@ -308,7 +308,7 @@ def test_p9_a_segment_of_another_log_is_refused() -> None:
     (path,) = segments(disk)
     file = disk.open(path)
     disk.pwrite(file, other.content(path), 0)
-    with pytest.raises(LogDamaged, match="another log"):
+    with pytest.raises(LogDamaged, match="a different log"):
         open_log(disk)
 
 
@@ -562,10 +562,10 @@ def test_a_snapshot_of_entries_that_are_not_durable_or_older_than_the_newest_is_
     wal = fill(FaultyDisk(), 3)
     wal.append([b"not synced"])
     for index in (0, 4, 5):
-        with pytest.raises(ValueError, match="1 to 3"):
+        with pytest.raises(ValueError, match="1 and 3"):
             wal.save_snapshot(index, b"x")
     wal.save_snapshot(2, b"x")
-    with pytest.raises(ValueError, match="2 to 3"):
+    with pytest.raises(ValueError, match="2 and 3"):
         wal.save_snapshot(1, b"x")
 
 

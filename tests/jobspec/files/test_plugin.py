@@ -124,17 +124,17 @@ def test_an_executor_of_a_third_party_decides_itself_what_it_needs() -> None:
 @pytest.mark.parametrize(
     ("text", "messages"),
     [
-        ("name: p\nimage: x\n", ["1:1: plugintype: plugintype is missing: task or hook is required"]),
+        ("name: p\nimage: x\n", ["1:1: plugintype: plugintype is missing: expected `task` or `hook`"]),
         (
             "name: p\nplugintype: taks\nimage: x\n",
             ["2:13: plugintype: 'taks' is not a valid value; did you mean 'task'?"],
         ),
         ("name: p\nplugintype: task\n", ["1:1: image: image is missing: the image to run is required"]),
         ("name: ../p\nplugintype: task\nimage: x\n", ["1:7: name: expected a plugin name of 1 to 100 letters"]),
-        ("name: shell\nplugintype: task\nimage: x\n", ["1:7: name: the plugin shell is built in; choose another name"]),
+        ("name: shell\nplugintype: task\nimage: x\n", ["1:7: name: shell is a built-in plugin; choose another name"]),
         (
             "name: p\nplugintype: task\nexecutor: process\n",
-            ["1:1: command: command is missing: the process executor runs a command or an entrypoint's script"],
+            ["1:1: command: command is missing: the process executor requires a command or an entrypoint script"],
         ),
         (
             "name: p\nplugintype: task\nimag: x\n",
@@ -142,7 +142,7 @@ def test_an_executor_of_a_third_party_decides_itself_what_it_needs() -> None:
         ),
         (
             "name: p\nplugintype: hook\nhooktype: setup\nimage: x\n",
-            ["3:11: hooktype: a plugin's hooktype is pre, post or"],
+            ["3:11: hooktype: expected pre, post or"],
         ),
         ("name: p\nplugintype: task\nimage: x\nentrypoint: [x]\n", ["4:13: entrypoint: expected a mapping"]),
         (
@@ -160,7 +160,7 @@ def test_an_executor_of_a_third_party_decides_itself_what_it_needs() -> None:
         ),
         (
             "name: p\nplugintype: task\nimage: x\ndefaultconfig: [{name: A, value: b}, {name: A}, {value: c}]\n",
-            ["4:45: defaultconfig[1].name: A is given twice", "4:49: defaultconfig[2].name: name is missing"],
+            ["4:45: defaultconfig[1].name: A is defined twice", "4:49: defaultconfig[2].name: name is missing"],
         ),
         ("", ["1:1: the file is empty"]),
     ],

@@ -84,7 +84,7 @@ def test_a_project_needs_no_more_than_a_name() -> None:
         ("project: {name: p}\nnamespaces: [{job: {path: x}}]\n", "2:14: namespaces[0].name: name is missing"),
         (
             "project: {name: p}\nnamespaces: [{name: n, job: {path: x}}, {name: n, job: {path: y}}]\n",
-            "2:48: namespaces[1].name: the namespace n is defined twice",
+            "2:48: namespaces[1].name: namespace n is defined twice",
         ),
         ("project: {name: p}\nnamespace: []\n", "2:1: namespace: unknown key 'namespace'; did you mean 'namespaces'?"),
         ("project: {name: p}\nlog: {levl: x}\n", "2:7: log.levl: unknown key 'levl'; did you mean 'level'?"),

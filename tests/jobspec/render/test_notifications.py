@@ -126,7 +126,7 @@ def test_a_draft_whose_time_is_none_is_judged_all_the_same() -> None:
 @pytest.mark.parametrize(
     ("text", "task", "key", "part"),
     [
-        (notify("{on: failur, channels: ['slack://#a']}"), "", "behavior.notify[0].on", "there is no event 'failur'"),
+        (notify("{on: failur, channels: ['slack://#a']}"), "", "behavior.notify[0].on", "unknown event 'failur'"),
         (webhook("http://h", on="ended"), "", "behavior.webhook[0].on", "nothing is sent"),
         (notify("{on: failure, channels: ['fax://x']}"), "", "behavior.notify[0].channels[0]", "mail://ADDRESS"),
         (
@@ -135,7 +135,7 @@ def test_a_draft_whose_time_is_none_is_judged_all_the_same() -> None:
             "behavior.notify[0].channels[0]",
             "one email address",
         ),
-        (notify("{on: failure}"), "", "behavior.notify[0]", "has no channels"),
+        (notify("{on: failure}"), "", "behavior.notify[0]", "`channels` is empty"),
         (notify("{on: sla_miss, channels: ['slack://#a']}"), "", "behavior.notify[0]", "has no deadline"),
         ("", ", alert: {sla_miss: [{auto_threshold: true}]}", "task.alert.sla_miss[0]", "on: sla_miss"),
     ],

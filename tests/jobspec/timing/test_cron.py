@@ -258,22 +258,22 @@ def test_the_rarest_day_is_found_forwards_and_backwards_across_a_century() -> No
         ("* * 0 * *", 'day of month "0" is out of range: expected 1-31, L'),
         ("* * 32 * *", 'day of month "32"'),
         ("* * * 13 *", 'month "13" is out of range: expected 1-12 or JAN-DEC'),
-        ("* * * MAI *", 'month "mai" is not understood'),
+        ("* * * MAI *", 'month "mai" is invalid'),
         ("* * * * 8", 'day of week "8" is out of range: expected 0-7 or SUN-SAT'),
-        ("* * * * MON#6", 'day of week "mon#6" is not understood'),
+        ("* * * * MON#6", 'day of week "mon#6" is invalid'),
         ("* * * * MON#0", 'day of week "mon#0"'),
         ("* * * * L", 'day of week "l"'),
         ("* * L-3 * *", 'day of month "l-3"'),
         ("* * 5-15W * *", 'day of month "5-15w"'),
         ("MON * * * *", 'minute "mon"'),
-        ("*-5 * * * *", 'minute "*-5" is not understood'),
+        ("*-5 * * * *", 'minute "*-5" is invalid'),
         ("-1 * * * *", 'minute "-1"'),
-        ("1,,2 * * * *", 'minute "" is not understood'),
+        ("1,,2 * * * *", 'minute "" is invalid'),
         ("*/0 * * * *", 'minute "*/0" has a step of 0'),
         ("5-5 * * * *", 'minute "5-5" is a range from a value to itself'),
         ("? * * * *", 'minute "?"'),
-        ("\u0665 * * * *", 'minute "\u0665" is not understood'),
-        ("0 0 30 2 *", 'day of month "30" never comes in month "2": expected at most 29'),
+        ("\u0665 * * * *", 'minute "\u0665" is invalid'),
+        ("0 0 30 2 *", 'day of month "30" never occurs in month "2": expected at most 29'),
         ("0 0 31 2,4,JUN *", "expected at most 30"),
         ("@dayly", "not a known macro: expected one of @yearly"),
         ("@every", "expected one duration"),
@@ -352,7 +352,7 @@ def test_a_tick_past_the_ends_of_the_calendar_is_refused() -> None:
 
 
 def test_a_time_without_a_zone_is_refused() -> None:
-    with pytest.raises(ValueError, match="has no zone: expected an aware datetime"):
+    with pytest.raises(ValueError, match="has no time zone: expected an aware datetime"):
         cron.parse("@daily").next(datetime(2026, 1, 1))  # noqa: DTZ001 - the point
 
 

@@ -272,14 +272,14 @@ def test_a_day_without_a_midnight_begins_with_its_first_hour() -> None:
         (3, {"size": "-1d"}, "negative"),
         (3, {"size": "1d", "shift_by": "2p"}, 'shift_by "2p"'),
         (3, {"size": "1d", "truncate_to": "g"}, 'truncate_to "g"'),
-        (3, {"size": "1d", "offset": "1h"}, "expected shift_by"),
+        (3, {"size": "1d", "offset": "1h"}, "use `shift_by`"),
         (3, {"size": "1d", "location": "Unknown"}, 'location "Unknown"'),
     ],
 )
 def test_a_window_that_cannot_be_meant_is_refused_with_key_text_and_what_is_expected(
     version: int, texts: dict[str, str], says: str
 ) -> None:
-    with pytest.raises(ValueError, match="expected") as refused:
+    with pytest.raises(ValueError, match=r"expected|\buse\b") as refused:
         _of(version, "2026-01-01T00:00:00Z", **texts)
     assert says in str(refused.value)
 
@@ -296,13 +296,13 @@ def test_a_window_that_cannot_be_meant_is_refused_with_key_text_and_what_is_expe
 )
 def test_a_window_that_leaves_the_calendar_is_refused(version: int, texts: dict[str, str]) -> None:
     at = "0100-01-01T00:00:00Z"
-    with pytest.raises(ValueError, match="leaves the years 1 to 9999"):
+    with pytest.raises(ValueError, match="is outside years 1 to 9999"):
         _of(version, at, **texts)
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])
 def test_a_time_without_a_zone_is_refused(version: int) -> None:
-    with pytest.raises(ValueError, match="has no zone"):
+    with pytest.raises(ValueError, match="has no time zone"):
         _of(version, "2026-01-01T00:00:00", size="24h")
 
 

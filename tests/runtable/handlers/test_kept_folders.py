@@ -63,5 +63,5 @@ def test_p11_work_waits_for_an_agent_that_sees_the_mark(driver: Driver) -> None:
     driver.lose("a2")
     assert (driver.plan(), "a2 (lost)" in driver.why()) == ([], True)
     driver.up("a3", labels=dict([LABEL]))
-    assert "kept" not in driver.why()
+    assert "persistent" not in driver.why()
     assert [one.agent for one in driver.plan()] == ["a3"]
