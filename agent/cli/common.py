@@ -521,7 +521,7 @@ def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
     if (line := folder.defining_line(problem["file"])) is None:
         return found
     hint = f"; check the keyword {keyword}=" if (keyword := _keyword_of(problem)) else ""
-    message = f"{problem['message']}{hint} (in job {problem['file'].rpartition('#')[2]})"
+    message = f"{problem['message']}{hint} (in the job {problem['file'].rpartition('#')[2]})"
     return {**found, "line": line, "column": 1, "message": message}
 
 
