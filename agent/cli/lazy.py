@@ -154,7 +154,9 @@ class LazyGroup(click.Group):
             from agent.jobspec.yaml_document import nearest
 
             root = ctx.find_root()
-            matches = [f"`{found}`" for found in _elsewhere(root, name)]
+            found = _elsewhere(root, name)
+            in_this_group = [command for command in found if command.startswith(ctx.command_path)]
+            matches = [f"`{command}`" for command in in_this_group or found]
             if not _is_misspelt(name, self.list_commands(ctx)):  # a job can have the name of another group's command
                 matches += [f"`{root.command_path} {words} {name}`" for words in self.otherwise]
             hint = f"; did you mean {' or '.join(matches)}?" if matches else nearest(name, self.list_commands(ctx))

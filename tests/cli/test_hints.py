@@ -49,6 +49,8 @@ def test_a_mistake_in_python_gets_one_error_with_its_fix(tmp_path: Path, source:
     ("text", "fix"),
     [
         (SHELL % "{{ START_DATE }}", "write {{ .START_DATE }}"),
+        (SHELL % "{{ secrets.KEY }}", "{{ .secret.NAME }}"),
+        (SHELL % "{{ ref `orders` }}", "the `dbt` task"),
         (SHELL % "hi" + "depends_on: [other]\n", "move it to dependencies"),
         (SHELL % "hi" + "dependencies: [other]\n", "write `- job: NAME`"),
     ],
@@ -68,6 +70,13 @@ def test_a_mistake_in_a_running_function_gets_its_fix(tmp_path, capfd, expressio
     done = prime("job", "exec", "load", folder=project(tmp_path, "jobs.py", source))
     hints = [line for line in capfd.readouterr().err.splitlines() if line.startswith("hint: ")]
     assert (done.code, [fix in hint for hint in hints]) == (1, [True] if fix else [])
+
+
+def test_a_warning_about_many_python_jobs_is_printed_once(tmp_path: Path) -> None:
+    source = "import prime\nfor name in ('one', 'two', 'three'):\n    prime.spec(name, task=%r)\n"
+    task = {"name": "shell", "config": {"SCRIPT": "echo {{ 1 }}"}}
+    done = prime("job", "validate", folder=project(tmp_path, "jobs.py", source % task))
+    assert (done.err.count("warning:"), "3 times in total" in done.err) == (1, True), done.err
 
 
 def test_a_terminal_shows_the_fix_below_the_source_line_and_a_pipe_does_not(tmp_path: Path) -> None:
@@ -98,6 +107,7 @@ def test_the_hint_is_the_first_instruction(monkeypatch: pytest.MonkeyPatch, mess
         ("backfill --start-date 2026-01-01", "Use --from."),
         ("job list --json", "Use --output json."),
         ("rerun load", "`prime repair` or `prime backfill --again`"),
+        ("secret get KEY", "did you mean `prime secret list`?"),
         ("job apply", "`prime init`"),
     ],
 )

@@ -368,9 +368,7 @@ def test_config_check_finds_pods_that_are_not_admitted_and_missing_permissions(
     (tmp_path / "kubeconfig").write_text(yaml.safe_dump(kubeconfig))
     limited = {"KUBECONFIG": str(tmp_path / "kubeconfig"), "PRIME_KUBERNETES_POD_TEMPLATE": str(TEMPLATE)}
     # The server reads its rules a moment later.
-    until(
-        lambda: ["not get pods/log in" in one for one in warnings_of_check(tmp_path, restricted, **limited)] == [True]
-    )
+    until(lambda: ["to get pods/log in" in one for one in warnings_of_check(tmp_path, restricted, **limited)] == [True])
 
 
 def test_the_manifest_gives_what_is_needed_and_no_secret(cluster: RunningCluster) -> None:

@@ -23,7 +23,7 @@ def with_partitions(job: JobSpec, reader: Reader) -> JobSpec:
     if isinstance(partitions, tuple):
         check_keys(reader, partitions)
     elif not SET_NAME.fullmatch(partitions):
-        expected = f"a list of keys such as [eu, us], or a set name of up to 64 {CHARACTERS}"
+        expected = f'a list of keys such as ["eu", "us"], or a set name of up to 64 {CHARACTERS}'
         reader.problem("partitions", f"expected {expected}, got {shorten(partitions)}")
     if conflict := _conflict(job):
         reader.problem("partitions", conflict)

@@ -91,9 +91,7 @@ class Services:
             return
         self._merged.add(file)
         if len(self._merged) > FILES_MAX:
-            raise Unreadable(
-                f"{file}: expected at most {FILES_MAX} compose files; name the Airflow file in {CHOICE}"
-            )
+            raise Unreadable(f"{file}: expected at most {FILES_MAX} compose files; name the Airflow file in {CHOICE}")
         document = self._document(file)
         for entry in sequence(document.get("include")):
             self._include(mapping(entry) or {"path": entry}, file, folder)
