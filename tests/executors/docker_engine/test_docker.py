@@ -569,7 +569,7 @@ def test_nobody_at_the_address_is_said_with_the_address(tmp_path: Path) -> None:
     [
         ({"base": "x"}, "'base'"),
         ({"threads": "many"}, "threads.*'many'"),
-        ({"threads": "1"}, "3 threads"),
+        ({"threads": "1"}, "threads must be at least 3"),
     ],
 )
 def test_a_wrong_setting_is_refused(config: dict[str, str], named: str) -> None:
