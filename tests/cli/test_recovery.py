@@ -101,7 +101,7 @@ def test_a_recovery_tells_what_to_do_next_and_what_the_disk_lacks(left: Left) ->
     assert f"{left.directory}/before-generation-2" in answer.out
     assert "a new cluster key" in answer.out
     assert "15.3" in answer.out
-    assert "1 job or run file " in answer.err  # the run's bundle, which was never made here
+    assert "1 job or run file:" in answer.err  # the run's bundle, which was never made here
 
 
 def test_what_cannot_be_recovered_says_why(left: Left, tmp_path: Path) -> None:

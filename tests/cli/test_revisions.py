@@ -168,10 +168,10 @@ def test_a_terminal_shows_one_entry_for_a_deployment_and_a_pipe_one_for_each_job
 
     shop.load_three_days()
     revise(2)
-    assert shop.do("job apply").count("code 1 -> 2") == 2
+    assert shop.do("job apply").count("code version 1 -> 2") == 2
     revise(3)
     applied = on_terminal("--host", agent.url, "job", "apply", folder=folder)
-    assert (applied.count("code 2 -> 3"), applied.count("revision")) == (0, 1)
+    assert (applied.count("code version 2 -> 3"), applied.count("revision")) == (0, 1)
 
     problems = f"problems --project {folder.parent.name}"
     assert shop.do(problems).count("prime repair --problem") == 2

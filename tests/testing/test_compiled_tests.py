@@ -119,7 +119,7 @@ def test_an_instance_for_one_value_of_a_list_has_its_number(tmp_path: Path) -> N
     with_items(tmp_path)
     one, two = prime("test", "-o", "json", folder=tmp_path).json()["tests"]
     assert (one["state"], two["state"]) == ("passed", "error"), one
-    assert "2 values" in two["reason"]
+    assert "2 `for_each` values" in two["reason"]
 
 
 @pytest.mark.parametrize(

@@ -146,7 +146,7 @@ def _refuse_foreign(version: int, **given: str) -> None:
 
 def _check_truncate(text: str, known: tuple[str, ...]) -> None:
     if text and text not in known:
-        raise ValueError(f'unknown window truncate_to "{text}": expected one of {", ".join(known)}')
+        raise ValueError(f'window truncate_to "{text}" is unknown: expected one of {", ".join(known)}')
 
 
 def _utc(reference: datetime) -> datetime:

@@ -121,7 +121,7 @@ async def test_the_jobs_of_a_folder_beyond_the_limit_parse_each_of_its_files_onc
         for number in (1, 2):
             house.files = {"edited.py": f"x = {number}", "same.py": "y = 0"}
             notes = (await house.apply(*jobs))["notes"]
-        assert sum("code 1 -> 2: lib/edited.py" in note for note in notes) == 3
+        assert sum("code version 1 -> 2: lib/edited.py" in note for note in notes) == 3
         assert sorted(parsed) == [b"x = 1", b"x = 2", b"y = 0"]
 
 

@@ -75,7 +75,7 @@ async def test_yes_takes_no_risk_that_needs_an_option_and_prints_the_command_for
 
         first = await typed(house, "repair --all --yes --wait")
         assert (first.code, taken(house)) == (1, ["load 1", "report 1"])
-        assert re.search(f"{CANCELLED} +fees +--include fees@2024-01-01", first.out)
+        assert re.search("an operator cancelled it +fees +--include fees@2024-01-01", first.out)
         assert re.search("duplicate rows +load, report", first.out)
         assert command_for_rest(first) == "prime repair --all --older --include p/fees@2024-01-01"
 

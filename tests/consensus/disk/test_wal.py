@@ -308,7 +308,7 @@ def test_p9_a_segment_of_another_log_is_refused() -> None:
     (path,) = segments(disk)
     file = disk.open(path)
     disk.pwrite(file, other.content(path), 0)
-    with pytest.raises(LogDamaged, match="a different log"):
+    with pytest.raises(LogDamaged, match="another log"):
         open_log(disk)
 
 
