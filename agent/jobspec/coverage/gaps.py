@@ -35,11 +35,11 @@ class GapCause(StrEnum):
 
 
 _WHY: Final = {
-    GapCause.DISABLED: "its schedule was disabled",
-    GapCause.OVERLAP: "`overlap: skip` skipped its runs or their upstream runs",
+    GapCause.DISABLED: "it was disabled",
+    GapCause.OVERLAP: "`overlap: skip` has skipped its runs or their input",
     GapCause.EARLIER: "these days predate the job's deployment and were never backfilled",
-    GapCause.CHANGED: "its schedule or window changed",
-    GapCause.SCHEDULE: "its schedule does not cover these periods",
+    GapCause.CHANGED: "its schedule or window has changed",
+    GapCause.SCHEDULE: "its schedule leaves them out",
 }
 
 

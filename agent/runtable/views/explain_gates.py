@@ -189,7 +189,7 @@ def what_of(gate: Gate, day_of: TickName = by_time) -> str:
 class GateEnd(Phrase):
     """How a gate ended its run. Problem IDs are derived from the values."""
 
-    TIMED_OUT = "the wait for {what} has timed out", "timed out waiting for {what}"
+    TIMED_OUT = "the wait for {what} has timed out"
     SKIPPED = "skipped because of {what}"
     SOME_FAILED = "{project}/{job}: at least one of {count} ticks failed"
     FAILED = "{what} failed"

@@ -106,7 +106,7 @@ def doubt_in_words(doubt: Doubt, project: str) -> str:
     """Return what is doubtful about a tick of a job in a project."""
     rows = "1 row" if doubt.rows == 1 else f"{doubt.rows:,} rows"
     rows += f" in a batch of {doubt.batch} runs" if doubt.batch else ""
-    return f"{short_name(doubt.table, project)} received {rows}, but usually gets at least {doubt.usual:,}"
+    return f"{short_name(doubt.table, project)} got {rows}, usually at least {doubt.usual:,}"
 
 
 def _day_to_load(windows: DataWindows | None, data: DataDays | None, tick_ms: int) -> date | None:

@@ -1,4 +1,4 @@
-"""The causes of missing ticks. A problem's ID is a hash of its cause's value."""
+"""The causes of missing ticks. A cause's value is hashed into problem IDs, and its text ends email subjects."""
 
 from __future__ import annotations
 
@@ -20,37 +20,34 @@ class Cause(Phrase):
     MARKED_FAILED = "marked as failed"
     CANCELLED = "cancelled by an operator"
     CANCELLED_BY = "cancelled by {who}"
-    GAVE_UP = "gave up waiting for an input that is still unfinished", "stopped waiting for an unfinished input"
+    GAVE_UP = "gave up waiting for an input that is still unfinished"
     FREED = (
         "its input was missing, but no longer blocks it",
-        "did not run because its input was missing; a repair can run it now",
+        "it did not run because its input was missing; a repair can run it now",
     )
 
     # Its run cannot be read.
-    UNREAD = "the cause is still being read", "the cause is still being determined"
-    GONE = "its run is no longer kept", "the run's record is no longer available"
-    MOVED = "its run belongs to the namespace that the job had before", "the run is in the job's previous namespace"
+    UNREAD = "the cause is still being read"
+    GONE = "its run is no longer kept"
+    MOVED = "its run belongs to the namespace that the job had before"
 
     # Its state in the tick record is the cause.
-    EARLIER = "never loaded, because its schedule began later", "never loaded, because it predates the job's schedule"
+    EARLIER = "never loaded, because its schedule began later"
     NO_RUN = "no run yet"
-    FORGOTTEN = "it is so old that its result is no longer known", "the result is too old to be on record"
-    FAILED_ELSEWHERE = "another scheduler has reported a failure", "another scheduler reported a failure"
+    FORGOTTEN = "it is so old that its result is no longer known"
+    FAILED_ELSEWHERE = "another scheduler has reported a failure"
     LATE = "could not start within behavior.start_within"
     OVERLAP_SKIPPED = "skipped by behavior.overlap"
     OVERLAP_CANCELLED = "cancelled by behavior.overlap"
-    INPUT_SKIPPED = "skipped, because a part of its input was skipped", "skipped because part of its input was skipped"
-    BLOCKED = "its backfill ended before it could run", "the backfill ended before this run could start"
+    INPUT_SKIPPED = "skipped, because a part of its input was skipped"
+    BLOCKED = "its backfill ended before it could run"
     NEW_PARTITION = "the history of a new partition key has not been loaded"
-    OUTAGE = "prime was not running then, or could not keep up", "missed while prime was down or overloaded"
+    OUTAGE = "prime was not running then, or could not keep up"
     DISABLED = "the schedule was disabled at that time"
-    FAILURES = "the schedule had disabled itself after failures", "the schedule was auto-disabled after failures"
-    RESTORED = (
-        "prime was restored from a backup, and does not know whether it ran",
-        "prime was restored from a backup and has no record of whether this run happened",
-    )
+    FAILURES = "the schedule had disabled itself after failures"
+    RESTORED = "prime was restored from a backup, and does not know whether it ran"
     INVALID = "the job was invalid, so it could not run"
-    FOLLOWED_FAILED = "the job that it runs after had failed", "its upstream job (schedule.after) failed"
+    FOLLOWED_FAILED = "the job that it runs after had failed"
     NOT_FOLLOWED = (
         "it was not started after the job before it succeeded",
         "its upstream job (schedule.after) succeeded, but this job was not started",
@@ -58,14 +55,11 @@ class Cause(Phrase):
 
     # Its run is unfinished.
     RUNNING = "still running"
-    RUNS_AGAIN = "runs again", "rerunning"
+    RUNS_AGAIN = "runs again"
     AWAITS_APPROVAL = "waiting for approval", ASKING
-    AWAITS_NON_TICK = (
-        "waits for a run that the schedule of {job} does not have",
-        "waiting for a run of {job} that is not on that job's schedule",
-    )
-    AWAITS_REPAIR = "waits for a repair", "waiting for a repair"
-    AWAITS_TURN = "waits for its turn to start", "queued"
-    AWAITS_HTTP = "waits for http {name}", "waiting for HTTP dependency {name}"
-    AWAITS_SENSOR = "waits for {name}", "waiting for {name}"
-    AWAITS_DEPENDENCIES = "waits for its dependencies", "waiting for dependencies"
+    AWAITS_NON_TICK = "waits for a run that the schedule of {job} does not have"
+    AWAITS_REPAIR = "waits for a repair"
+    AWAITS_TURN = "waits for its turn to start"
+    AWAITS_HTTP = "waits for http {name}"
+    AWAITS_SENSOR = "waits for {name}"
+    AWAITS_DEPENDENCIES = "waits for its dependencies"
