@@ -522,7 +522,7 @@ def test_a_capture_beats_each_guess_and_is_never_sent(init: Init) -> None:
     )
     assert made.airflow.keep == ("data", "src")
     assert made.airflow.secret_files == {"/var/secrets/key.json": "KEY_JSON"}
-    for part in ("inside the repository", "other users can read it", "lacks dags", "AIRFLOW_CONN_SHOP"):
+    for part in ("inside the repository", "other users can read it", "is missing dags", "AIRFLOW_CONN_SHOP"):
         assert part in made.notes
 
 

@@ -74,7 +74,7 @@ def test_a_backfill_and_a_repair_succeed_with_room_for_three_values(tmp_path):
         lose(blobs, *(name for name, data in stored(blobs).items() if data.startswith(b"#prime-value")))
         project.start()
         project("repair", "load", *go, code=1)
-        assert "not stored on any agent" in project("run", "show", "load")
+        assert "no agent has" in project("run", "show", "load")
         project("repair", "load", "--stale", *go)
         assert days("loaded")[-1] == 12
     finally:

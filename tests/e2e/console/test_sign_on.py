@@ -143,7 +143,7 @@ def test_a_person_signs_in_to_the_console_behind_a_proxy_until_signing_out_or_re
         admin(third).delete(["sessions"], who=ANA)
         admin(first).get(["me"], consistent=True)
         page.evaluate(f"import('{url}/ui/js/session.js').then(({{ session }}) => session.refresh())")
-        expect(page.get_by_role("alert")).to_contain_text("ended")
+        expect(page.get_by_role("alert")).to_contain_text("no longer valid")
         page.get_by_text("Use a token").click()
         page.get_by_label("Token").fill(first.token)
         page.keyboard.press("Enter")
