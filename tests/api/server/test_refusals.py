@@ -101,7 +101,7 @@ async def test_p12_an_asset_of_50_mb_is_refused_and_says_what_is_too_large(tmp_p
         async with agent.client.post(JOBS, data=io.BytesIO(json.dumps(sent).encode()), headers=headers) as response:
             answer = await response.json(content_type=None)
         assert (response.status, answer["code"]) == (413, "too_large")
-        assert "big.bin has 50000000 bytes" in answer["detail"]
+        assert "big.bin is 50000000 bytes" in answer["detail"]
         assert await send(agent, "POST", JOBS, bytes(100 * MIB)) == (413, "too_large")
 
 
