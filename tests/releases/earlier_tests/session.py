@@ -18,7 +18,7 @@ from tests.releases.earlier_tests.report import Report
 from tests.releases.installations import PACKAGES
 
 # The tests that run if no path is named. Most of them use commands, files and the API of real or simulated agents.
-FROM_OUTSIDE: Final = ("tests/api", "tests/chaos/days", "tests/cli", "tests/e2e", "tests/service", "tests/testing")
+FROM_OUTSIDE: Final = ("tests/api", "tests/cli", "tests/days", "tests/e2e", "tests/service", "tests/testing")
 PROGRAM: Final = (*PACKAGES, "pyproject.toml", "requirements.lock")
 PATCHES: Final = "tests/releases/earlier_tests"  # COMMIT.patch adapts that release's test helpers to today's internals
 
