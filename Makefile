@@ -99,7 +99,7 @@ binary-check: binary ## the same file on a bare Debian 12 without Python, as roo
 ##@ Documentation
 docs: setup ## the site, to read without a network: site/index.html
 	.venv/bin/sphinx-build --quiet --fail-on-warning --keep-going -c docs . site
-pages: setup ## follow every page of the documentation to its end, on machines of their own; as root, 35 minutes
+pages: setup ## follow every page of the documentation to its end, on machines of their own; as root, 30 minutes
 	.venv/bin/pytest -v tests/e2e/documents
 pictures: setup ## take the pictures of the web console for docs/console.md; as root
 	.venv/bin/python -m tests.e2e.console
