@@ -28,6 +28,7 @@ from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
 from agent.service.schedules.status import ScheduleStatus
 from agent.util.pacing import in_slices
+from agent.util.stored_messages import reworded
 from agent.util.timestamps import moment
 from consensus.messages import NONE
 from prime._contract import ERROR_FACT
@@ -330,7 +331,7 @@ def explanation(row: Explanation) -> r.ExplanationView:
     return r.ExplanationView(
         instance=row.instance,
         state=row.state,
-        why=row.why,
+        why=reworded(row.why),
         since=moment(row.since_ms),
         until=maybe(row.until_ms),
         stalled=row.stalled,

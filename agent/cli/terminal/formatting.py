@@ -17,6 +17,7 @@ import click
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
+from agent.util.stored_messages import reworded
 from prime._contract import DELETED_FILES_FACT, KILLED_FACT
 
 if TYPE_CHECKING:
@@ -446,11 +447,11 @@ def _remarks(instance: api.InstanceView) -> list[str]:
     name = instance["name"]
     remarks = []
     if instance["message"]:
-        remarks.append(f"{name}: {cell(instance['message'])}")
+        remarks.append(f"{name}: {cell(reworded(instance['message']))}")
     for attempt in instance["attempts"]:
         facts = attempt["facts"]
         if attempt["message"] not in ("", instance["message"]):
-            remarks.append(f"{name}, attempt {attempt['number']}: {cell(attempt['message'])}")
+            remarks.append(f"{name}, attempt {attempt['number']}: {cell(reworded(attempt['message']))}")
         if "pod" in facts:
             node = f" on node {facts['node']}" if "node" in facts else ""
             remarks.append(f"{name}, attempt {attempt['number']}: pod {facts['pod']}{node}")
