@@ -50,7 +50,7 @@ class Agents:
         context = self._context
         await context.replica.caught_up()
         if (row := context.replica.table.rows.kept.get(key)) is None:
-            raise not_found("unknown_folder", "persistent folder", key, context.replica.table.rows.kept)
+            raise not_found("unknown_folder", "kept folder", key, context.replica.table.rows.kept)
         folder = KeptFolder(secrets.token_hex(16), agent_id and self.agent(agent_id).id, written=False)
         command = c.SetKeptFolder(context.now_ms(), key, folder, row.mark, caller.by(context.agent))
         return Accepted((await context.propose(command)).index, names=(key,))

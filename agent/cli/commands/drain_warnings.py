@@ -50,7 +50,7 @@ def check_kept_folders(client: api.Client, agent: str, *, refuse: bool) -> None:
         return
     if only := sorted(keys_in(row["labels"]).difference(*(keys_in(other["labels"]) for other in rows.values()))):
         text = (
-            f"the persistent folder for {listed(only)} exists only on {agent}, and tasks need it. Copy the folder to "
+            f"the kept folder for {listed(only)} exists only on {agent}, and tasks need it. Copy the folder to "
             f"another agent's --keep-dir, then run: prime cluster move-keep {only[0]} AGENT"
         )
         if refuse and row["state"] in ("alive", "draining"):

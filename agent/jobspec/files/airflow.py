@@ -227,4 +227,4 @@ def _check_mounts(reader: Reader, config: AirflowConfig) -> None:
     for target, source in config.mounts.items():
         above = config.source_of(posixpath.dirname(target))
         if config.is_kept(above) and source != f"{above}/{posixpath.basename(target)}":
-            reader.problem("mounts", f"{target} is inside the persistent folder {above}; move {source} there")
+            reader.problem("mounts", f"{target} is inside the kept folder {above}; move {source} there")

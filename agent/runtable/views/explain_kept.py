@@ -21,7 +21,7 @@ def why_no_folder(table: Table, run: Run, labels: Container[tuple[str, str]]) ->
     holders = [name for name, value in offers.items() if value == OFFERED]
     if any(not (agents[name].lost or agents[name].draining) for name in holders):
         return ""
-    what = f"waiting for {key}'s persistent folder (`keep`)"
+    what = f"waiting for {key}'s kept folder (`keep`)"
     cure = f"if it is gone for good, an admin can run `prime cluster move-keep {key} AGENT`"
     if holders:
         states = [f"{name} ({'lost' if agents[name].lost else 'draining'})" for name in holders]

@@ -241,7 +241,7 @@ class Layout:
         for above, kept in self.mounts.items():
             is_inside = kept in self.keep and is_below(target, above)
             if is_inside and source != kept + target.removeprefix(above):
-                return f"that path is inside the persistent folder {kept}; move {source} into {kept}"
+                return f"that path is inside the kept folder {kept}; move {source} into {kept}"
         return ""
 
     def _is_kept(self, one: Mount, source: str) -> bool:
