@@ -43,6 +43,7 @@ audit: ## known weaknesses in what is installed and in the code; asks PyPI
 
 ##@ Longer test runs
 long: setup ## the tests of which CI runs a short form, with more seeds, examples and data
+	.venv/bin/pytest -q tests/e2e/batch_elections.py
 	LONG=1 .venv/bin/python -m tests.framework.lanes --lanes $${LANES:-4} --results .venv/long --timeout 1800 $$(grep -rl --include='test_*.py' -e tests.framework.effort -e tests.e2e.dags -e 'from hypothesis' tests)
 search:  ## the tests without containers and real agents, under load, each time with another order and other examples: ROUNDS=10
 	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); echo "SEED=$$seed"; \

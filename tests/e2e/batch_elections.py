@@ -1,4 +1,7 @@
-"""The largest batches on three agents with the default election timeout."""
+"""The largest batches on three agents with the default election timeout.
+
+An overloaded machine exceeds that timeout by itself, so `make long` runs this file alone, before its other tests.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +11,8 @@ import pytest
 
 from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster
-from tests.framework.effort import effort
 
-ONLY_LONG = pytest.mark.skipif(effort(short=True, long=False), reason="it needs an idle machine; `make long` runs it")
-pytestmark = [ONLY_LONG, pytest.mark.slow, pytest.mark.failover]
+pytestmark = [pytest.mark.slow, pytest.mark.failover]
 
 JOB = {
     "version": 3,
