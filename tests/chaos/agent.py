@@ -241,9 +241,8 @@ class AgentProcess:
         logs: Any = SimpleNamespace(directory=lambda *_attempt: Path("/nonexistent"))
         worker = Worker(self.replica, cast("Any", host.journal), nothing, executors, renderer, logs, settings, leases)
         preparer = cast("Any", Preparing(self))
-        for part in (worker, worker.runner, worker.runner.finder):
-            part._preparer = preparer
-        worker.orphans.preparer = preparer
+        worker._preparer = worker.runner._preparer = preparer
+        worker.orphans.preparer = worker.runner.finder.preparer = preparer
         return worker
 
 
