@@ -52,6 +52,19 @@ def test_a_terminal_is_asked_about_older_ticks_and_sees_the_progress(
     assert sorted(days.read_text().split()) == ["03", "04", "09"]
 
 
+def test_a_repair_of_a_loaded_day_explains_how_to_reload_it(applied: Prime, folder: Path) -> None:
+    loads = folder / "loads"
+    windowed(folder, "load", f"echo once >> {loads}")
+    assert applied("job", "apply").code == 0
+    selection = ("load", "--day", "2024-01-03", "--yes", "--wait")
+    assert applied("backfill", *selection).code == 0
+
+    assert "`backfill --again`" in applied("repair", *selection).err
+    assert "--again" not in applied("repair", "load", "--yes").err
+    assert applied("backfill", "--again", *selection).code == 0
+    assert loads.read_text().split() == ["once", "once"]
+
+
 def test_a_failed_tick_gives_the_exit_code_1_and_other_commands_choose_its_job_alike(
     applied: Prime, folder: Path
 ) -> None:

@@ -112,8 +112,6 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
     show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0}, "repair")
     out, err = capsys.readouterr()
     assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected day is missing")
-    show_plan(plan | {"left_out": [], "left_out_total": 0, "open_total": 0, "under_way_total": 0}, "repair")
-    assert "`prime backfill --again`" in capsys.readouterr().err
 
 
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:

@@ -394,6 +394,9 @@ FOUND = {
         (Action(72, "fail", "load", hours=20, how="old"), Action(94, "dismiss", "load")),
         on_call=True,
     ),
+    "a repair with nothing to do prints no incomplete command": GapStory(
+        "three days", "daily", (Event(67, "timetable", "mornings", revises=True),), repairs_all=True
+    ),
 }
 
 

@@ -107,9 +107,6 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     _show_models(plan.get("models", []), is_first=not ticks and not left_out)
     _show_risks(plan, is_first=not ticks and not left_out and not plan.get("models"))
     formatting.note(_summary(plan, kind))
-    is_complete = not (plan["total"] or plan["open_total"] or plan["under_way_total"])
-    if kind == "repair" and is_complete:
-        formatting.note("hint: to reload days that are complete, use `prime backfill --again`")
     if plan.get("done_total"):
         formatting.note(f"already loaded: {count(plan['done_total'], 'run')}; use --again to rerun them")
     if plan["under_way_total"]:

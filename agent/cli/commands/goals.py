@@ -83,8 +83,13 @@ class Outcome(NamedTuple):
 
 def start(client: api.Client, body: api.RepairBody, **options: Any) -> None:
     """Plan and start a repair or backfill, and exit with 1 if it fails. The arguments are those of `run`."""
-    if run(client, body, ask=_with_answers, **options).has_failed:
+    plan, has_failed = run(client, body, ask=_with_answers, **options)
+    if has_failed:
         raise SystemExit(RUN_FAILED)
+    repairs_days = "backfill" not in body and "from" in body and "to" in body
+    is_complete = not (plan["total"] or plan["open_total"] or plan["under_way_total"])
+    if repairs_days and is_complete and not formatting.wants_document():
+        formatting.note("hint: to reload days that are complete, replace `repair` with `backfill --again`")
 
 
 def run(
