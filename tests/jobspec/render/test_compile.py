@@ -198,6 +198,11 @@ def test_an_airflow_macro_gets_its_equivalent(template: str) -> None:
         compiled(bundle(config(A=template)))
 
 
+def test_a_variable_without_its_dot_gets_the_correct_spelling() -> None:
+    with pytest.raises(SpecError, match=r"write \{\{ \.START_DATE \}\}"):
+        compiled(bundle(config(A="{{ START_DATE }}")))
+
+
 def test_what_a_template_lacks_is_told_with_the_nearest_name_and_what_mends_it() -> None:
     with pytest.raises(SpecError) as caught:
         compiled(bundle(config(A="{{ .DSTRT }}", B="{{ if .DSTART }}")))
