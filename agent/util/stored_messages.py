@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-# Each key is long enough that it cannot match a name or a value inside a message.
+# Keys are the stored phrases. Keep them long, so that they are unlikely to match user text inside a message.
 REWORDED: Final = {
     # Steps, items and dependencies
     "a step before it has failed": "an upstream step failed",
