@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-PREVIOUS: Final = 23  # 0.27.0, from which a cluster can be upgraded agent by agent
-NEWEST: Final = 24  # this release
+PREVIOUS: Final = 24  # 0.28.0, from which a cluster can be upgraded agent by agent
+NEWEST: Final = 25  # this release
 
 # The level from which all agents have a feature. A guard uses these names, because `NEWEST` rises with each release.
 VALUES: Final = 19  # agents keep large values

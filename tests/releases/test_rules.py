@@ -11,7 +11,16 @@ from agent.runtable import levels, released
 from tests.releases.installations import require_commit
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {17: "7649826", 18: "0846439", 19: "7572d57", 20: "702dc43", 21: "9309bc0", 22: "b4dbbe4", 23: "ef62f23"}
+COMMITS = {
+    17: "7649826",
+    18: "0846439",
+    19: "7572d57",
+    20: "702dc43",
+    21: "9309bc0",
+    22: "b4dbbe4",
+    23: "ef62f23",
+    24: "3780246",
+}
 
 
 def members(archive: zipfile.ZipFile) -> dict[str, bytes]:
