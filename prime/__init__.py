@@ -264,6 +264,7 @@ if TYPE_CHECKING:
         args: Mapping[str, Any] = ...,
         approval: Mapping[str, Any] | None = ...,
         after: Sequence[Callable[..., Any]] = ...,
+        when: str | bool | Callable[..., Any] | None = ...,
         timeout: str | timedelta | None = ...,
         pool: str | None = ...,
         # The other keys of a step in a job.yaml.
@@ -294,6 +295,8 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
     Args:
         retries, retry_delay, for_each, args, approval: as for a job.
         after: steps to wait for, in addition to those whose return values it uses.
+        when: run the step only if this template renders `true`, or this step returns True. Otherwise the step is
+            skipped, and later steps receive None.
         keys: any job.yaml step key, such as `timeout` or `pool`.
     """
 

@@ -17,8 +17,9 @@ Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
 _Function = Callable[..., Any]
 RETRY: Final = {"retries": "count", "retry_delay": "delay"}
+NOT_CONDITIONAL: Final = "only steps and hooks can be conditional; to exit early, raise prime.Skip in the function"
 _PARTITION: Final = {"partition": True}
-_OF_STEP: Final = {*RETRY, "for_each", "args", "after", "approval"}  # the other keywords of a step are keys of its YAML
+_OF_STEP: Final = {*RETRY, "for_each", "args", "after", "approval", "when"}  # a step's other keywords are YAML keys
 
 
 def merge(base: Spec, more: Mapping[str, Any]) -> Spec:
@@ -106,6 +107,8 @@ class Calls:
         own: Spec = {key: job.keys[key] for key in ("for_each", "args", "approval") if key in job.keys}
         if "values" in job.keys.get("task", {}).get("for_each", {}):
             own["for_each"] = ""  # a template, which the keyword `task` replaces
+        if (_step_keys(job.function) or {}).get("when") is not None:
+            raise ValueError(f"when: {NOT_CONDITIONAL}")
         self._add(last, {**(_step_keys(job.function) or {}), **own})
         self.spec = self._spec(job.function, last)
         self.modules = [*dict.fromkeys(function.__module__ for function in self._functions.values())]
@@ -159,6 +162,7 @@ class Calls:
             raise ValueError("prime.PartitionSecret requires the `partitions` keyword; add it, or use prime.Secret")
         merge(step, self._task(function, sources, reads))
         merge(step, retry_of(keys) | approval_of(keys))
+        merge(step, self.condition(keys.get("when")))
         self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})
 
     def _task(self, function: _Function, sources: Mapping[str, Source], reads: Spec, split: str = "") -> Spec:
@@ -203,7 +207,24 @@ class Calls:
         if split not in self._steps:
             place = {key: keys[key] for key in ("executor", "config") if key in keys}  # for the same packages
             self._steps[split] = merge(self._task(function, {"values": source}, {}, producer), place)
+            if "step" in source:  # if the producer is skipped, there is nothing to split
+                merge(self._steps[split], self.condition((_step_keys(self._functions[producer]) or {}).get("when")))
         return {**block, "values": f'{{{{ toJson (index .tasks "{split}").outputs.return_value }}}}'}, "split", split
+
+    def condition(self, when: object) -> Spec:
+        """Return the keys for a `when` keyword. A step becomes a template that reads its value, and is awaited."""
+        if when is None:
+            return {}
+        if isinstance(when, bool):
+            return {"when": json.dumps(when)}
+        if isinstance(when, str) and when not in self._functions:
+            return {"when": when}
+        if getattr(when, "__name__", "") == "<lambda>":
+            raise TypeError("when: a lambda is not supported; write a step that returns a bool, and add it to `steps`")
+        if not (isinstance(when, str) or callable(when)):
+            raise TypeError(f"when: expected a template or a step that returns a bool, got {type(when).__name__}")
+        step = self._step_named(when, "when")
+        return {"when": f"{{{{ .tasks.{step}.outputs.return_value }}}}", "after": [step]}
 
     def _step_named(self, step: object, keyword: str) -> str:
         for name, function in self._functions.items():

@@ -13,7 +13,19 @@ from typing import Any, Final
 
 import prime
 from prime._arguments import is_json
-from prime._calls import RETRY, Calls, Spec, Upstreams, approval_of, constant_items, layers, listed, merge, retry_of
+from prime._calls import (
+    NOT_CONDITIONAL,
+    RETRY,
+    Calls,
+    Spec,
+    Upstreams,
+    approval_of,
+    constant_items,
+    layers,
+    listed,
+    merge,
+    retry_of,
+)
 from prime._dag_contract import TIMES_MAX
 from prime._habits import equivalent
 
@@ -54,8 +66,17 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     if behavior := _behavior(keys):
         merge(spec, {"behavior": behavior})
     merge(spec, {key: value for key, value in keys.items() if key in _KEYS and key not in ("task", "steps")})
+    if calls is not None and isinstance(spec.get("hooks"), list | tuple):
+        spec["hooks"] = [_with_condition(hook, calls) for hook in spec["hooks"]]
     _depend(spec, upstreams, calls.tick_inputs if calls is not None else ())
     return spec, calls
+
+
+def _with_condition(hook: object, calls: Calls) -> object:
+    """Return a hook whose `when` is a template instead of a step."""
+    if not isinstance(hook, Mapping) or not callable(hook.get("when")):
+        return hook
+    return {**hook, "when": calls.condition(hook["when"])["when"]}
 
 
 def lacking(job: prime.Job) -> list[str]:
@@ -107,6 +128,8 @@ def _check_keywords(keys: Spec) -> None:
         raise TypeError(
             "state: expected a dict of strings, numbers, booleans, None, lists and dicts; write dates as strings"
         )
+    if "when" in keys:
+        raise ValueError(f"when: {NOT_CONDITIONAL}")
     if unknown := sorted(keys.keys() - _SHORT - _KEYS):
         raise ValueError(f"unknown keyword {unknown[0]!r}; {_hint_for(unknown[0])}")
 

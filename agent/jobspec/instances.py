@@ -68,6 +68,16 @@ def has_items(job: JobSpec, name: str) -> bool:
     return task is not None and task.for_each is not None
 
 
+def condition_of(spec: TaskSpec | HookSpec) -> str:
+    """Return the `when` template of a step or a hook, or "" if it has none."""
+    return (spec.when or "") if isinstance(spec, StepSpec | HookSpec) else ""
+
+
+def has_conditions(job: JobSpec) -> bool:
+    """Return whether any step or hook of a job has `when`."""
+    return any(step.when for step in job.steps or ()) or any(hook.when for hook in job.hooks)
+
+
 def item_of(job: JobSpec, name: str) -> tuple[str, int] | None:
     """Return the task and the number of an item such as `load.1`. None: the name is not that of an item."""
     task_name = name.rpartition(".")[0]

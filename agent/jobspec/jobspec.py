@@ -327,6 +327,7 @@ class StepSpec(TaskSpec):
         pool, pool_slots, queue, priority_weight: without a value, those of the job.
         max_active: the most open attempts of the step and its items, over all runs of the job.
         reads, writes: templates of the names of tables, which count as those of the job.
+        when: a template that decides whether it runs.
     """
 
     instance: str
@@ -340,6 +341,7 @@ class StepSpec(TaskSpec):
     pool_slots: int | UnsetType = UNSET
     queue: str | UnsetType = UNSET
     max_active: int | UnsetType = UNSET
+    when: str | UnsetType = UNSET
     reads: tuple[str, ...] | UnsetType = UNSET
     writes: tuple[str, ...] | UnsetType = UNSET
 
@@ -351,6 +353,7 @@ class HookSpec:
     instance: the name of its instance; "" = that of the plugin.
     after: the instances of hooks of the same type that run before it.
     discards_steps: whether this teardown hook removes the output of the steps; UNSET = the job does not say.
+    when: a template that decides whether it runs.
     """
 
     name: str
@@ -368,6 +371,7 @@ class HookSpec:
     alert: AlertSpec = field(default_factory=AlertSpec)
     retry: HookRetrySpec | UnsetType = UNSET
     discards_steps: bool | UnsetType = UNSET
+    when: str | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -111,12 +111,14 @@ class TaskOutputs:
         note: why there are none, or not all; "" = no remark.
         results: of a task with `for_each`: for each value its item, state and outputs, and what it has left.
         left: what its attempts have left, if it has not succeeded.
+        skipped_by_condition: its `when` was false.
     """
 
     values: Mapping[str, object]
     note: str = ""
     results: tuple[Mapping[str, object], ...] | None = None
     left: Mapping[str, object] = field(default_factory=dict)
+    skipped_by_condition: bool = False
 
 
 @dataclass(slots=True)
@@ -151,6 +153,7 @@ class Tasks(Mapping[str, object]):
 
     Attributes:
         reads: what was read since this attribute was last replaced.
+        skipped_outputs: replaces the outputs of an instance whose `when` was false. By default, it has none.
     """
 
     def __init__(
@@ -175,6 +178,7 @@ class Tasks(Mapping[str, object]):
         self._get_precedence = precedence
         self._outputs = outputs
         self.reads = TemplateAccessLog()
+        self.skipped_outputs: Mapping[str, object] | None = None
 
     @cached_property
     def _precedence(self) -> InstanceOrder:
@@ -189,11 +193,14 @@ class Tasks(Mapping[str, object]):
             raise KeyError(name)
         if self._outputs is None:
             guessed = _Placeholders(f"{name}.outputs", self._guess)
-            results = {"results": guessed} if self._for_each(name) else {}
-            return {"outputs": guessed, "left": _Placeholders(f"{name}.left", self._guess), **results}
+            listed = {"results": guessed} if self._for_each(name) else {}
+            return {"outputs": guessed, "left": _Placeholders(f"{name}.left", self._guess), **listed}
         found = self._outputs[name]
         values, left = (_Outputs(each, lambda key: self._lacks(name, key)) for each in (found.values, found.left))
-        return {"outputs": values, "left": left, **({} if found.results is None else {"results": found.results})}
+        results = {} if found.results is None else {"results": found.results}
+        if found.skipped_by_condition and self.skipped_outputs is not None:
+            return {"outputs": self.skipped_outputs, "left": left, **results}
+        return {"outputs": values, "left": left, **results}
 
     def __contains__(self, name: object) -> bool:
         if isinstance(name, str) and self._precedence.is_before(name, self._name):

@@ -22,8 +22,10 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Code, Problem, SecretsNeeded, SpecError
 from agent.jobspec.guarded_secrets import guarded
+from agent.jobspec.instances import condition_of
 from agent.jobspec.render.approval import question_text
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
+from agent.jobspec.render.conditions import is_met
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request
 from agent.jobspec.render.template_context import rfc3339
@@ -300,6 +302,25 @@ class Renderer:
         assert found is not None, "in a run every value is known"
         return found
 
+    def unmet_condition(self, run: Run, name: str, outputs: Mapping[str, InstanceOutputs]) -> str:
+        """Return an instance's `when` if it is false, or else "". An approval has the condition of its step.
+
+        Raises SpecError, BlobError.
+        """
+        instance = run.instance(name)
+        assert instance is not None
+        owner = step_of(instance.plan) if instance.plan.kind is InstanceKind.APPROVAL else name
+        bundle = self.bundle(run.bundle)
+        met = is_met(
+            bundle,
+            owner,
+            scheduled_at=moment(run.scheduled_at_ms),
+            started_at=moment(run.created_at_ms),
+            outputs=task_outputs.RunOutputs(outputs, self.blobs),
+        )
+        assert met is not None, "in a run every value is known"
+        return "" if met else condition_of(bundles.spec_of(bundle.job, owner))
+
     def question(self, run: Run, step: str, outputs: Mapping[str, InstanceOutputs]) -> str:
         """Return the text that asks for the approval of a step. Raises SpecError, BlobError."""
         return question_text(
@@ -315,7 +336,9 @@ class Renderer:
         plan = instance.plan
         outputs = task_outputs.outputs_of_run(run)
         try:
-            if plan.kind is InstanceKind.APPROVAL:
+            if instance.reason is Reason.INVALID_CONDITION and plan.conditional:
+                self.unmet_condition(run, plan.name, outputs)
+            elif plan.kind is InstanceKind.APPROVAL:
                 self.question(run, step_of(plan), outputs)
             elif plan.is_generated:
                 return False

@@ -37,12 +37,14 @@ class InstanceOutputs:
         note: why there are none, or not all.
         items: of a task with `for_each`, in the order of its values.
         left: the blob of what its attempts have left, if it has not succeeded.
+        skipped_by_condition: its `when` was false.
     """
 
     digest: str | None
     note: str
     items: tuple[ItemOutputs, ...] | None = None
     left: str | None = None
+    skipped_by_condition: bool = False
 
 
 def outputs_of_run(run: Run) -> Mapping[str, InstanceOutputs]:
@@ -67,10 +69,10 @@ class _OutputsOfRun(Mapping[str, InstanceOutputs]):
     def __getitem__(self, name: str) -> InstanceOutputs:
         if name not in self._found:
             row = self._by_name[name]
-            rows = items_of(self._rows, name)
+            rows = [] if row.skipped_by_condition else items_of(self._rows, name)  # a cleared step keeps its items
             items = (ItemOutputs(item.plan.item, item.state.value, item.outputs, _left(item)) for item in rows)
             listed = None if row.plan.at_once is None else tuple(items)
-            self._found[name] = InstanceOutputs(row.outputs, _note(row), listed, _left(row))
+            self._found[name] = InstanceOutputs(row.outputs, _note(row), listed, _left(row), row.skipped_by_condition)
         return self._found[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -91,6 +93,8 @@ def _left(instance: Instance) -> str | None:
 
 
 def _note(instance: Instance) -> str:
+    if instance.skipped_by_condition:
+        return "it was skipped, because its `when` is false"
     if instance.state is not InstanceState.SUCCESS:
         return f"it is {instance.state}"
     last = instance.last
@@ -111,7 +115,7 @@ class RunOutputs(Mapping[str, TaskOutputs]):
         row = self._outputs[name]
         results = None if row.items is None else tuple(self._result(item) for item in row.items)
         values, why = self._read(row.digest) if row.digest is not None else ({}, "")
-        return TaskOutputs(values, why or row.note, results, self._values(row.left))
+        return TaskOutputs(values, why or row.note, results, self._values(row.left), row.skipped_by_condition)
 
     def _values(self, digest: str | None) -> Mapping[str, object]:
         return self._read(digest)[0] if digest is not None else {}

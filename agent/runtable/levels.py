@@ -24,3 +24,4 @@ USAGE: Final = 24  # attempts record their peak memory and CPU time
 DEADLOCKS: Final = 24  # the `stale` event reports deadlocks
 PLAN_FIELDS: Final = 24  # instance plans need no marks among their exit codes
 PARTITIONS: Final = 24  # job families and partition sets
+CONDITIONS: Final = 25  # steps and hooks can have `when`

@@ -33,6 +33,7 @@ from agent.util.clock import loop_time
 from agent.worker.attempt import EndNote, LocalAttempt, StartNote
 from agent.worker.attempt_records import MESSAGE_MAX, AttemptRecords
 from agent.worker.capabilities import new_capability
+from agent.worker.conditions import Conditions
 from agent.worker.data_hashes import DataHashes
 from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answered, until_stopped
 from agent.worker.kept_folders import KeptFolders
@@ -101,6 +102,7 @@ class AttemptRunner:
         self._states = RunStates(replica, renderer)
         self._ledgers = RunLedgers(replica, renderer, reporter)
         self.hashes = DataHashes(replica, renderer, preparer)
+        self._conditions = Conditions(replica, renderer)
         self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
         self._ignores_case = (settings.attempts.parent / "IDENTITY.JSON").exists()  # as the disk of a Mac does
@@ -114,6 +116,8 @@ class AttemptRunner:
         """
         if entry is not None and entry.outcome is not None:
             return msgspec.msgpack.decode(entry.outcome, type=EndNote)
+        if (unmet := await self._end_by_condition(attempt, entry)) is not None:
+            return unmet
         if (work := self._own_work(attempt)) is not None and not attempt.internal_error:
             return await self._without_process(attempt, work)
         if entry is None and attempt.adopted:  # its start deadline is in the past: it is never started here
@@ -135,6 +139,19 @@ class AttemptRunner:
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)
         return await self._with_question(attempt, note)
+
+    async def _end_by_condition(self, attempt: LocalAttempt, entry: JournalEntry | None) -> EndNote | None:
+        """Evaluate the instance's `when`. Return None if the attempt proceeds, or else how it ends."""
+        may_have_started = attempt.adopted or (entry is not None and entry.payload is not None)
+        if may_have_started or attempt.internal_error or not self._conditions.applies_to(attempt):
+            return None
+        try:
+            result = await self._prepare(attempt, self._conditions.evaluate)
+        except UNPREPARED as error:
+            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, str(error))
+        if result is None:
+            return await self._records.refuse(attempt, Reason.CANCELLED, "it was stopped before it began")
+        return await self._records.without_process(attempt, result) if isinstance(result, EndNote) else None
 
     def _own_work(self, attempt: LocalAttempt) -> _OwnWork | None:
         """Return what the worker does in place of a process: it lists items, moves a state or asks a person."""

@@ -42,6 +42,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Accepted, Context, RunRequest, new_id, one_line
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
+from agent.service.submit.dry_runs import refuse_conditional_params
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.overrides import audited, require_user
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key
@@ -163,6 +164,8 @@ class Retries:
             require_user(caller, run.project, row.namespace, blob.job, request)
         at = moment(run.scheduled_at_ms)
         prepared = await self._runs.prepare(run.project, row.namespace, blob, request, at)
+        if run.origin in TICK_ORIGINS:
+            refuse_conditional_params(prepared.bundle)
         saves_state = any(state_hooks.is_save(instance.plan) for instance in run.instances)
         # The ended run has read the job's state without saving it, as a manual run of a past day does. Decide anew
         # whether this one may save it.

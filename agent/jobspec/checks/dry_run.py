@@ -11,16 +11,19 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
 
+from msgspec import UNSET
+
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
-from agent.jobspec.instances import has_items, plugin_key
+from agent.jobspec.instances import condition_of, has_items, plugin_key
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.partitions import is_own_secret
 from agent.jobspec.render.approval import question_text
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, Siblings, render_instance, spec_file, spec_path
+from agent.jobspec.render.conditions import is_met
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import http_problems
 from agent.jobspec.render.launch import launch
@@ -87,10 +90,16 @@ def try_bundle(
     known_items = 0
     for instance in planned:
         items = None
+        tried = bundle
         try:
+            if condition_of(spec_of(bundle.job, instance.name)):
+                met = is_met(
+                    bundle, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
+                )
+                tried = bundle if met else _with_optional_params_open(bundle)
             if has_items(bundle.job, instance.name):
                 items = items_of(
-                    bundle, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
+                    tried, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
                 )
                 known_items += len(items or ())
         except SpecError as error:
@@ -99,7 +108,7 @@ def try_bundle(
             break
         try:
             made = render_instance(
-                bundle,
+                tried,
                 instance.name,
                 scheduled_at=at,
                 started_at=at,
@@ -117,7 +126,7 @@ def try_bundle(
                 tasks.append(made.compiled)
             if instance.needs_approval:
                 question_text(
-                    bundle, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
+                    tried, instance.name, scheduled_at=at, started_at=at, budget=budget, precedence=precedence
                 )
             if executor is not None and not (made.problems or made.param_problems or made.output_problems):
                 launch(
@@ -144,6 +153,12 @@ def try_bundle(
         tuple(tasks),
         tuple(dict.fromkeys(warnings)),
     )
+
+
+def _with_optional_params_open(bundle: Bundle) -> Bundle:
+    """Return a bundle whose omitted params count as not known yet. A step may run only when one of them is set."""
+    params = {name: replace(param, required=UNSET) for name, param in bundle.job.params.items()}
+    return bundle if params == bundle.job.params else replace(bundle, job=replace(bundle.job, params=params))
 
 
 def _item_warnings(bundle: Bundle, count: int) -> list[Problem]:

@@ -10,6 +10,7 @@ from msgspec import UNSET, UnsetType
 
 from agent.jobspec.files.approval import read_approval
 from agent.jobspec.files.asset_parsers import SOURCES_MAX
+from agent.jobspec.files.conditions import read_when, reject_when
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
@@ -39,6 +40,7 @@ EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 def read_task(reader: Reader, version: int) -> TaskSpec:
     """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
     task = TaskSpec(**task_keys(reader, "name"), window=task_window(reader, version))
+    reject_when(reader)
     reader.close(dict.fromkeys(("reads", "writes"), "the top level of the job"))
     return task
 
@@ -78,6 +80,7 @@ def read_hook(reader: Reader) -> HookSpec:
         alert=_alert(reader),
         retry=read_hook_retry(reader),
         discards_steps=reader.boolean("discards_steps", False) if reader.has("discards_steps") else UNSET,
+        when=read_when(reader),
     )
     if hook.discards_steps and hook.hooktype is not HookType.TEARDOWN:
         reader.problem("discards_steps", "only applies to teardown hooks; set `hooktype: teardown`, or remove the key")

@@ -20,6 +20,7 @@ from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
+from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.inherit import inherit
@@ -251,6 +252,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_partitions(job, reader)
     check_approvals(job, reader)
+    check_conditions(job, reader)
     check_on_stale(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")

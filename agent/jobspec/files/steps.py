@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec import UNSET
 
+from agent.jobspec.files.conditions import read_when
 from agent.jobspec.files.instance import INSTANCE_NAME, read_tables, read_task, task_keys, task_window
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
@@ -49,6 +50,7 @@ def _step(name: str, reader: Reader) -> StepSpec:
         pool_slots=reader.integer("pool_slots", UNSET, minimum=1),
         queue=reader.string("queue", "") or UNSET,
         max_active=reader.integer("max_active", UNSET, minimum=1),
+        when=read_when(reader),
         reads=read_tables(reader, "reads"),
         writes=read_tables(reader, "writes"),
     )

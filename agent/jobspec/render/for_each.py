@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 import msgspec
@@ -20,7 +20,23 @@ from agent.jobspec.template import Budget, TemplateError, evaluate
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import SECRET_ROOTS, TaskOutputs
-from prime._contract import ITEMS_BYTES_MAX, ITEMS_MAX
+from prime._contract import IDLE, ITEMS_BYTES_MAX, ITEMS_MAX
+
+
+class _EmptyLists(Mapping[str, object]):
+    """The outputs of a step whose `when` was false: each is an empty list. was_read: whether any was used."""
+
+    was_read = False
+
+    def __getitem__(self, name: str) -> list[object]:
+        self.was_read = True
+        return []
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(())
+
+    def __len__(self) -> int:
+        return 0
 
 
 def key_of(task: TaskSpec) -> str:
@@ -55,6 +71,7 @@ def items_of(
     for_each = task.for_each
     key = key_of(task)
     context, tasks = open_context(bundle, name, scheduled_at, started_at, outputs, precedence)
+    tasks.skipped_outputs = skipped = _EmptyLists()
     found: list[object] = []
     for text in for_each.values:
         if "{{" not in text:
@@ -77,6 +94,8 @@ def items_of(
             found += _values(value)
         except ValueError as error:
             raise _refused(bundle, key, str(error)) from error
+    if skipped.was_read and not found and has_sources(job):
+        found = [IDLE]  # as for any empty list, so that the next function receives []
     if len(found) > ITEMS_MAX:
         raise _refused(bundle, key, f"there are {len(found)} values; a task has at most {ITEMS_MAX}")
     encoder = msgspec.json.Encoder(order=None if has_sources(job) else "deterministic")  # a function gets keys in order

@@ -1,4 +1,4 @@
-"""What the texts can read that everybody sees before a step starts: its `for_each`, and its question."""
+"""What the texts can read that everybody sees before a step starts: its `when`, `for_each` and question."""
 
 from __future__ import annotations
 

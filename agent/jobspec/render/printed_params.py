@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -28,10 +29,16 @@ def unquoted(job: JobSpec, assets: Mapping[str, bytes], names: Collection[str]) 
     templates = [(shared, path) for path in files]
     templates += [
         (join([shared, parse_or_empty(text, _VALUE, Budget(STEPS_MAX))]), _VALUE)
-        for text in _texts(msgspec.to_builtins(job))
+        for text in _texts(msgspec.to_builtins(_without_conditions(job)))
     ]
     paths = {path for each, name in templates for action in printed(each.trees, name, _QUOTES) for path in action.paths}
     return [name for name in sorted(names) if any(path[:2] == ("params", name)[: len(path)] for path in paths)]
+
+
+def _without_conditions(job: JobSpec) -> JobSpec:
+    """Return a job without its `when` templates, whose text never reaches a task."""
+    steps = tuple(replace(step, when=msgspec.UNSET) for step in job.steps or ())
+    return replace(job, steps=steps, hooks=tuple(replace(hook, when=msgspec.UNSET) for hook in job.hooks))
 
 
 def _texts(value: object) -> Iterator[str]:

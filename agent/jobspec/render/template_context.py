@@ -16,12 +16,17 @@ from agent.jobspec.timing.window import Interval
 def fixed_context(bundle: Bundle, secrets: Mapping[str, str]) -> dict[str, object]:
     """Return the values that are the same for all texts of a run."""
     return {
-        "params": template_defaults(bundle.job.params) | bundle.params,
+        "params": params_context(bundle),
         "proj": bundle.variables,
         "secret": secrets,
         **{f"GLOBAL__{key}": value for key, value in bundle.variables.items()},
         **partition_context(bundle.job, secrets),
     }
+
+
+def params_context(bundle: Bundle) -> Mapping[str, object]:
+    """Return `.params`, which lacks the params that have no value."""
+    return template_defaults(bundle.job.params) | bundle.params
 
 
 def partition_context(job: JobSpec, secrets: Mapping[str, str]) -> dict[str, object]:

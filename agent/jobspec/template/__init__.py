@@ -4,6 +4,7 @@
     executor                trees and a context to text
     budget                  limits the work of both
     functions, methods      what templates can call
+    dialects                truth values and comparisons, which are stricter in conditions
     quoting                 values as JSON, as words of a shell and as values of SQL
     reads, flow             what a text reads; what its actions print
     gofmt, gotime, timeparse, literals, values   Go's fmt, time, literals and types
@@ -20,6 +21,7 @@ from functools import lru_cache
 
 from agent.jobspec.template import nodes
 from agent.jobspec.template.budget import Budget
+from agent.jobspec.template.dialects import GO, Dialect
 from agent.jobspec.template.errors import TemplateError
 from agent.jobspec.template.executor import evaluate_action, execute
 from agent.jobspec.template.functions import FUNCTIONS
@@ -149,7 +151,14 @@ def render(
     return parse(source, name, budget).render(context, partials, budget)
 
 
-def evaluate(source: str, context: Mapping[str, object], *, name: str = "main", budget: Budget | None = None) -> object:
+def evaluate(
+    source: str,
+    context: Mapping[str, object],
+    *,
+    name: str = "main",
+    budget: Budget | None = None,
+    dialect: Dialect = GO,
+) -> object:
     """Return the value of a text that has one action and nothing else, such as a list. Otherwise render the text.
 
     In that text, lists and maps are JSON. Raises TemplateError.
@@ -158,8 +167,8 @@ def evaluate(source: str, context: Mapping[str, object], *, name: str = "main", 
     template = parse(source, name, budget)
     found = [node for node in template.trees[name].nodes if not _is_space(node)]
     if len(found) == 1 and isinstance(found[0], nodes.Action) and not found[0].pipeline.declares:
-        return evaluate_action(template.trees, name, found[0], context, budget)
-    return execute(template.trees, name, context, budget, as_json=True).strip(WHITE_SPACE)
+        return evaluate_action(template.trees, name, found[0], context, budget, dialect)
+    return execute(template.trees, name, context, budget, as_json=True, dialect=dialect).strip(WHITE_SPACE)
 
 
 def _is_space(node: nodes.Node) -> bool:

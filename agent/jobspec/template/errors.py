@@ -11,6 +11,8 @@ from typing import Final
 UNFINISHED: Final = "unexpected EOF"
 """The message if the text ends before a block does."""
 
+STRING_AS_TRUTH: Final = "a string cannot be used as true or false"
+
 _HINTS: Final = {
     UNFINISHED: ": what begins with if, range, with, define or block needs an {{ end }}",
     "bad character U+002D '-'": (

@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterable, Mapping, Sequence
 
 from agent.jobspec.template import nodes
 from agent.jobspec.template.budget import Budget
+from agent.jobspec.template.dialects import GO, Dialect
 from agent.jobspec.template.errors import TemplateError, ValueRefused
 from agent.jobspec.template.functions import AND, FUNCTIONS, OR, Function, Type
 from agent.jobspec.template.gofmt import TEXT_MAX, sprint, too_long
@@ -18,7 +19,7 @@ from agent.jobspec.template.gotime import GoTime
 from agent.jobspec.template.literals import go_quote, printable
 from agent.jobspec.template.methods import METHODS
 from agent.jobspec.template.quoting import to_json
-from agent.jobspec.template.values import StringList, Value, from_context, sorted_keys, truth, type_name
+from agent.jobspec.template.values import StringList, Value, from_context, sorted_keys, type_name
 
 DEPTH_MAX = 1_000
 """The maximum depth of template calls. Go allows 100,000."""
@@ -45,22 +46,28 @@ class _ContinueLoop(Exception):
 
 
 def execute(
-    trees: nodes.Trees, name: str, context: Mapping[str, object], budget: Budget, *, as_json: bool = False
+    trees: nodes.Trees,
+    name: str,
+    context: Mapping[str, object],
+    budget: Budget,
+    *,
+    as_json: bool = False,
+    dialect: Dialect = GO,
 ) -> str:
     """Return the text of the template `name`, not trimmed. Raises TemplateError if it cannot be rendered.
 
     as_json: print lists and maps as JSON, which can be read again, and not as Go does.
     """
-    run = _Run(trees, budget, as_json=as_json)
+    run = _Run(trees, budget, dialect, as_json=as_json)
     _drive(_Frame(run, trees[name], context, depth=0).whole(context))
     return printable("".join(run.output))
 
 
 def evaluate_action(
-    trees: nodes.Trees, name: str, action: nodes.Action, context: Mapping[str, object], budget: Budget
+    trees: nodes.Trees, name: str, action: nodes.Action, context: Mapping[str, object], budget: Budget, dialect: Dialect
 ) -> Value:
     """Return the value that an action of the template `name` would print. Raises TemplateError."""
-    return _Frame(_Run(trees, budget), trees[name], context, depth=0).value_of(action, context)
+    return _Frame(_Run(trees, budget, dialect), trees[name], context, depth=0).value_of(action, context)
 
 
 def _drive(walk: _Walk) -> None:
@@ -89,7 +96,8 @@ def _size(text: str) -> int:
 class _Run:
     """One rendering: its templates, its output and its budget."""
 
-    def __init__(self, trees: nodes.Trees, budget: Budget, *, as_json: bool = False) -> None:
+    def __init__(self, trees: nodes.Trees, budget: Budget, dialect: Dialect, *, as_json: bool = False) -> None:
+        self.dialect = dialect
         self.trees = trees
         self.as_json = as_json
         self.spend = budget.spend
@@ -182,11 +190,17 @@ class _Frame:
     def _branch(self, node: nodes.Branch, dot: Value) -> _Walk:
         mark = len(self._variables)
         value = self._pipeline(node.pipeline, dot)
-        if truth(value):
+        if self._is_true(value):
             yield self.walk(node.body, value if node.keyword == "with" else dot)
         elif node.otherwise is not None:
             yield self.walk(node.otherwise, dot)
         del self._variables[mark:]
+
+    def _is_true(self, value: Value) -> bool:
+        try:
+            return self._run.dialect.truth(value)
+        except ValueRefused as refused:
+            raise self._error(refused.message) from refused
 
     def _range(self, node: nodes.Branch, dot: Value) -> _Walk:
         before = len(self._variables)
@@ -383,7 +397,7 @@ class _Frame:
         name = identifier.name
         if name in (AND, OR):
             return self._short_circuit(name, arguments, dot, final)
-        return self._apply(FUNCTIONS[name], name, place, arguments, dot, final)
+        return self._apply(self._run.dialect.functions[name], name, place, arguments, dot, final)
 
     def _count(self, function: Function, name: str, arguments: Sequence[nodes.Operand], final: Value | _Missing) -> int:
         """Return the number of arguments, if the function accepts as many."""
@@ -429,7 +443,7 @@ class _Frame:
         values: list[Value] = []
         for argument in arguments:
             values.append(self._argument(argument, Type.REFLECT, dot))
-            if truth(values[-1]) == (name == OR):
+            if self._is_true(values[-1]) == (name == OR):
                 break
         else:
             if not isinstance(final, _Missing):

@@ -80,7 +80,7 @@ class AttemptState(StrEnum):
     SUCCESS = "success"
     FAILED = "failed"
     CANCELLED = "cancelled"
-    SKIPPED = "skipped"  # its exit code means that there was nothing to do
+    SKIPPED = "skipped"  # its exit code means that there was nothing to do, or its `when` is false
 
 
 class Slot(IntEnum):
@@ -92,7 +92,7 @@ class Slot(IntEnum):
 
 
 class Reason(StrEnum):
-    """Why something failed or was stopped."""
+    """Why something failed, or was stopped or skipped."""
 
     EXIT_CODE = "exit_code"
     TIMEOUT = "timeout"
@@ -109,6 +109,8 @@ class Reason(StrEnum):
     WORKSPACE_LOST = "workspace_lost"  # the folder that the instances of the run share is gone, or its agent is
     APPROVAL = "approval"  # it has asked a person, and waits for the decision
     REJECTED = "rejected"  # that person has said no
+    CONDITION = "condition"  # it was skipped, because its `when` is false
+    INVALID_CONDITION = "invalid_condition"  # its `when` is neither true nor false
 
 
 class Origin(StrEnum):
@@ -241,6 +243,7 @@ class InstancePlan(FrozenRow, frozen=True):
         max_active: how many attempts of its step may be open across all runs of the job; 0 = any.
         memory_bytes: the memory that each attempt reserves on its agent.
         discards_steps: whether this teardown hook removes the steps' output; None = the job does not say.
+        conditional: the worker evaluates its `when` before it starts (`conditions.py`).
     """
 
     name: str
@@ -270,6 +273,7 @@ class InstancePlan(FrozenRow, frozen=True):
     max_active: int = 0
     memory_bytes: int = 0
     discards_steps: bool | None = None
+    conditional: bool = False
 
     def __post_init__(self) -> None:
         """Fill in the fields that earlier releases stored as marks."""
@@ -471,6 +475,11 @@ class Instance(Row):
     def asks(self) -> bool:
         """Whether it is waiting for approval."""
         return self.question is not None and (self.state, self.reason) == (InstanceState.UP_FOR_RETRY, Reason.APPROVAL)
+
+    @property
+    def skipped_by_condition(self) -> bool:
+        """Whether its `when` was false."""
+        return self.reason is Reason.CONDITION and self.state is InstanceState.SKIPPED
 
     @property
     def open_question(self) -> Question | None:

@@ -7,7 +7,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.runtable.rows.model import GENERATED, Instance, InstanceKind, InstancePlan, InstanceState, Run, TriggerRule
+from agent.runtable.rows.model import (
+    GENERATED,
+    Instance,
+    InstanceKind,
+    InstancePlan,
+    InstanceState,
+    Reason,
+    Run,
+    TriggerRule,
+)
 from agent.runtable.rows.question_rows import RUN_BYTES_MAX, Question
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import changed_at
@@ -36,8 +45,12 @@ def before(plans: Iterable[InstancePlan], steps: Collection[str]) -> tuple[Insta
             priority_weight=plan.priority_weight,
             latest_only=plan.latest_only,
             decides=plan.decides,
+            conditional=plan.conditional,
         )
-        found += approval, replace(plan, after=(approval.name,), trigger_rule=TriggerRule.ALL_SUCCESS)
+        found += (
+            approval,
+            replace(plan, after=(approval.name,), trigger_rule=TriggerRule.ALL_SUCCESS, conditional=False),
+        )
     return tuple(found)
 
 
@@ -67,8 +80,8 @@ def new_input(table: Table, run: Run, approval: Instance) -> str:
 
 
 def unfinished_before(run: Run, instance: Instance) -> list[str]:
-    """Return the work for which an approval waits although the steps between them have ended, as after a clear."""
-    if instance.plan.kind is not InstanceKind.APPROVAL:
+    """Return the work that an approval or a condition awaits although the steps in between ended, as after a clear."""
+    if instance.plan.kind is not InstanceKind.APPROVAL and not instance.plan.conditional:
         return []
     direct = set(instance.plan.after)
     earlier = set[str]()
@@ -81,7 +94,7 @@ def unfinished_before(run: Run, instance: Instance) -> list[str]:
 
 def end_without(
     table: Table, run: Run, instance: Instance, by_name: Mapping[str, Instance]
-) -> tuple[InstanceState, None, str] | None:
+) -> tuple[InstanceState, Reason | None, str] | None:
     """Return the end of an approval whose step has its result already, or of a step without a valid approval."""
     plan = instance.plan
     step = by_name.get(step_of(plan)) if plan.kind is InstanceKind.APPROVAL else None
@@ -90,6 +103,8 @@ def end_without(
     approval = by_name.get(APPROVAL_OF + plan.name)
     if approval is None or approval.plan.kind is not InstanceKind.APPROVAL:
         return None
+    if approval.skipped_by_condition:
+        return InstanceState.SKIPPED, Reason.CONDITION, approval.message
     if is_missing(approval):
         return InstanceState.UPSTREAM_FAILED, None, "nobody has approved it; a retry asks again"
     if job := new_input(table, run, approval):

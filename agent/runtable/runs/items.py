@@ -69,7 +69,8 @@ def _new(task: Instance, number: int, value: str, now_ms: int) -> Instance:
 
 def plan_of(task: Instance, name: str, value: str) -> InstancePlan:
     """Return the plan of an item. value: as JSON."""
-    return replace(task.plan, name=name, after=(), latest_only=False, at_once=None, item_of=task.plan.name, item=value)
+    plan = replace(task.plan, after=(), latest_only=False, conditional=False, at_once=None)  # these are for the task
+    return replace(plan, name=name, item_of=task.plan.name, item=value)
 
 
 def cleared(run: Run, instances: Collection[Instance]) -> None:

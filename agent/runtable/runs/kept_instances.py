@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable.rows.model import INSTANCE_FINAL, INSTANCE_SUCCESSFUL, Instance, InstanceState, Run
+from agent.runtable.rows.model import INSTANCE_FINAL, INSTANCE_SUCCESSFUL, Instance, InstanceState, Reason, Run
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs import items
 from agent.runtable.table import Table
@@ -32,6 +32,7 @@ def inherit(run: Run, kept: Sequence[c.KeptInstance], workspace: Workspace | Non
             task.items = (task.items or 0) + (not each.dropped)
             task.relist = not task.final
         instance.state = each.state
+        instance.reason = Reason.CONDITION if each.skipped_by_condition else None
         instance.kept = each.kept
         instance.read_index = each.read_index
         instance.read_ms = each.read_ms

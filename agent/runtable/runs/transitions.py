@@ -24,7 +24,7 @@ ALLOWED: dict[S, frozenset[S]] = {
             S.RUNNING,  # its agent reports the start
             S.SUCCESS,  # its agent reports a success (its start may come late or never), or an operator marked it
             S.FAILED,  # as above, or the queue time-out, or its workspace is lost
-            S.SKIPPED,  # its agent reports an exit code that means skipped
+            S.SKIPPED,  # its agent reports a false `when`, or an exit code that means skipped
             S.UPSTREAM_FAILED,  # or one that means this
             S.UP_FOR_RETRY,  # its agent reports a failure, and a retry is left
             S.SCHEDULED,  # the attempt was lost before it started

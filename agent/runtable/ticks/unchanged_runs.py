@@ -132,7 +132,8 @@ def _works(run: Run) -> Iterator[Instance]:
 
 def _has_never_run(instance: Instance) -> bool:
     """Return whether an instance was skipped without any work, as a step after a skipped one is."""
-    return instance.state is InstanceState.SKIPPED and not instance.attempts and instance.kept is None
+    idle_attempts = 1 if instance.skipped_by_condition else 0  # the one that evaluated the condition
+    return instance.state is InstanceState.SKIPPED and instance.number <= idle_attempts and instance.kept is None
 
 
 def _is_first_try(run: Run, previous: FinishedRow) -> bool:

@@ -24,7 +24,7 @@ from agent.runtable.rows.model import (
     Slot,
     TriggerRule,
 )
-from agent.runtable.runs import approvals, items, reload_waits, sensors
+from agent.runtable.runs import approvals, conditions, items, reload_waits, sensors
 from agent.runtable.runs.lifecycle import as_seen, tries
 from agent.runtable.table import Table
 from agent.runtable.ticks.claims import will_be_replaced
@@ -290,6 +290,8 @@ def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
         return f"not started: {gate_sentence(shut_by, words.day).text}"
     if instance.state is InstanceState.UPSTREAM_FAILED and not instance.message:
         return f"not started: {_by_rule(run, instance)}"
+    if instance.skipped_by_condition:
+        return f"skipped: {instance.message}"
     if instance.state is InstanceState.SKIPPED and not instance.message:
         return "nothing failed" if instance.plan.kind is InstanceKind.FAIL else f"skipped: {_by_rule(run, instance)}"
     message = f": {instance.message}" if instance.message else ""
@@ -321,6 +323,8 @@ def _by_operator(run: Run, instance: Instance) -> str:
 def _by_rule(run: Run, instance: Instance) -> str:
     """Return the states that decided its trigger rule: of earlier instances that did not succeed, or of all."""
     before = [earlier for earlier in run.instances if _comes_before(earlier, instance)]
+    if conditions.passes_over_skips(run, instance.plan):
+        before = [earlier for earlier in before if not earlier.skipped_by_condition]
     decisive = [earlier for earlier in before if as_seen(earlier) is not InstanceState.SUCCESS] or before
     if instance.plan.kind is not InstanceKind.TASK:  # a hook does not see the failures of steps that do not decide
         decisive = [earlier for earlier in decisive if earlier.plan.decides] or decisive

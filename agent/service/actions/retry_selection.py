@@ -73,7 +73,8 @@ def teardowns_run(run: Run, applied: Sequence[InstancePlan] = ()) -> list[Instan
     applied: the instances of the applied job, so that a `discards_steps` that was added after the run counts too.
     """
     declared = {plan.name: plan for plan in applied if plan.discards_steps is not None}
-    started = (one.plan for one in run.instances if one.plan.kind is InstanceKind.TEARDOWN and one.current)
+    teardowns = (one for one in run.instances if one.plan.kind is InstanceKind.TEARDOWN)
+    started = (one.plan for one in teardowns if one.current and not one.skipped_by_condition)
     return [plan if plan.discards_steps else declared.get(plan.name, plan) for plan in started]
 
 
@@ -217,7 +218,7 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
     if (load := state_hooks.load_of(run)) is not None:
         work = [i.plan.name for i in _current(run) if i.plan.sensor is None] if load.plan.name in selected else []
         selected = with_downstream(run, [*selected, *work])
-    selected = _with_approvals(run, selected)
+    selected = _with_approvals(run, _with_conditional_skips(run, selected))
     torn_down = any(i.plan.kind is InstanceKind.TEARDOWN and i.final for i in run.instances)
     kinds = {*SIDE_KINDS, *({InstanceKind.SETUP} if torn_down else ())}
     hooks = [i.plan.name for i in run.instances if i.plan.kind in kinds and i.final and i is not load]
@@ -225,6 +226,14 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
     sets = (i for i in run.instances if i.final and i.plan.name.endswith(SETS))
     chosen.update([i.plan.name for i in sets if i.plan.name.removesuffix(SETS) in chosen])
     return tuple(i.plan.name for i in run.instances if i.plan.name in chosen)
+
+
+def _with_conditional_skips(run: Run, selected: Collection[str]) -> Collection[str]:
+    """Return these instances with the later ones whose `when` was false, because it may be true this time."""
+    skipped = {one.plan.name for one in run.instances if one.skipped_by_condition}
+    if not skipped:
+        return selected
+    return {*selected, *skipped.intersection(with_downstream(run, selected))}
 
 
 def _with_approvals(run: Run, selected: Collection[str]) -> Collection[str]:

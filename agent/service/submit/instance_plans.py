@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, of_step, pool_of
+from agent.jobspec.instances import condition_of
 from agent.jobspec.jobspec import (
     WAIT_S_MIN,
     HookSpec,
@@ -86,6 +87,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         max_active=(spec.max_active or 0) if isinstance(spec, StepSpec) else 0,
         memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)),
         discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
+        conditional=bool(condition_of(spec)),
     )
     return plan if level >= levels.PLAN_FIELDS else _with_marks(plan)
 

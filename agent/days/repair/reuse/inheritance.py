@@ -20,7 +20,7 @@ from agent.days.repair.reuse.kept_work import (
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.instances import tasks_of, written_instances
+from agent.jobspec.instances import condition_of, tasks_of, written_instances
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
 from agent.lineage.changes import repeats_skips
@@ -51,6 +51,7 @@ from agent.util.recent import Recent
 from prime._contract import CALL
 
 COMPARED_MAX: Final = 100  # pairs of bundles whose differences are remembered (P12)
+_NOT_STARTED: Final = frozenset({Reason.EXECUTOR_ERROR, Reason.INVALID_CONDITION})
 _WRITERS: Final = BEFORE_TASK | {InstanceKind.TASK}  # of outputs that a task or a step reads
 
 
@@ -206,10 +207,10 @@ class EarlierRuns:
         return {row.run_id: run_of(row) for row in rows if row is not None}
 
     async def _templates(self, bundle: Bundle) -> list[str]:
-        """Return all texts of a job that are rendered: its config values, lists of items and assets."""
+        """Return all texts of a job that are rendered: its config values, conditions, lists of items and assets."""
         texts: list[str] = []
         for _path, spec in written_instances(bundle.job):
-            texts += spec.config.values()
+            texts += (*spec.config.values(), condition_of(spec))
         for task in tasks_of(bundle.job).values():
             if task.for_each:
                 texts += task.for_each.values
@@ -223,7 +224,7 @@ class EarlierRuns:
 
         A run that kept the earlier instance would fail in the same way. Raises BlobError.
         """
-        not_started = [instance for instance in run.instances if instance.reason is Reason.EXECUTOR_ERROR]
+        not_started = [instance for instance in run.instances if instance.reason in _NOT_STARTED]
         if not not_started or as_upgraded(old, new) != new:
             return False
         one_per_step = {instance.plan.in_job: instance for instance in not_started}

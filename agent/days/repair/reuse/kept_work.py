@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from agent.days.repair.reuse.job_edits import changed_steps
-from agent.jobspec.bundle import Bundle
+from agent.jobspec.bundle import Bundle, spec_of
+from agent.jobspec.instances import condition_of
 from agent.jobspec.python_calls import has_sources
 from agent.lineage.changes import has_data
 from agent.runtable.commands import KeptInstance
@@ -85,6 +86,8 @@ def kept_instances(
             return ()
         if new.job.steps:
             outdated = with_later(plans, changed_steps(run, old, new, edits))
+        # Their conditions may read a param or a variable that has changed.
+        outdated.update(one.plan.name for one in run.instances if _is_skipped_hook(one))
     kinds = {plan.name: plan.kind for plan in plans if plan.name not in outdated}
     # The new run must have an instance of the same name and kind. An item counts under the name of its task (`in_job`).
     valid = [instance for instance in run.instances if kinds.get(instance.plan.in_job) is instance.plan.kind]
@@ -158,14 +161,23 @@ def _may_keep_after_edit(run: Run, old: Bundle, new: Bundle, plans: Sequence[Ins
     if not any(has_worked(task) for task in tasks_in(run)):
         return False
     old_plans = [instance.plan for instance in run.instances]
-    if _hooks_before_task(old_plans) != _hooks_before_task(plans):
+    if _hooks_before_task(old, old_plans) != _hooks_before_task(new, plans):
         return False
     return bool(new.job.steps) or not _has_changed_task(run, old, new)
 
 
-def _hooks_before_task(plans: Sequence[InstancePlan]) -> set[tuple[str, InstanceKind]]:
-    """Return the name and the kind of each hook that runs before the task."""
-    return {(plan.name, plan.kind) for plan in plans if plan.kind in BEFORE_TASK}
+def _hooks_before_task(bundle: Bundle, plans: Sequence[InstancePlan]) -> set[tuple[str, InstanceKind, str]]:
+    """Return the name, the kind and the condition of each hook that runs before the task."""
+    return {
+        (plan.name, plan.kind, condition_of(spec_of(bundle.job, plan.name)) if plan.conditional else "")
+        for plan in plans
+        if plan.kind in BEFORE_TASK
+    }
+
+
+def _is_skipped_hook(instance: Instance) -> bool:
+    """Return whether an instance is a hook whose `when` was false."""
+    return instance.skipped_by_condition and instance.plan.kind not in {InstanceKind.TASK, InstanceKind.APPROVAL}
 
 
 def _has_changed_task(run: Run, old: Bundle, new: Bundle) -> bool:
@@ -210,6 +222,7 @@ def _as_kept(run: Run, instances: Sequence[Instance], outdated: Collection[str])
                 plan.item,
                 read_index=instance.read_index,
                 read_ms=instance.read_ms,
+                skipped_by_condition=instance.skipped_by_condition,
             )
         elif plan.item_of:
             yield KeptInstance(plan.name, InstanceState.PENDING, None, plan.item_of, plan.item)

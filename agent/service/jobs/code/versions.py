@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.plugin import CONTAINER, SHELL, Plugin
+from agent.jobspec.instances import condition_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, HookType, JobSpec, TaskSpec
 from agent.jobspec.render.launch import TASK_IMAGE
@@ -91,6 +92,8 @@ class Version:
                 yield f"config {key}", text
         if isinstance(spec, TaskSpec) and spec.for_each:
             yield "for_each", "\n".join(spec.for_each.values)
+        if condition := condition_of(spec):
+            yield "when", condition
 
     def templates(self, spec: TaskSpec | HookSpec) -> list[str]:
         """Return the templates in the spec of an instance. That of its image is left out: each deploy has a new tag."""
@@ -98,6 +101,8 @@ class Version:
         texts = [text for key, text in self.config(spec).items() if key != image_key]
         if isinstance(spec, TaskSpec) and spec.for_each:
             texts += spec.for_each.values
+        if condition := condition_of(spec):
+            texts.append(condition)
         return texts
 
     def param_values(self) -> Iterator[tuple[str, str]]:
