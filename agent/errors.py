@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agent.jobspec.errors import Problem
+from agent.util.text import with_hint
 
 
 class PrimeError(Exception):
@@ -28,6 +29,7 @@ class Refusal(PrimeError):
         retry_after_s: after how many seconds the client can try again.
         problems: errors in submitted files, with file, line and key.
         project: the project that is unknown, or that lacks a job.
+        hint: what to do about it. It is appended to the message, and a terminal shows it on its own line.
     """
 
     def __init__(
@@ -39,10 +41,12 @@ class Refusal(PrimeError):
         retry_after_s: float | None = None,
         problems: Sequence[Problem] = (),
         project: str = "",
+        hint: str = "",
     ) -> None:
-        super().__init__(message)
+        self.message = with_hint(message, hint)
+        super().__init__(self.message)
         self.code = code
-        self.message = message
+        self.hint = hint
         self.status = status
         self.retry_after_s = retry_after_s
         self.problems = tuple(problems)

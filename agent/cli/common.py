@@ -132,7 +132,7 @@ def client_errors() -> Iterator[None]:
 def refused(error: Refused) -> None:
     """Print why an agent refused a request, with the place of each problem, and exit with code 4."""
     if not error.problems:
-        fail(f"{error.detail} ({error.code}){_token_advice(error)}{_apply_advice(error)}", REFUSED)
+        fail(f"{error.detail} ({error.code}){_token_advice(error)}{_apply_advice(error)}", REFUSED, hint=error.hint)
     if any("unknown key 'requires_prime'" in problem["message"] for problem in error.problems):
         what = "Python function jobs and `requires_prime` need agent version 0.23 or later"
         fail(f"{what}; upgrade all agents, or use a CLI that matches their version ({error.code})", REFUSED)
@@ -156,9 +156,9 @@ def without(document: Mapping[str, object], *keys: str) -> dict[str, object]:
     return {key: value for key, value in document.items() if key not in keys}
 
 
-def fail(message: str, code: int) -> NoReturn:
-    """Print an error message and exit with `code`."""
-    formatting.note(f"{formatting.coloured('error', 'red', sys.stderr)}: {hinted(message)}")
+def fail(message: str, code: int, *, hint: str = "") -> NoReturn:
+    """Print an error message and exit with `code`. `hint` says what to do."""
+    formatting.note(f"{formatting.coloured('error', 'red', sys.stderr)}: {hinted(message, hint)}")
     raise SystemExit(code)
 
 
@@ -491,6 +491,7 @@ def problem_view(problem: Problem) -> api.ProblemView:
         "severity": str(problem.severity),
         "code": str(problem.code),
         "name": problem.name,
+        "hint": problem.hint,
     }
 
 

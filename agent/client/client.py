@@ -489,7 +489,12 @@ def _raise_problem(response: urllib3.BaseHTTPResponse, host: str) -> None:
         if "reason" in problem:  # from /readyz
             raise Refused(response.status, "not_ready", problem["reason"])
         raise Refused(
-            response.status, problem["code"], problem["detail"], problem.get("problems", ()), problem.get("project", "")
+            response.status,
+            problem["code"],
+            problem["detail"],
+            problem.get("problems", ()),
+            problem.get("project", ""),
+            problem.get("hint", ""),
         )
     except (ValueError, KeyError, TypeError):
         text = f"HTTP {response.status} {response.reason} from {host}, sent by a proxy or another server, not an agent"

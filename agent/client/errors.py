@@ -23,13 +23,16 @@ class Unreachable(ClientError):
 class Refused(ClientError):
     """An agent refused the request (RFC 9457). problems: errors in the texts that were sent."""
 
-    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Any] = (), project: str = "") -> None:
+    def __init__(
+        self, status: int, code: str, detail: str, problems: Sequence[Any] = (), project: str = "", hint: str = ""
+    ) -> None:
         super().__init__(detail)
         self.status = status
         self.code = code
         self.detail = detail
         self.problems = tuple(problems)
         self.project = project  # set with unknown_project and unknown_job
+        self.hint = hint  # the part of `detail` that says what to do
 
 
 class suppress_refused(AbstractContextManager[None]):  # noqa: N801  named like `contextlib.suppress`

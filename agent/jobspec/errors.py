@@ -19,6 +19,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from agent.util.text import with_hint
+
 KEY_MAX: Final = 400
 MESSAGE_MAX: Final = 4000
 _LEFT_OUT: Final = " ... "
@@ -56,6 +58,7 @@ class Problem:
 
     `key` is the path of the key, such as `behavior.retry.count` or `hooks[1].name`; it is empty for the whole text. A
     long key or message loses its middle, because both may repeat the user's text, and a text can have many problems.
+    `hint` says what to do. It is appended to `message`, and a terminal shows it on its own line.
     """
 
     file: str
@@ -66,8 +69,10 @@ class Problem:
     severity: Severity = Severity.ERROR
     code: Code = Code.OTHER
     name: str = ""  # of the missing secret or param
+    hint: str = ""
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "message", with_hint(self.message, self.hint))
         for name, most in (("key", KEY_MAX), ("message", MESSAGE_MAX)):
             if len(text := getattr(self, name)) > most:
                 half = most // 2 - len(_LEFT_OUT)

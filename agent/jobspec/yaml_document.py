@@ -93,10 +93,17 @@ class Problems:
         """Whether there was an error, listed or not."""
 
     def add(
-        self, position: Position, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER
+        self,
+        position: Position,
+        key: str,
+        message: str,
+        severity: Severity = Severity.ERROR,
+        code: Code = Code.OTHER,
+        *,
+        hint: str = "",
     ) -> None:
         """Add one problem."""
-        self.extend((Problem(*position, key, message, severity, code),))
+        self.extend((Problem(*position, key, message, severity, code, hint=hint),))
 
     def extend(self, problems: Iterable[Problem]) -> None:
         """Add problems found elsewhere."""

@@ -406,7 +406,7 @@ def _without_values(problem: Problem) -> Problem:
         "cannot be rendered with the current secrets: a function refuses one, or the value is too long "
         "or has a NUL character. Details are left out, because they could quote a secret"
     )
-    return replace(problem, message=message)
+    return replace(problem, message=message, hint="")
 
 
 def _decision_files(instance: Instance) -> dict[str, bytes]:

@@ -34,3 +34,10 @@ def keeping_their_code(count: int) -> str:
     if count == 1:
         return "1 job has file changes but no code changes"
     return f"{count} jobs have file changes but no code changes"
+
+
+def with_hint(message: str, hint: str) -> str:
+    """Return a message that includes its hint, for programs and pipes, which get only the message."""
+    if not hint or f"; {hint}" in message:  # a copy of an error has it already
+        return message
+    return f"{message}; {hint}"

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import re
 import sys
 from pathlib import Path
 
 import pytest
 
+from agent.api.server import problems
 from agent.cli.terminal.hints import hinted
+from agent.errors import Refusal
 from prime._habits import _HABITS
 from tests.cli.terminal import on_terminal, prime
 
@@ -99,6 +102,17 @@ def test_a_terminal_shows_the_fix_below_the_source_line_and_a_pipe_does_not(tmp_
 def test_the_hint_is_the_first_instruction(monkeypatch: pytest.MonkeyPatch, message: str, shown: str) -> None:
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     assert hinted(message) == shown
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "shown"),
+    [(True, "full; see the log (429)\nhint: send it later"), (False, "full; see the log; send it later (429)")],
+)
+def test_a_hint_that_an_error_carries_is_not_parsed(monkeypatch, is_terminal, shown):
+    response = problems.response(Refusal("full", "full; see the log", 429, hint="send it later"))
+    details = json.loads(response.body)
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
+    assert hinted(f"{details['detail']} (429)", details["hint"]) == shown
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,6 @@ CHOICES: Final = {  # a type, or the field or parameter of one
     "MARKED_STATES": "MarkBody.state",
     "IMPORTED_STATES": "ReportBody.state",
 }
-OF_WEB_UI: Final = frozenset({"overview", "jobGrid", "showModelGraph", "searchLogs"})  # no command calls these routes
 READ_QUERY: Final = {"min_index": "NotRequired[int | None]", "consistent": "NotRequired[bool | None]"}
 SHARED_QUERIES: Final = {"NoQuery": {}, "ReadQuery": READ_QUERY}
 _SCALARS: Final = {"string": "str", "integer": "int", "number": "float", "boolean": "bool", "null": "None"}
@@ -64,7 +63,7 @@ from typing import Final
 
 def written() -> dict[Path, str]:
     """Return the files as they should be."""
-    api = document((route for route in ROUTES if route.name not in OF_WEB_UI), "")
+    api = document(ROUTES, "")
     schemas = api["components"]["schemas"]
     operations = [(path, method, one) for path, found in api["paths"].items() for method, one in found.items()]
     received = _reachable([one["responses"] for _path, _method, one in operations], schemas)

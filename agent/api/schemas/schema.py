@@ -35,6 +35,7 @@ class ProblemView(View, frozen=True):
 
     - `code`: such as `no_secret` or `no_param`. Most problems have none.
     - `name`: of the missing secret or param, else empty.
+    - `hint`: the part of `message` that says what to do. Not every problem sets it.
     """
 
     file: str
@@ -45,6 +46,7 @@ class ProblemView(View, frozen=True):
     severity: str
     code: str = ""
     name: str = ""
+    hint: str = ""
 
 
 class ProblemDetails(View, frozen=True):
@@ -55,6 +57,7 @@ class ProblemDetails(View, frozen=True):
     - `retry_after`: after how many seconds the client can try again.
     - `request_id`: the id of the request in the agents' logs; every response has it as the header `X-Request-Id`.
     - `project`: with `unknown_project` and `unknown_job`, the project that was searched, if it was a single one.
+    - `hint`: the part of `detail` that says what to do. Not every error sets it.
     """
 
     type: str
@@ -66,6 +69,7 @@ class ProblemDetails(View, frozen=True):
     retry_after: float | None = None
     request_id: str = ""
     project: str = ""
+    hint: str = ""
 
 
 class SpecFile(Request, frozen=True):

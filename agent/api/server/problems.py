@@ -47,6 +47,7 @@ def response(refusal: Refusal, headers: dict[str, str] | None = None) -> web.Res
         retry_after=refusal.retry_after_s,
         request_id=request_id.current(),
         project=refusal.project,
+        hint=refusal.hint,
     )
     headers = {**EXPECTED.get(refusal.code, {}), **(headers or {})}
     if refusal.status == http.HTTPStatus.UNAUTHORIZED:

@@ -235,7 +235,7 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
         # A problem of a request has no position.
         position = f"{problem['file']}:{problem['line']}:{problem['column']}: " if problem["file"] else ""
         head = coloured(severity, "red" if severity == "error" else "yellow", sys.stderr)
-        message, _newline, hint = hinted(problem["message"]).partition("\nhint: ")
+        message, _newline, hint = hinted(problem["message"], problem.get("hint", "")).partition("\nhint: ")
         note(f"{position}{head}: {key}{message}")
         _excerpt(problem, texts or {})
         if hint:

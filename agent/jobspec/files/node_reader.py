@@ -91,9 +91,12 @@ class Reader:
         entry = self._node.entries.get(key) if self._node else None
         return entry.value.position if entry else self._position
 
-    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER) -> None:
+    def problem(
+        self, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER, *, hint: str = ""
+    ) -> None:
         """Add a problem at a key's value, or at the mapping if the key is absent or empty."""
-        self._reading.problems.add(self.position(key), self.path(key) if key else self._path, message, severity, code)
+        path = self.path(key) if key else self._path
+        self._reading.problems.add(self.position(key), path, message, severity, code, hint=hint)
 
     def converted(self, key: str, convert: Callable[[], D]) -> D | None:
         """Return the result of `convert`. If it raises ValueError, report that at the key and return None."""
