@@ -14,12 +14,11 @@ import msgspec
 
 from agent.jobspec.timing import duration
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.dependencies import JobKey
 from agent.store.errors import NoRoom
 from agent.store.value_eviction import Demand, DemandOf, Needs, demands, evicted
-from agent.store.values import Opener, ValueStore, crc32c_of, sha256_of
+from agent.store.values import Opener, ValueStore, crc32c_of
 from agent.util.notify import Notify
 from agent.util.pacing import in_slices
 from agent.util.value_file import Held
@@ -100,11 +99,6 @@ class LocalValues:
         """The size of the values on this disk."""
         return sum(held.size for held in (*self.held.values(), *self._coming.values()))
 
-    @property
-    def checksum_of(self) -> Callable[[bytes], str]:
-        """The checksum for the pieces of a new value. Every agent of the cluster can check it."""
-        return crc32c_of if self._replica.table.rows.level >= levels.VALUE_CRC else sha256_of
-
     async def put(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None = None) -> Held:
         """Store a value on this disk, and return it with its checksums. Raises ValueGone, and what `pieces` raises.
 
@@ -134,13 +128,12 @@ class LocalValues:
 
     async def _write(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None) -> Held:
         is_linked = opener is not None and await asyncio.to_thread(self._store.link, held, opener)
-        checksum_of = self.checksum_of
         checksums = []
         async for piece in pieces:
             if not is_linked:
                 await asyncio.to_thread(self._store.append, held.id, piece)
             if not held.pieces:
-                checksums.append(await asyncio.to_thread(checksum_of, piece))
+                checksums.append(await asyncio.to_thread(crc32c_of, piece))
             del piece  # else it would stay in memory while the next one is read
         return msgspec.structs.replace(held, pieces=held.pieces or tuple(checksums))
 

@@ -11,7 +11,6 @@ from agent.cluster.connections import removed
 from agent.errors import AgentStopped, Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.agent_rows import Agent
 from agent.util.clock import loop_time
@@ -127,8 +126,7 @@ class AgentRegistration:
 
     def _is_current(self, row: Agent) -> bool:
         me = self._describe()
-        stores_memory = self._replica.table.rows.level >= levels.MEMORY  # the rules of earlier releases drop the field
-        if stores_memory and row.memory_bytes != me.memory_bytes:
+        if self._replica.is_recent and row.memory_bytes != me.memory_bytes:  # much older rules drop the field
             return False
         return all(getattr(row, name) == getattr(me, name) for name in REPORTED)
 

@@ -20,10 +20,9 @@ from agent.cluster.local_values import MIB, RESERVE_BYTES, LocalValues, ValueLim
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
 from agent.store.value_eviction import Needs
-from agent.store.values import Opener, ValueStore, is_intact
+from agent.store.values import Opener, ValueStore, crc32c_of, is_intact
 from agent.util.notify import Notify
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of, hash_of, header_of, span_of
 from transport.frames import Lane
@@ -127,8 +126,7 @@ class Values:
             self.local.remember([held.id], str(error))
         self._offered[held.id] = read
         try:
-            checksum_of = self.local.checksum_of
-            checksums = (checksum_of(read(at, PIECE_BYTES)) for at in offsets)
+            checksums = (crc32c_of(read(at, PIECE_BYTES)) for at in offsets)
             held = msgspec.structs.replace(held, pieces=await asyncio.to_thread(tuple, checksums))
             while True:  # `spread` gives up after STORE_MS
                 with suppress(Refusal):
@@ -337,15 +335,12 @@ class Values:
             is_ephemeral = any(row.node == me.id and row.ephemeral for row in rows.agents.values())
             # After the first pass a tenth of the room stays free, so that evicted values do not come back.
             bytes_max = self.local.limits.bytes_max if self.missing_count else self.local.limits.bytes_max * 9 // 10
-            has_none = rows.level < levels.VALUES or is_ephemeral
-            if has_none or is_majority(me.config, {me.id, *await self._fetch(bytes_max)}):  # each is on a majority
+            if is_ephemeral or is_majority(me.config, {me.id, *await self._fetch(bytes_max)}):  # each is on a majority
                 self.missing_count = 0
             await asyncio.sleep(AGAIN_S if self.missing_count else CATCH_UP_S)
 
     async def fetch_all(self) -> None:
         """Fetch the values of all other agents, as far as there is room. Raises BlobMissing if one does not respond."""
-        if self._replica.table.rows.level < levels.VALUES:
-            return
         responded = await self._fetch(self.local.limits.bytes_max)
         if silent := {*self._durable()} - responded:
             raise BlobMissing(f"{self._replica.name_of(min(silent))} has not sent its values")

@@ -34,7 +34,6 @@ from agent.lineage.ledger_rows import (
 from agent.lineage.listing import Listing, identity
 from agent.lineage.origins import not_as_applied
 from agent.lineage.readers import Readers
-from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER
@@ -53,9 +52,9 @@ ListingOf = Callable[[JobKey], Awaitable[Listing | None]]
 def can_have_ledger(table: Table, key: JobKey) -> bool:
     """Return whether a job keeps a ledger if it has incremental models. This quick check reads no spec.
 
-    The job needs a tick record and a written `needs_ticks: latest`, and all agents must have a release with ledgers.
+    The job needs a tick record and a written `needs_ticks: latest`.
     """
-    return has_record(table, key) and table.rows.level >= levels.LEDGER and job_links.is_written_build(table, key)
+    return has_record(table, key) and job_links.is_written_build(table, key)
 
 
 def is_known_clean(table: Table, key: JobKey) -> bool:

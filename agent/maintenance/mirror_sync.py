@@ -13,7 +13,6 @@ from functools import partial
 from typing import Final
 
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.store.errors import MirrorError
 from agent.store.history.history import START, Position
 from agent.store.mirror import mirror as database
@@ -89,7 +88,7 @@ class Mirroring:
         rows = self._replica.table.rows
         # A clock correction leaves this sum unchanged, and a later restore raises it.
         owner = Owner(rows.cluster, rows.generation_ms + rows.generation_set_back_ms)
-        return Writer(owner, rows.generation, term, may_migrate=rows.level >= levels.MIRROR_OWNER)
+        return Writer(owner, rows.generation, term, may_migrate=self._replica.is_recent)
 
     async def _check(self) -> None:
         earlier_error = self._mirror.status().last_error

@@ -16,7 +16,6 @@ from agent.jobspec.task_outputs import decode_outputs, encode_outputs
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.runtable.rows.audit import because
 from agent.runtable.rows.model import Reason, Run
 from agent.runtable.rows.question_rows import Answer, Question
@@ -67,8 +66,6 @@ class Questions:
             return note
         if note.reason != Reason.EXIT_CODE:  # it was stopped, so the next attempt repeats its work
             return replace(note, outputs=None)
-        if table.rows.level < levels.HUMAN_INPUT:
-            raise ValueError("human input needs prime 0.24 on every agent; retry the task after the upgrade")
         if attempt.masked is None:
             raise ValueError("the secrets to mask in it cannot be read; retry the task")
         asked, outputs = await self._renderer.in_thread(run.project, split_question, note.outputs, attempt.masked)

@@ -9,10 +9,10 @@ from types import SimpleNamespace as Row
 import msgspec
 import pytest
 
-from agent.cluster.local_values import MIB, LocalValues, ValueLimits
+from agent.cluster import local_values
+from agent.cluster.local_values import MIB, ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
 from agent.errors import Refusal
-from agent.runtable import levels
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
 from agent.store.errors import BlobMissing, ValueGone
@@ -23,7 +23,7 @@ from tests.cluster.replicas import cluster
 from tests.framework.small_disk import fill, small_disk
 from tests.framework.virtual_time import in_virtual_time
 from tests.framework.waiting import async_until
-from tests.runtable.builders import START_MS, table_at
+from tests.runtable.builders import START_MS
 
 pytestmark = pytest.mark.system
 
@@ -215,14 +215,14 @@ async def test_an_agent_without_room_hands_its_value_to_the_others_and_waits_for
 
 
 @in_virtual_time
-async def test_a_mixed_cluster_writes_sha256_and_later_copies_keep_it(tmp_path):
+async def test_copies_of_an_old_value_keep_its_sha256(tmp_path, monkeypatch):
     async with cluster(tmp_path) as one:
-        mixed = Row(table=table_at(levels.VALUE_CRC - 1))
-        local = LocalValues(ValueStore(one.members[1].directory / "values"), (), mixed, ValueLimits())
-        old = await put(Row(local=local), "old", b"123456789")
-        assert old.pieces == (hashlib.sha256(b"123456789").hexdigest(),)
-
         first, second, _third = map(values_of, one.up)
+        sha256 = hashlib.sha256(b"123456789").hexdigest()
+        with monkeypatch.context() as release_0_24:
+            release_0_24.setattr(local_values, "crc32c_of", lambda _piece: sha256)
+            old = await put(first, "old", b"123456789")
+        assert old.pieces == (sha256,)
         await first.spread(old)
         await async_until(lambda: second.local.stored == [old])
         assert await read(second, old) == b"123456789"

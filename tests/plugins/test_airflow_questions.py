@@ -77,10 +77,10 @@ def test_a_task_resumes_only_with_the_decision_or_the_time_out_of_its_own_questi
     assert (event and (event["chosen_options"], event["params_input"], event["responded_by_user"])) == expected
 
 
-def test_a_dag_that_asks_is_refused_only_beside_an_agent_of_the_previous_release() -> None:
+def test_a_dag_that_asks_is_accepted() -> None:
     task = Task(step="a", classes=("ApprovalOperator", "HITLOperator"))
     dag = Dag(dag_id="a", job="a", file="a.py", tasks={"a": task})
-    assert (any(refusals(dag)), any(refusals(dag, is_mixed=True))) == (False, True)
+    assert not any(refusals(dag))
 
 
 @in_loop

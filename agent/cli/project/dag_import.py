@@ -18,7 +18,6 @@ from agent.project.folder import FolderJob, JobOnDisk
 from agent.project.jobs_files import as_yaml
 from agent.project.layout import PROJECT_FILE
 from agent.project.requests import APPLY_S, job_body, send_jobs
-from agent.runtable import levels
 from prime._dag_contract import FACTS, FACTS_OFFSET
 
 FACTS_BYTES_MAX: Final = 128 * 1024 * 1024  # P12
@@ -30,7 +29,7 @@ def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: 
     imported = _import(client, project, order, is_plan=is_plan)
     cluster = client.get(("cluster",))
     hosts = sum("process" in agent["executors"] for agent in cluster["agents"])
-    return replace(imported, is_mixed=cluster["level"] < levels.DAG_LIMITS, has_several_hosts=hosts > 1)
+    return replace(imported, has_several_hosts=hosts > 1)
 
 
 def _import(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:

@@ -142,7 +142,7 @@ class MissingSource(Source[_Missing]):
         (view,) = (await self._reports.of(survey, ALL_JOBS, group.id, 1)).problems
         root = oldest_root(survey, group)
         key = announcement_key(endpoint, group.id, root.path, root.first_ms)
-        return Draft(problem_facts(view, key, with_exception=True), group.id, root.path, root.first_ms)
+        return Draft(problem_facts(view, key), group.id, root.path, root.first_ms)
 
     def _part_of_group(self, findings: Sequence[_Missing]) -> Group:
         survey = self._survey

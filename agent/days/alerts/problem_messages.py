@@ -32,14 +32,14 @@ def lasting_command(view: ProblemGroupView) -> SuggestedCommand | None:
     return view.remedy.replacing("problem", (*positional(*_names(view.roots)), since))
 
 
-def problem_facts(view: ProblemGroupView, key: str, *, with_exception: bool) -> ProblemFacts:
+def problem_facts(view: ProblemGroupView, key: str) -> ProblemFacts:
     """Return what a message says about a problem."""
     return ProblemFacts(
         key=key,
         kind=view.kind,
         why=(f"step {view.step}: {view.why}" if view.step else view.exclusion or view.why)[:TEXT_MAX],
         error=view.output,
-        exception=view.exception if with_exception else None,
+        exception=view.exception,
         since_ms=milliseconds(view.since),
         ticks=view.root_ticks,
         jobs=_names(view.roots),

@@ -108,19 +108,19 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     result.problems += path_warnings(order.packer, source)
     result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
-    accepted = [dag for dag in facts.dags if not any(findings.refusals(dag, is_mixed=imported.is_mixed))]
+    accepted = [dag for dag in facts.dags if not any(findings.refusals(dag))]
     producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers = consumers_of(accepted)
     for dag in (dag for dag in accepted if any(task.aliases for task in dag.tasks.values())):
         producers |= {asset: dag for one in consumers.values() for asset in one.assets}
     for dag in facts.dags:
-        dag = findings.as_honoured(dag, has_queues=source.queues, is_mixed=imported.is_mixed)
+        dag = findings.as_honoured(dag, has_queues=source.queues)
         file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)
             continue
         above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, consumers)))
-        errors = list(findings.refusals(dag, is_mixed=imported.is_mixed))
+        errors = list(findings.refusals(dag))
         if not errors:
             job, errors = _job(_translation(dag, order, facts, above, consumers), namespace, file, above)
             if job is not None:

@@ -16,7 +16,6 @@ from agent.util.text import listed
 from prime._dag_contract import QUERY_IN_IMPORT
 
 RETRIES_MAX: Final = 99
-HUMAN_INPUT: Final = "HITLOperator"
 _OPERATORS: Final = {
     "SubDagOperator": "use a TaskGroup",
     "LoopGateOperator": "repeat the work inside one task",
@@ -25,7 +24,6 @@ _FAILING_OPERATORS: Final = {
     "AssetEventSensor": "AssetEventSensor will fail, because prime keeps no past events; schedule the DAG on the asset",
     "_StubOperator": "@task.stub will fail, because prime runs only Python tasks; start the program with BashOperator",
 }
-_UPGRADE: Final = "apply the DAG again when all agents are upgraded"
 _CURES: Final = {
     "executor": "set executor in a this.yaml",
     "executor_config": "set executor and resources in a this.yaml",
@@ -33,9 +31,7 @@ _CURES: Final = {
     "sla": "add a notification on sla_miss in a this.yaml",
     "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
     "deadline": "add a notification on sla_miss in a this.yaml",
-    "max_active_tis_per_dag": _UPGRADE,
     QUERY_IN_IMPORT: "move it into a task, because imports can read only Connections and Variables",
-    "pool_slots": _UPGRADE,
     "pool_slots in default_pool": "use another pool",
     "queue": "give agents the label queue=NAME, and set airflow.queues to true",
     "start_date": "the task runs in every DAG run",
@@ -72,35 +68,26 @@ _IN_AIRFLOW_3: Final = {
 }
 
 
-def as_honoured(dag: Dag, *, has_queues: bool, is_mixed: bool) -> Dag:
-    """Return a DAG whose tasks have the limits that prime cannot honour as `options` instead.
-
-    is_mixed: the cluster has an agent of 0.23.0, and would refuse a job that it has accepted before.
-    """
+def as_honoured(dag: Dag, *, has_queues: bool) -> Dag:
+    """Return a DAG whose tasks have the limits that prime cannot honour as `options` instead."""
 
     def honoured(task: Task) -> Task:
         if task.queue != DEFAULT_QUEUE and not has_queues:
             task = replace(task, queue=DEFAULT_QUEUE, options=(*task.options, "queue"))
         if task.pool_slots != 1 and task.pool in ("", DEFAULT_POOL):
             task = replace(task, pool_slots=1, options=(*task.options, "pool_slots in default_pool"))
-        if task.pool_slots != 1 and is_mixed:
-            task = replace(task, pool_slots=1, options=(*task.options, "pool_slots"))
-        if task.max_active and is_mixed:
-            task = replace(task, max_active=0, options=(*task.options, "max_active_tis_per_dag"))
         return task
 
     return replace(dag, tasks={task_id: honoured(task) for task_id, task in dag.tasks.items()})
 
 
-def refusals(dag: Dag, *, is_mixed: bool = False) -> Iterator[str]:
-    """Yield the reasons why a DAG cannot become a job. is_mixed: as in `as_honoured`."""
+def refusals(dag: Dag) -> Iterator[str]:
+    """Yield the reasons why a DAG cannot become a job."""
     if why := schedules.refusal(dag.schedule):
         yield why
     for task_id, task in dag.tasks.items():
         for operator in filter(task.classes.__contains__, _OPERATORS):
             yield f"{task_id}: {operator} is not supported; {_OPERATORS[operator]}"
-        if is_mixed and HUMAN_INPUT in task.classes:
-            yield f"{task_id}: human input needs prime 0.24 on every agent; {_UPGRADE}"
         if task.expansions > 1:
             yield f"{task_id}: mapping inside a mapped group is not supported; expand either the task or the group"
         elif task.length and "'unknown'" in str(task.length):

@@ -44,7 +44,6 @@ class Imported:
         withheld: the Variables, Connections and environment variables that tasks get, and that it has lacked.
         denial: why it did not run on an agent although it had to.
         knows_secrets: the cluster was asked which secrets it has.
-        is_mixed: it still has an agent of 0.23.0.
         has_several_hosts: more than one of its agents runs local processes.
     """
 
@@ -52,7 +51,6 @@ class Imported:
     withheld: Collection[str] = ()
     denial: str = ""
     knows_secrets: bool = False
-    is_mixed: bool = False
     has_several_hosts: bool = False
 
 

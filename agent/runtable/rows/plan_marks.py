@@ -1,7 +1,7 @@
 """The encoding of four `InstancePlan` fields below feature level 24.
 
 Earlier releases store them among the plan's `skip_exit_codes`, as *marks*: numbers with which no process can exit.
-Stored runs and replays keep their marks, so `decode` must stay. `encode` only serves clusters with a 0.27.0 agent.
+Stored runs and replays keep their marks.
 """
 
 from __future__ import annotations
@@ -28,22 +28,3 @@ def decode(codes: tuple[int, ...]) -> dict[str, int | bool]:
         elif code > _LIMIT:
             fields["max_active"] = code - _LIMIT
     return fields
-
-
-def encode(*, is_result: bool, discards_steps: bool | None, memory_bytes: int, max_active: int) -> tuple[int, ...]:
-    """Return the marks to append to a plan's exit codes."""
-    marks = []
-    if is_result:
-        marks.append(_RESULT)
-    if discards_steps is not None:
-        marks.append(_DISCARDS_STEPS if discards_steps else _KEEPS_STEPS)
-    if memory_bytes:
-        marks.append(_MEMORY - memory_bytes)
-    if max_active:
-        marks.append(_LIMIT + max_active)
-    return tuple(marks)
-
-
-def without_memory(codes: tuple[int, ...]) -> tuple[int, ...]:
-    """Return a plan's exit codes without the mark for its memory request."""
-    return tuple(code for code in codes if code >= _MEMORY)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from msgspec import UNSET
-from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, of_step, pool_of
@@ -23,8 +22,6 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
-from agent.runtable import levels
-from agent.runtable.rows import plan_marks
 from agent.runtable.rows.model import (
     InstanceKind,
     InstancePlan,
@@ -44,8 +41,8 @@ def without_sensors(plans: Sequence[InstancePlan]) -> tuple[InstancePlan, ...]:
     return tuple(plan for plan in plans if plan.sensor is None)
 
 
-def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) -> InstancePlan:
-    """Return the row of an instance. scope: decides about executors and pools. level: the feature level."""
+def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePlan:
+    """Return the row of an instance. scope: decides about executors and pools."""
     scheduler = bundle.job.metadata.scheduler
     spec = spec_of(bundle.job, planned.name)
     scheduler = of_step(scheduler, spec) if isinstance(spec, StepSpec) else scheduler
@@ -62,7 +59,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
             priority_weight=scheduler.priority_weight,
             sensor=_sensor(bundle.job, spec.position),
         )
-    plan = InstancePlan(
+    return InstancePlan(
         planned.name,
         InstanceKind(planned.place.value),
         planned.plugin,
@@ -89,18 +86,6 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned, level: int) ->
         discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
         conditional=bool(condition_of(spec)),
     )
-    return plan if level >= levels.PLAN_FIELDS else _with_marks(plan)
-
-
-def _with_marks(plan: InstancePlan) -> InstancePlan:
-    """Return a plan that means the same to a 0.27.0 agent, which ignores the newer fields."""
-    marks = plan_marks.encode(
-        is_result=plan.is_result,
-        discards_steps=plan.discards_steps,
-        memory_bytes=plan.memory_bytes,
-        max_active=plan.max_active,
-    )
-    return replace(plan, skip_exit_codes=plan.skip_exit_codes + marks)
 
 
 def _is_result(job: JobSpec, planned: Planned) -> bool:

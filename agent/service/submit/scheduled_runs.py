@@ -48,7 +48,7 @@ KEPT_MAX: Final = 20_000  # prepared jobs (P12)
 RENEWED_MS: Final = 86_400_000
 WAIT_MS: Final = 30 * 86_400_000  # how long a run that catches up may wait for slots and upstream runs
 
-ScopeRows = tuple[Project, tuple[Plugin, ...], Policy | None, int]  # the number is the feature level
+ScopeRows = tuple[Project, tuple[Plugin, ...], Policy | None]
 
 
 class _Origin(NamedTuple):
@@ -240,7 +240,6 @@ class ScheduledRuns:
             rows.projects[project],
             tuple(rows.plugins.get(project, {}).values()),
             rows.access.policy(project, namespace),
-            rows.level,
         )
         known = self._scopes.get((project, namespace))
         if known is None or known[0][0] is not now[0] or known[0][1:] != now[1:]:

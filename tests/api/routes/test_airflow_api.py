@@ -344,8 +344,6 @@ async def test_a_task_waits_with_its_own_queue_and_slots(tmp_path: Path) -> None
         assert [task[key] for key in ("state", "queue", "pool_slots", "dag_version")] == ["scheduled", "gpu", 2, None]
 
 
-def test_a_cluster_with_the_previous_release_gets_no_new_limit_and_the_user_a_warning() -> None:
+def test_pool_slots_and_task_limits_are_honoured() -> None:
     dag = Dag(dag_id="a", job="a", file="a.py", tasks={"a": Task(step="a", pool="db", pool_slots=2, max_active=1)})
-    assert as_honoured(dag, has_queues=False, is_mixed=False) == dag
-    plain = Task(step="a", pool="db", options=("pool_slots", "max_active_tis_per_dag"))
-    assert as_honoured(dag, has_queues=False, is_mixed=True).tasks == {"a": plain}
+    assert as_honoured(dag, has_queues=False) == dag

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable import levels
 from tests.api.harness import AGENT, in_loop, prime
 
 GI = 2**30
@@ -51,17 +50,6 @@ async def test_apply_notes_a_request_that_no_agent_will_honour(
         notes, planned = await apply_and_run(agent, executor, memory)
         assert (len(notes), planned) == (note_count, reserved)
         assert all("hello" in note for note in notes)
-
-
-@pytest.mark.parametrize(("level", "marks"), [(levels.PLAN_FIELDS - 1, (-(2**32) - GI,)), (levels.PLAN_FIELDS, ())])
-@in_loop
-async def test_a_request_is_also_stored_as_a_mark_until_every_agent_is_upgraded(tmp_path, level, marks):
-    async with prime(tmp_path) as agent:
-        await declare(agent, 4)
-        agent.replica.table.rows.level = level
-        assert await apply_and_run(agent, "docker", "1Gi") == ([], GI)
-        (run,) = agent.replica.table.rows.runs.values()
-        assert run.instances[0].plan.skip_exit_codes == marks
 
 
 @pytest.mark.parametrize(

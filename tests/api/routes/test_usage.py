@@ -2,7 +2,6 @@
 
 from dataclasses import asdict, replace
 
-from agent.runtable import levels
 from agent.service.jobs import recent_usage
 from executors.base import Usage
 from tests.api.harness import in_loop, prime
@@ -38,12 +37,3 @@ async def test_a_job_has_the_highest_known_peak_of_its_recent_runs(tmp_path, mon
             await agent.replica.history_settled()
             peaks.append((await agent.ok("GET", JOB))["peak_memory_bytes"])
         assert peaks == [None, 900, 900, 900, 400]
-
-
-@in_loop
-async def test_nothing_is_recorded_until_every_agent_is_upgraded(tmp_path):
-    async with prime(tmp_path) as agent:
-        await agent.apply(MOCK_DURATION_MS="gate")
-        agent.replica.table.rows.level = levels.USAGE - 1
-        attempt = await run_with(agent, Usage(5, "kernel", 900, "kernel"))
-        assert (attempt["state"], attempt["usage"]) == ("success", None)

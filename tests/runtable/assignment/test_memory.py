@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.assignment.planner import plan
 from agent.runtable.rows.model import OnAgentLost, Origin, Reason, Slot
 from agent.runtable.table import Table
@@ -285,8 +284,8 @@ def test_autoscaling_counts_only_tasks_that_fit_an_ephemeral_agent():
 
 
 def test_a_mixed_cluster_stores_no_memory_setting():
-    driver = Driver(table_at(levels.MEMORY - 1), level=levels.MEMORY - 1).found()
-    driver.level = levels.MEMORY
+    driver = Driver(table_at(22), level=22).found()
+    driver.level = 23
     driver.up("a2", memory_bytes=GI)
     assert driver.table.rows.agents["a2"].memory_bytes == 0
     driver.up("a1")

@@ -2,7 +2,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from agent.runtable.rows import later_fields, plan_marks
+from agent.runtable.rows import later_fields
 from agent.runtable.rows.model import InstancePlan
 from tests.runtable.builders import Driver, task
 
@@ -23,11 +23,6 @@ def test_a_plan_stored_by_an_earlier_release_gets_its_fields_from_its_marks(fiel
     stored = msgspec.to_builtins(task(skip_exit_codes=(99, *marks)))[:RELEASED_FIELDS]
     plan = msgspec.msgpack.decode(msgspec.msgpack.encode(stored), type=InstancePlan)
     assert {name: getattr(plan, name) for name in DEFAULTS} == DEFAULTS | fields
-    assert plan_marks.encode(**DEFAULTS | fields) == marks
-
-
-def test_dropping_the_memory_mark_keeps_the_other_codes():
-    assert plan_marks.without_memory((99, 1000, -(2**33), 2**32 + 2)) == (99, 1000, 2**32 + 2)
 
 
 def test_the_decoded_fields_do_not_count_towards_the_table_size():

@@ -18,7 +18,6 @@ from agent.days.problems.survey.root_causes import general_cause
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import one_tick
-from agent.runtable import levels
 from agent.util.pacing import Steps
 
 ID_CHARACTERS: Final = 8
@@ -89,9 +88,7 @@ def kind_of(node: Node) -> str:
 def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], dict[int, Group]]]:
     """Return the groups of some roots, by id and by root. The roots of one repair are a group whatever their causes."""
     last_line_ids = yield from _cause_ids(graph, roots, by_exception=False)
-    cause_ids = last_line_ids
-    if graph.finder.table.rows.level >= levels.EXCEPTIONS:  # until then, any agent that leads must find the same groups
-        cause_ids = yield from _cause_ids(graph, roots, by_exception=True)
+    cause_ids = yield from _cause_ids(graph, roots, by_exception=True)
     groups: dict[str, Group] = {}
     group_of = {}
     causes = yield from _with_exclusions(graph, roots, cause_ids)

@@ -17,7 +17,6 @@ from agent.errors import Refusal
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
 from agent.lineage import partitions
-from agent.runtable import levels
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import JobResources, Project, Role
 from agent.runtable.rows.model import TableImage
@@ -159,7 +158,6 @@ class WarningPlan:
         command = put_command(now_ms, project, settings, rows)
         command = msgspec.structs.replace(command, move=True, windows=windows)
         if needs_expansion(self._catalog.table, project, rows):
-            self._context.replica.refuse_newer(levels.PARTITIONS, "the `partitions` key")
             expansion = Expansion(self._context, self._catalog, command)
             await expansion.define(rows.blobs)
             return await expansion.rehearsed(settings, contents)

@@ -15,7 +15,6 @@ from agent.errors import Refusal
 from agent.jobspec.partitions import KEYS_MAX, SET_NAME, folded, key_problem
 from agent.jobspec.yaml_document import shorten
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.partition_rows import KeyDates, PartitionSet
@@ -70,7 +69,6 @@ class PartitionSets:
             raise Refusal("invalid_name", f"invalid set name {name!r}: use up to 64 letters, digits, _, - and .", 422)
         if request.forget:
             caller.rights.require(Role.USER, project, namespace)
-        self._context.replica.refuse_newer(levels.PARTITIONS, "a partition set")
         results: list[KeyResult] = []
 
         async def store_batch() -> bool:
