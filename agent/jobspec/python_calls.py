@@ -99,16 +99,19 @@ def with_no_retry(task: TaskSpec, retry: RetrySpec) -> RetrySpec:
     return replace(retry, rules=(*retry.rules, RetryRule(exit_code=NO_RETRY, action=RetryAction.FAIL)))
 
 
-def call_file(text: str, job: JobSpec, params: Mapping[str, object], item: object) -> bytes:
+def call_file(text: str, job: JobSpec, params: Mapping[str, object], item: object, ticks: int | None = None) -> bytes:
     """Return the content of CALL_FILE. An argument that it lacks gets Python's default. Raises ValueError.
 
     Args:
         text: the rendered config CALL.
         params: those that have a value in the run.
         item: the instance's value of `for_each`, or None.
+        ticks: how many ticks the run covers, or None if the task should take that from its environment.
     """
     call = msgspec.json.decode(text, type=_Call)
     arguments = dict(_arguments(call, job, params, item))
+    if ticks is not None and arguments.get("run") == {"run": True}:
+        arguments["run"] = {"run": {"ticks": ticks}}
     role = {"idle": True} if item == IDLE else {"split": call.split} if call.split else {}
     return msgspec.json.encode({"function": call.function, **role, "arguments": arguments})
 

@@ -33,11 +33,16 @@ class Sought(NamedTuple):
         return {form.encode(errors="replace") for form in (self.text, json.dumps(self.text, ensure_ascii=False)[1:-1])}
 
 
+def matches_in_words(name: str, text: str) -> bool:
+    """Return whether a secret is also recognised inside a longer word, number or UUID."""
+    return len(text) >= LONG_SECRET or _CREDENTIAL.search(name) is not None
+
+
 def sought(secrets: Mapping[str, str], derived: Mapping[str, str]) -> Iterator[Sought]:
     """Yield the secrets by name, then the config values that were derived from them, by key."""
     texts = {name: value.strip() for name, value in secrets.items()}
     for name, text in texts.items():
-        yield Sought(name, text, in_words=len(text) >= LONG_SECRET or _CREDENTIAL.search(name) is not None)
+        yield Sought(name, text, in_words=matches_in_words(name, text))
     for key, value in derived.items():
         if value.strip() not in texts.values():
             yield Sought(f"in the config value {key}", value.strip(), in_words=True)

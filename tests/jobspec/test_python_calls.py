@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -88,10 +89,20 @@ def resolved(sources: dict, item: object = None, *, head: dict | None = None, **
     return json.loads(made.compiled.files[CALL_FILE])
 
 
+@pytest.mark.parametrize(
+    ("changes", "source"),
+    [({}, {"ticks": 1}), ({"batch": 3}, {"ticks": 3}), ({"overrides": {"PRIME_BATCH_TICKS": "3"}}, True)],
+)
+def test_the_call_gives_the_number_of_ticks_unless_a_test_imitates_a_batch(changes, source):
+    bundle = replace(bundle_of(json.dumps({"function": "m:f", "sources": {"run": {"run": True}}})), **changes)
+    made = render_instance(bundle, "shell", scheduled_at=AT, started_at=AT, secrets={}, assets={})
+    assert json.loads(made.compiled.files[CALL_FILE])["arguments"] == {"run": {"run": source}}
+
+
 def test_a_param_is_in_the_call_only_if_the_run_has_a_value() -> None:
     sources = {"day": {"param": "any"}, "n": {"param": "number"}, "event": {"param": "json"}, "other": {"param": "any"}}
     usual = {"n": {"number": 1}, "event": {"value": 1}}
-    assert resolved({**sources, "run": {"run": True}})["arguments"] == {**usual, "run": {"run": True}}
+    assert resolved({**sources, "run": {"run": True}})["arguments"] == {**usual, "run": {"run": {"ticks": 1}}}
     assert resolved(sources, day="2026-03-01")["arguments"] == {**usual, "day": {"date": "2026-03-01"}}
 
 

@@ -205,6 +205,7 @@ def set_secret(
     _create_if_missing(client, project, namespace)
     client.put(("projects", project, "secrets", name), {"value": value, "namespace": namespace})
     click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}")
+    _note_short_secret(name, value.strip())
     secrets = client.get(("projects", project, "secrets"))
     if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets.get("external", ())):
         formatting.note(f"note: agents read {name} from `secret-sources`, which overrides this value")
@@ -214,6 +215,16 @@ def set_secret(
                 f"note: {row['name']} is a separate secret, which `.secret.{row['name']}` reads; "
                 f"remove the one that you no longer need: prime secret delete {row['name']}"
             )
+
+
+def _note_short_secret(name: str, value: str) -> None:
+    from agent.jobspec.secret_search import SHORT_SECRET, matches_in_words
+
+    if len(value) >= SHORT_SECRET and not matches_in_words(name, value):
+        formatting.note(
+            f"note: {name} is short, so outputs that contain it inside a longer word or number are stored and shown; "
+            f"if it is a credential, name it {name}_SECRET"
+        )
 
 
 def _create_if_missing(client: api.Client, project: str, namespace: str) -> None:

@@ -38,7 +38,7 @@ from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
 from agent.util.timestamps import milliseconds
-from prime._contract import CALL, CALL_FILE, STATE_FILE
+from prime._contract import BATCH, CALL, CALL_FILE, STATE_FILE
 from prime._habits import equivalent
 
 BREAK_MARKER: Final = "\n--*--optimus-break-marker--*--\n"
@@ -421,8 +421,10 @@ class _Compiler:
 
     def _call(self, text: str, path: str) -> bytes:
         """Return the call of a Python function for this run and item."""
+        is_imitated_batch = BATCH in self.bundle.overrides  # as in a `with.batch` test
+        ticks = None if is_imitated_batch else self.bundle.batch or 1
         try:
-            return call_file(text, self.job, self.bundle.params, self.context.get(ITEM))
+            return call_file(text, self.job, self.bundle.params, self.context.get(ITEM), ticks)
         except ValueError as error:
             self._problem(_config_path(path, CALL), f"is not the call that `prime job apply` writes: {error}")
             return b""
