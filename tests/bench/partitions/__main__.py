@@ -1,6 +1,6 @@
 """Measures three job families and a fan-in with 400 recorded days, on real agents that run Python functions.
 
-`loop` compares applying them and adding a key with the same jobs in a loop on 0.27.0. `growth` compares a night and the
+`loop` compares applying them and adding a key with the same jobs in a loop. `growth` compares a night and the
 read-only commands with a tenth of the keys. `elections` does all this on three agents with the default timeouts.
 """
 
@@ -18,7 +18,6 @@ from tests.bench.partitions.pipeline import DAYS, JOBS, Families, Loop
 from tests.bench.shop.bench import Bench, Release, Row, ratio
 from tests.releases.installations import ROOT
 
-BASELINE = "ef62f23c"  # 0.27.0, the last release without families
 ROUNDS = 3  # of the read-only commands
 
 
@@ -41,14 +40,14 @@ def main() -> None:
 
 
 def _against_loop(bench, keys):
-    def costs(kind, release):
-        with kind.started(bench, release, keys) as pipeline:
+    def costs(kind):
+        with kind.started(bench, bench.current, keys) as pipeline:
             first = pipeline.apply()
             pipeline.record_history()
             return {"the first apply": first, "adding one key": pipeline.add_key()}
 
-    families = costs(Families, bench.current)
-    loop = costs(Loop, Release.of_commit(BASELINE, bench.folder / "baseline"))
+    families = costs(Families)
+    loop = costs(Loop)
     for what in families:
         yield from _ratios(f"{what}, against the loop", [families[what]], [loop[what]])
 
