@@ -66,6 +66,19 @@ class AccessFileBody(TypedDict):
     client_secrets: NotRequired[Mapping[str, str]]
     dry_run: NotRequired[bool]
 
+class ActiveRunView(TypedDict, closed=True):
+    id: str
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: str
+    started_at: str | None
+    median_seconds: float | None
+    instance: str | None
+    attempt: int | None
+    agent: str | None
+    data: DataDays | None
+
 AddedKeyBody = TypedDict("AddedKeyBody", {
     "key": str,
     "from": NotRequired[str | None],
@@ -614,6 +627,27 @@ class FailedEventView(TypedDict, closed=True):
     command: str
     exception: str
 
+class FailedJobView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    run: str
+    scheduled_at: str
+    count: int
+    why: str
+    output: str
+    recovered: bool
+    dismissed: bool
+    data: DataDays | None
+    exception: str
+
+class FamilyStateView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    name: str
+    state: JobState
+    keys: KeyCounts
+
 class FamilyView(TypedDict, closed=True):
     name: str
     namespace: str
@@ -684,6 +718,38 @@ class GraphAnswer(TypedDict, closed=True):
     nodes: list[NodeView]
     edges: list[EdgeView]
     truncated: bool
+
+class GraphModelView(TypedDict, closed=True):
+    id: str
+    table: str
+    kind: str | None
+    state: TableState
+    blocked: bool
+    result: str | None
+    outdated: OutdatedCause | None
+    parents: list[ModelParentView]
+    readers: list[str]
+
+class GridAnswer(TypedDict, closed=True):
+    instances: list[GridRowView]
+    runs: list[GridRunView]
+    more: bool
+    meta: MetaView
+
+class GridRowView(TypedDict, closed=True):
+    name: str
+    hook_type: str | None
+
+class GridRunView(TypedDict, closed=True):
+    id: str
+    scheduled_at: str
+    origin: str
+    state: str
+    seconds: float | None
+    why: str
+    cells: list[str | None]
+    attempts: list[int]
+    data: DataDays | None
 
 class HandOverView(TypedDict, closed=True):
     waits: list[str]
@@ -779,6 +845,12 @@ class JobGroup(TypedDict, closed=True):
     job: str
     count: int
     keys: str
+
+class JobModelsView(TypedDict, closed=True):
+    job: str
+    model_count: int
+    outdated_count: int
+    models: list[GraphModelView]
 
 class JobRunBody(TypedDict):
     scheduled_at: NotRequired[str | None]
@@ -987,6 +1059,10 @@ class LineageView(TypedDict, closed=True):
     edges: list[LineageEdgeView]
     cut: bool
 
+class LogContextView(TypedDict, closed=True):
+    lines: list[LogLineEvent]
+    match: int
+
 class LogEndEvent(TypedDict, closed=True):
     attempt: int | None
     state: str
@@ -1003,6 +1079,11 @@ class LogLineEvent(TypedDict, closed=True):
     text: str
     partial: bool
     base64: str | None
+
+class LogSearchAnswer(TypedDict, closed=True):
+    total: int
+    matches: list[LogLineEvent]
+    context: LogContextView | None
 
 class LogoutBody(TypedDict):
     token: str
@@ -1042,6 +1123,14 @@ ModelDaysView = TypedDict("ModelDaysView", {
     "from": str,
     "to": str,
 }, closed=True)
+
+class ModelGraphAnswer(TypedDict, closed=True):
+    jobs: list[JobModelsView]
+    meta: MetaView
+
+class ModelParentView(TypedDict, closed=True):
+    table: str
+    job: str
 
 class ModelTestView(TypedDict, closed=True):
     id: str
@@ -1116,6 +1205,13 @@ class NextTickChangeView(TypedDict, closed=True):
     after: str | None
     before_data: DataDays | None
     after_data: DataDays | None
+
+class NextTickView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    at: str
+    data: DataDays | None
 
 class NodeView(TypedDict, closed=True):
     id: str
@@ -1192,6 +1288,20 @@ class OverriddenDaysView(TypedDict, closed=True):
     data: list[DataDays]
     keys: list[str]
     command: str
+
+class OverviewAnswer(TypedDict, closed=True):
+    counts: dict[str, int]
+    recently_failed: int
+    attention: list[TroubleView]
+    attention_count: int
+    activity: list[StepView]
+    running: list[ActiveRunView]
+    next: list[NextTickView]
+    failures: list[FailedJobView]
+    open_ticks: int
+    outdated: bool
+    meta: MetaView
+    families: list[FamilyStateView]
 
 PartitionKeyView = TypedDict("PartitionKeyView", {
     "key": str,
@@ -1398,6 +1508,7 @@ class ProblemDetails(TypedDict, closed=True):
     retry_after: float | None
     request_id: str
     project: str
+    hint: str
 
 class ProblemGroupView(TypedDict, closed=True):
     id: str
@@ -1456,6 +1567,7 @@ class ProblemView(TypedDict, closed=True):
     severity: str
     code: str
     name: str
+    hint: str
 
 class ProblemsAnswer(TypedDict, closed=True):
     open_ticks: int
@@ -2025,6 +2137,12 @@ class StatusAnswer(TypedDict, closed=True):
     status: str
     reason: str | None
 
+class StepView(TypedDict, closed=True):
+    start: str
+    ended: dict[str, int]
+    unfinished: int
+    scheduled: int
+
 class StoppedView(TypedDict, closed=True):
     instance: str
     agent: str
@@ -2222,6 +2340,23 @@ class TokensAnswer(TypedDict, closed=True):
 class TransferBody(TypedDict):
     to: str
 
+class TroubleView(TypedDict, closed=True):
+    kind: JobState
+    project: str
+    namespace: str
+    job: str
+    run: str | None
+    instance: str
+    why: str
+    output: str
+    since: str | None
+    until: str | None
+    failures: int
+    blocks: list[str]
+    open_ticks: int
+    data: DataDays | None
+    exception: str
+
 class UnchangedBody(TypedDict):
     digests: Sequence[str]
     plugins: NotRequired[Sequence[str]]
@@ -2315,6 +2450,10 @@ class ReadQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
 
+class OverviewQuery(ReadQuery):
+    grouped: NotRequired[bool | None]
+    project: NotRequired[str | None]
+
 class ListJobStatesQuery(ReadQuery):
     grouped: NotRequired[bool | None]
     project: NotRequired[str | None]
@@ -2328,6 +2467,12 @@ class ListJobStatesQuery(ReadQuery):
     sort: NotRequired[Order | None]
     limit: NotRequired[int | None]
     cursor: NotRequired[str | None]
+
+class JobGridQuery(ReadQuery):
+    limit: NotRequired[int | None]
+    around: NotRequired[str | None]
+    replays: NotRequired[bool | None]
+    items: NotRequired[bool | None]
 
 class JobCodeQuery(ReadQuery):
     file: NotRequired[str | None]
@@ -2414,6 +2559,11 @@ class ShowTableSqlQuery(ReadQuery):
 
 class ShowRunSqlQuery(ReadQuery):
     node: NotRequired[str | None]
+
+class ShowModelGraphQuery(ReadQuery):
+    project: NotRequired[str | None]
+    folded: NotRequired[str | None]
+    unfolded: NotRequired[str | None]
 
 ListRunsQuery = TypedDict("ListRunsQuery", {
     "min_index": NotRequired[int | None],
@@ -2513,6 +2663,15 @@ class InstanceLogsQuery(ReadQuery):
     timestamps: NotRequired[bool | None]
     skip: NotRequired[int | None]
 
+class SearchLogsQuery(ReadQuery):
+    q: NotRequired[str | None]
+    attempt: NotRequired[int | None]
+    stream: NotRequired[Literal["stderr", "stdout"] | None]
+    limit: NotRequired[int | None]
+    before: NotRequired[str | None]
+    skip: NotRequired[int | None]
+    around: NotRequired[int | None]
+
 class ListEventsQuery(ReadQuery):
     run: NotRequired[str | None]
     limit: NotRequired[int | None]
@@ -2529,7 +2688,11 @@ class DeleteSessionsQuery(TypedDict):
 
 class Client(client.Client):
     @overload
+    def get(self, path: tuple[Literal["overview"]], **query: Unpack[OverviewQuery]) -> OverviewAnswer: ...
+    @overload
     def get(self, path: tuple[Literal["jobs"]], **query: Unpack[ListJobStatesQuery]) -> JobStatesAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["grid"]], **query: Unpack[JobGridQuery]) -> GridAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["code"]], **query: Unpack[JobCodeQuery]) -> JobCode: ...
     @overload
@@ -2566,6 +2729,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["table"], Literal["sql"]], **query: Unpack[ShowTableSqlQuery]) -> TableSqlView: ...
     @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["sql"]], **query: Unpack[ShowRunSqlQuery]) -> TableSqlView: ...
+    @overload
+    def get(self, path: tuple[Literal["model-graph"]], **query: Unpack[ShowModelGraphQuery]) -> ModelGraphAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["requests"], str], **query: Unpack[ReadQuery]) -> RunAnswer: ...
     @overload
@@ -2616,6 +2781,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["access"]], **query: Unpack[ReadQuery]) -> AccessAnswer: ...
     @overload
     def get(self, path: tuple[Literal["access"], Literal["file"]], **query: Unpack[ReadQuery]) -> AccessFileAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["logs"], Literal["search"]], **query: Unpack[SearchLogsQuery]) -> LogSearchAnswer: ...
     @overload
     def get(self, path: tuple[Literal["events"]], **query: Unpack[ListEventsQuery]) -> EventsAnswer: ...
     @overload

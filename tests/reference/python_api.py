@@ -49,7 +49,13 @@ def _definitions(name: str) -> list[Definition]:
 def _methods(definition: Definition) -> list[ast.FunctionDef]:
     if isinstance(definition, ast.FunctionDef):
         return []
-    return [node for node in definition.body if isinstance(node, ast.FunctionDef)]
+    return [node for node in definition.body if isinstance(node, ast.FunctionDef) and not _is_setter(node)]
+
+
+def _is_setter(method: ast.FunctionDef) -> bool:
+    return any(
+        isinstance(decorator, ast.Attribute) and decorator.attr == "setter" for decorator in method.decorator_list
+    )
 
 
 def _described(definitions: list[Definition]) -> Iterator[str]:
