@@ -189,6 +189,8 @@ if TYPE_CHECKING:
         pool: str | None = ...,
         memory: str | None = ...,
         assets: Mapping[str, Any] = ...,
+        env: Mapping[str, Any] = ...,
+        secrets: Sequence[str] = ...,
         # The other top-level keys of a job.yaml. `**keys` would hide a misspelt keyword from type checkers.
         api: Any = ...,
         behavior: Any = ...,
@@ -248,6 +250,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         timeout: the time limit for each attempt, such as "30m". A step can set its own.
         pool: the pool from which each attempt takes a slot. A step can set its own.
         memory: the memory that each attempt reserves on its agent or requests for its pod, such as "4Gi".
+        env: environment variables for all steps and hooks. Values are templates.
+        secrets: the names of secrets to pass as environment variables of the same name.
         keys: any top-level key of a job.yaml.
     """
 
@@ -277,6 +281,8 @@ if TYPE_CHECKING:
         when: str | bool | Callable[..., Any] | None = ...,
         timeout: str | timedelta | None = ...,
         pool: str | None = ...,
+        env: Mapping[str, Any] = ...,
+        secrets: Sequence[str] = ...,
         # The other keys of a step in a job.yaml.
         alert: Any = ...,
         allow_failure: Any = ...,
@@ -307,6 +313,7 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         after: steps to wait for, in addition to those whose return values it uses.
         when: run the step only if this template renders `true`, or this step returns True. Otherwise the step is
             skipped, and later steps receive None.
+        env, secrets: environment variables for this step, in addition to the job's.
         keys: any job.yaml step key, such as `timeout` or `pool`.
     """
 

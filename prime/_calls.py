@@ -20,6 +20,7 @@ RETRY: Final = {"retries": "count", "retry_delay": "delay"}
 NOT_CONDITIONAL: Final = "only steps and hooks can be conditional; to exit early, raise prime.Skip in the function"
 _PARTITION: Final = {"partition": True}
 _OF_STEP: Final = {*RETRY, "for_each", "args", "after", "approval", "when"}  # a step's other keywords are YAML keys
+_FOR_IMPORT: Final = ("executor", "config", "env", "secrets")  # a generated step imports the same module
 
 
 def merge(base: Spec, more: Mapping[str, Any]) -> Spec:
@@ -135,9 +136,8 @@ class Calls:
         task["task"] = task.pop("name", "python")
         steps = {name: merge(merge({}, task), step) for name, step in self._steps.items()}
         for name in steps.keys() - self._functions.keys():  # a generated step has no item
-            steps[name]["config"] = {
-                key: text for key, text in steps[name]["config"].items() if ".item" not in str(text)
-            }
+            for part in steps[name].keys() & {"config", "env"}:
+                steps[name][part] = {key: text for key, text in steps[name][part].items() if ".item" not in str(text)}
         return {**spec, "steps": steps}
 
     def _add(self, name: str, keys: Mapping[str, Any]) -> None:
@@ -205,7 +205,7 @@ class Calls:
         (producer,) = source.values()
         split = f"each-{producer}".replace("/", "-")[:NAME_MAX]
         if split not in self._steps:
-            place = {key: keys[key] for key in ("executor", "config") if key in keys}  # for the same packages
+            place = {key: keys[key] for key in _FOR_IMPORT if key in keys}
             self._steps[split] = merge(self._task(function, {"values": source}, {}, producer), place)
             if "step" in source:  # if the producer is skipped, there is nothing to split
                 merge(self._steps[split], self.condition((_step_keys(self._functions[producer]) or {}).get("when")))

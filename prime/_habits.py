@@ -30,8 +30,8 @@ _HABITS: Final = {
         "execution_timeout timeout_seconds": 'write timeout="30m"',
         "tags": 'write labels={"team": "data"}',
         "partitions_def": 'write cron and window="1d" for days, or partitions=[...] for keys',
-        "config op_kwargs": 'pass args={"schema": "{{ .proj.schema }}"}, or task={"config": {...}} for the environment',
-        "env env_vars": 'write task={"config": {"NAME": "value"}}',
+        "config op_kwargs": 'pass args={"schema": "{{ .proj.schema }}"}, or env={...} for environment variables',
+        "env_vars environment": 'write env={"NAME": "value"}',
     },
     "template": {
         "ds ds_nodash partition_key": "use {{ .START_DATE }} for the first day of the window",

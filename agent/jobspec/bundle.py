@@ -30,6 +30,7 @@ from agent.jobspec.jobspec import (
     TriggerRule,
     WindowSpec,
 )
+from agent.jobspec.jobspec import SensorSpec as SensorSpec
 from agent.jobspec.python_calls import has_sources
 from agent.jobspec.timeline import AddedTick, FormerWindow, Part, Timeline
 from agent.jobspec.timing.window import Interval
@@ -185,16 +186,6 @@ class Bundle:
         """What a run can wait for: the dependencies in the job's spec, then the inferred ones, with default values."""
         inferred = (DependencySpec(type=DependencyType.INTER, job=name) for name in self.upstreams)
         return (*self.job.dependencies, *inferred)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SensorSpec(HookSpec):
-    """A command that a job depends on, as the hook that runs it. Jobs do not contain it: `spec_of` makes it.
-
-    position: that of the dependency in the job.
-    """
-
-    position: int
 
 
 _encoder: Final = msgspec.json.Encoder(order="deterministic")

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 
+from agent.jobspec.environment import written_config
 from agent.jobspec.given import item_number
 from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
 
@@ -89,10 +90,11 @@ def with_config(job: JobSpec, changes: Mapping[str, str]) -> JobSpec:
     """Return a job with other values in its task's config. A value is for the steps that have it, or else for all."""
     if not (job.steps and changes):
         return replace(job, task=replace(job.task, config={**job.task.config, **changes}))
-    known = {key for step in job.steps for key in step.config}
+    known = {key for step in job.steps for key in written_config(job, step)}
 
     def changed(step: StepSpec) -> StepSpec:
-        own = {key: value for key, value in changes.items() if key in step.config or key not in known}
+        written = written_config(job, step)
+        own = {key: value for key, value in changes.items() if key in written or key not in known}
         return replace(step, config={**step.config, **own})
 
     return replace(job, steps=tuple(map(changed, job.steps)))

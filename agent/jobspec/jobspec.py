@@ -305,6 +305,8 @@ class TaskSpec:
     name: str
     version: str = ""
     config: dict[str, str] = field(default_factory=dict)
+    env: dict[str, str] | UnsetType = UNSET
+    secrets: tuple[str, ...] | UnsetType = UNSET
     window: WindowSpec | None = None
     executor: str = ""
     timeout_s: float | None = None
@@ -361,6 +363,8 @@ class HookSpec:
     after: tuple[str, ...] = ()
     version: str = ""
     config: dict[str, str] = field(default_factory=dict)
+    env: dict[str, str] | UnsetType = UNSET
+    secrets: tuple[str, ...] | UnsetType = UNSET
     hooktype: HookType | None = None
     executor: str = ""
     timeout_s: float | None = None
@@ -372,6 +376,16 @@ class HookSpec:
     retry: HookRetrySpec | UnsetType = UNSET
     discards_steps: bool | UnsetType = UNSET
     when: str | UnsetType = UNSET
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SensorSpec(HookSpec):
+    """A command that a job depends on, as the hook that runs it. Jobs do not contain it: `bundle.spec_of` makes it.
+
+    position: that of the dependency in the job.
+    """
+
+    position: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -570,6 +584,8 @@ class JobSpec:
     files: tuple[str, ...] | UnsetType = (
         UNSET  # see `file_entries.py`. A job without entries is encoded without the key
     )
+    env: dict[str, str] | UnsetType = UNSET  # see `environment.py`, also for `secrets`
+    secrets: tuple[str, ...] | UnsetType = UNSET
     revision: int | UnsetType = UNSET  # UNSET stands for 1. Another one outdates the ticks from `revision_since` on
     revision_since: str | UnsetType = UNSET
     trigger: TriggerSpec | UnsetType = UNSET

@@ -539,7 +539,7 @@ class AttemptRunner:
             collected = CollectedOutputs(note=collected.note)
         if collected.report is not None and collected.data is not None:
             collected = await self._with_report(collected.report, collected.data, collected.note, run)
-        message = "; ".join(text for text in (note.message, collected.note) if text)
+        message = "; ".join(text for text in (note.message, collected.note, *attempt.warnings) if text)
         fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else reported
         return msgspec.structs.replace(
             note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact | attempt.log_facts

@@ -10,6 +10,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.environment import env_of
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.reads import JobKey
@@ -198,5 +199,6 @@ def _has_own_config(bundle: Bundle, applied: JobSpec, *, of_tick: bool) -> bool:
 
 
 def _configs(job: JobSpec) -> set[tuple[str, str, str]]:
-    entries = ((name, key, value) for name, task in tasks_of(job).items() for key, value in task.config.items())
+    configs = {name: env_of(job, task) | task.config for name, task in tasks_of(job).items()}
+    entries = ((name, key, value) for name, config in configs.items() for key, value in config.items())
     return {entry for entry in entries if entry[1] not in OWN_CONFIG}

@@ -84,6 +84,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
     """Install the environments of a job. seen: describes the instances so far, so that their like is skipped."""
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import plan, spec_of
+    from agent.jobspec.environment import written_config
     from agent.jobspec.python_calls import Kind, step_kind
     from agent.jobspec.render.launch import uses_built_packages
     from agent.project.checks.offline_checks import TRIAL_AT, packed_files
@@ -96,7 +97,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
         is_added = step.of_dag and step.kind is not Kind.DAG_TASK  # it has the packages of the tasks, or none
         if not uses_built_packages(bundle.plugins[spec.name]) or is_added:
             continue
-        config = {key: value for key, value in spec.config.items() if not key.startswith("PRIME_")}
+        config = {key: value for key, value in written_config(bundle.job, spec).items() if not key.startswith("PRIME_")}
         likeness = repr((spec.name, config, files, job.namespace if step.of_dag else job.file.path))
         if likeness in seen:
             continue

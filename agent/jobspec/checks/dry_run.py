@@ -6,7 +6,7 @@ They are done before a job is applied, and before a run is accepted.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
@@ -17,6 +17,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.checks.sql_warnings import sql_warnings
+from agent.jobspec.environment import environment_of
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
 from agent.jobspec.instances import condition_of, has_items, plugin_key
 from agent.jobspec.jobspec import JobSpec
@@ -121,6 +122,7 @@ def try_bundle(
             problems += made.problems
             missing += made.missing
             warnings += made.warnings
+            warnings += _omitted_variables(bundle.job, instance.name, made.compiled, [*problems, *missing])
             left_out.append(made.left_out)
             if instance.place is Place.TASK:
                 tasks.append(made.compiled)
@@ -159,6 +161,14 @@ def _with_optional_params_open(bundle: Bundle) -> Bundle:
     """Return a bundle whose omitted params count as not known yet. A step may run only when one of them is set."""
     params = {name: replace(param, required=UNSET) for name, param in bundle.job.params.items()}
     return bundle if params == bundle.job.params else replace(bundle, job=replace(bundle.job, params=params))
+
+
+def _omitted_variables(job: JobSpec, hook: str, compiled: Compiled, reported: Iterable[Problem]) -> Iterator[Problem]:
+    """Yield a warning for each job-level variable that a hook will lack, unless the variable has an error anyway."""
+    for name, reason in compiled.omitted.items():
+        key = environment_of(job, spec_of(job, hook))[name].key("")
+        if all(problem.key != key for problem in reported):
+            yield Problem(spec_file(job), 1, 1, key, f"the {hook} hook will run without it: {reason}", Severity.WARNING)
 
 
 def _item_warnings(bundle: Bundle, count: int) -> list[Problem]:

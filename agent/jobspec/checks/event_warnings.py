@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.sql_warnings import NO_TEXT
+from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import tasks_of, written_instances
 from agent.jobspec.jobspec import EVENT, HEADERS, JobSpec, Overlap, WebhookTriggerSpec
@@ -71,7 +72,7 @@ class _Scripts:
         tasks = tasks_of(job).values()
         if any(self._prints_event(text) for task in tasks if task.for_each for text in task.for_each.values):
             self._carriers.append((ITEM,))
-        keys = {key for task in tasks for key, text in task.config.items() if self._prints_event(text)}
+        keys = {key for task in tasks for key, text in written_config(job, task).items() if self._prints_event(text)}
         self._carriers += [path for key in keys for path in (("task", key), (f"TASK__{key}",))]
 
     def warnings(self, bundle: Bundle) -> Iterator[Problem]:

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
@@ -129,8 +130,8 @@ class _Quoting:
         self._budget = Budget(STEPS_MAX)
         self._assets = {path: parse_or_empty(text, path, self._budget) for path, text in texts.items() if "{{" in text}
         self._config: dict[str, str] = {}  # the origin of the text in each config value of the task
-        config = [(key, text) for task in tasks_of(job).values() for key, text in task.config.items() if "{{" in text]
-        self._config = {key: origin for key, text in config if (origin := self._origin_in(text))}
+        config = [entry for task in tasks_of(job).values() for entry in written_config(job, task).items()]
+        self._config = {key: origin for key, text in config if "{{" in text and (origin := self._origin_in(text))}
 
     def warnings(self, instances: Collection[SqlInstance]) -> Iterator[Problem]:
         """Yield a warning for each such action, and for each `sqlQuote` between quotes."""

@@ -4,12 +4,14 @@ Merging works on located nodes, before any value is read from them. So an inheri
 `this.yaml`, and an explicit `false` or `0` is a value like any other. The nearest document wins:
 
 - scalars fill keys that are absent or null; mappings (`labels`, `config`, `metadata`, ...) merge key by key. In
-  `labels` and `config` a key without a value counts as given;
+  `labels`, `config` and `env` a key without a value counts as given;
 - a key replaces inherited keys that say the same in another way, as `schedule.after` replaces `interval`;
+- a name in `config`, `env` or `secrets` replaces the same inherited name in the other two;
 - a job with `steps` inherits only the window of `task`. Steps that call functions inherit its other keys;
 - of a window a job inherits only the keys that its version has;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
-- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []` inherits none;
+- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []` and
+  `secrets: []` inherit none;
 - any other list is taken whole, and so are `partitions` and the body of a webhook.
 """
 
@@ -33,7 +35,10 @@ LIST_KEYS: Final = {
 }
 """Lists that merge item by item, with the keys that identify an item."""
 
-UNIONS: Final = frozenset({"behavior.notify[].channels", "files"})
+_CLEARABLE: Final = frozenset({"files", "secrets", "task.secrets", "hooks[].secrets"})  # `[]` inherits no items
+UNIONS: Final = _CLEARABLE | {"behavior.notify[].channels"}
+
+_VARIABLE_KEYS: Final = ("config", "env", "secrets")
 
 _WHOLE: Final = ("partitions", "behavior.webhook[].endpoints[].body")  # a mix of two bodies would fit no service
 
@@ -167,7 +172,7 @@ def _merge(own: Node, inherited: Node, path: str, problems: Problems) -> Node:
     if isinstance(own, SequenceNode) and isinstance(inherited, SequenceNode):
         if path in LIST_KEYS:
             return _lists(own, inherited, path, problems)
-        if path in UNIONS and (own.items or path != "files"):
+        if path in UNIONS and (own.items or path not in _CLEARABLE):
             return _union(own, inherited)
         return own
     if not isinstance(own, type(inherited)):
@@ -205,7 +210,7 @@ def _is_given(mapping: MappingNode, key: str) -> bool:
 
 def _is_free(path: str) -> bool:
     """Return whether the keys of a mapping are chosen by the user."""
-    return path == "labels" or path.endswith(".config")
+    return path in ("labels", "env") or path.endswith((".config", ".env"))
 
 
 def _without_rivals(own: MappingNode, inherited: MappingNode, path: str) -> MappingNode:
@@ -213,6 +218,13 @@ def _without_rivals(own: MappingNode, inherited: MappingNode, path: str) -> Mapp
     if path in _RIVALS:
         given = (key for key in _RIVALS[path] if _is_given(own, key))
         return _without(inherited, {rival for key in given for rival in _RIVALS[path][key]})
+    if path in ("task", "hooks[]"):
+        return _without_variables_of(own, inherited)
+    if not path:
+        if (task := inherited.entries.get("task")) and isinstance(task.value, MappingNode):
+            names = _names_in(own, "env") | _names_in(own, "secrets")
+            inherited = _with(inherited, "task", _without_names(task.value, _VARIABLE_KEYS, names))
+        return _without_variables_of(own, inherited)
     if path == "metadata":
         # `airflow` is another name for `scheduler`.
         for name, alias in (("airflow", "scheduler"), ("scheduler", "airflow")):
@@ -220,6 +232,34 @@ def _without_rivals(own: MappingNode, inherited: MappingNode, path: str) -> Mapp
             if mine and theirs and isinstance(mine.value, MappingNode) and isinstance(theirs.value, MappingNode):
                 inherited = _with(inherited, name, _without(theirs.value, mine.value.entries))
     return inherited
+
+
+def _without_variables_of(own: MappingNode, inherited: MappingNode) -> MappingNode:
+    """Remove the inherited environment variables that the nearer document sets with a different key."""
+    for key in _VARIABLE_KEYS:
+        others = [other for other in _VARIABLE_KEYS if other != key]
+        inherited = _without_names(inherited, others, _names_in(own, key))
+    return inherited
+
+
+def _names_in(mapping: MappingNode, key: str) -> set[str]:
+    """Return the names in a mapping's `config`, `env` or `secrets`."""
+    node = mapping.entries[key].value if key in mapping.entries else None
+    if isinstance(node, SequenceNode):
+        return {item.text for item in node.items if isinstance(item, Scalar)}
+    return set(node.entries) if isinstance(node, MappingNode) else set()
+
+
+def _without_names(mapping: MappingNode, keys: Collection[str], names: Collection[str]) -> MappingNode:
+    """Remove some names from the mappings and lists at these keys."""
+    for key in mapping.entries.keys() & keys:
+        node = mapping.entries[key].value
+        if isinstance(node, MappingNode):
+            mapping = _with(mapping, key, _without(node, names))
+        elif isinstance(node, SequenceNode):
+            items = [item for item in node.items if not (isinstance(item, Scalar) and item.text in names)]
+            mapping = _with(mapping, key, SequenceNode(items, node.position))
+    return mapping
 
 
 def _lists(own: SequenceNode, inherited: SequenceNode, path: str, problems: Problems) -> SequenceNode:

@@ -11,6 +11,7 @@ from msgspec import UNSET, UnsetType
 from agent.jobspec.files.approval import read_approval
 from agent.jobspec.files.asset_parsers import SOURCES_MAX
 from agent.jobspec.files.conditions import read_when, reject_when
+from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
@@ -50,7 +51,7 @@ def task_keys(reader: Reader, plugin_key: str) -> dict[str, Any]:
     return {
         "name": reader.required(plugin_key, INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
         "version": reader.string("version", ""),
-        "config": read_config(reader, "config"),
+        **_config_keys(reader),
         "executor": read_executor(reader),
         "timeout_s": reader.duration("timeout", None),
         "allow_failure": reader.boolean("allow_failure", False),
@@ -69,7 +70,7 @@ def read_hook(reader: Reader) -> HookSpec:
         instance=reader.string("instance", "", pattern=INSTANCE_NAME, expected=f"1 to 100 {CHARACTERS}"),
         after=reader.strings("after"),
         version=reader.string("version", ""),
-        config=read_config(reader, "config"),
+        **_config_keys(reader),
         hooktype=reader.choice("hooktype", HookType, None),
         executor=read_executor(reader),
         timeout_s=reader.duration("timeout", None),
@@ -92,6 +93,12 @@ def read_hook(reader: Reader) -> HookSpec:
 def read_executor(reader: Reader) -> str:
     """Return the name of an executor, or "" if none is given."""
     return reader.string("executor", "", pattern=EXECUTOR, expected="an executor such as docker or process")
+
+
+def _config_keys(reader: Reader) -> dict[str, Any]:
+    """Read an instance's `config`, `env` and `secrets`."""
+    config = read_config(reader, "config")
+    return {"config": config, **read_environment(reader, config)}
 
 
 def read_config(reader: Reader, key: str) -> dict[str, str]:

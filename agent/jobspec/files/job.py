@@ -23,6 +23,7 @@ from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
+from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_tables
 from agent.jobspec.files.job_dump import dump_job
@@ -239,6 +240,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         metadata=_metadata(reader.child("metadata")),
         params=read_params(reader),
         files=_files(reader) or UNSET,
+        **read_environment(reader),
         inputs=tuple(dict.fromkeys(reader.strings("inputs"))) or UNSET,
         api=reader.boolean("api", False) or UNSET,
         reads=read_tables(reader, "reads"),

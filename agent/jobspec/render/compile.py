@@ -17,7 +17,8 @@ from typing import Final
 import msgspec
 
 from agent.jobspec import state
-from agent.jobspec.bundle import Bundle, Precedence, SensorSpec, plan, spec_of
+from agent.jobspec.bundle import Bundle, Place, Precedence, SensorSpec, place_of, plan, spec_of
+from agent.jobspec.environment import Variable, environment_of, written_config
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
@@ -25,7 +26,7 @@ from agent.jobspec.intervals import interval_of, rule_at
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
 from agent.jobspec.partitions import secret_suffix
-from agent.jobspec.python_calls import call_file, step_kind
+from agent.jobspec.python_calls import Kind, call_file, step_kind
 from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
 from agent.jobspec.render.template_context import fixed_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
@@ -80,6 +81,7 @@ class Compiled:
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
         archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
+        omitted: {name: reason} for the job's environment variables that a fail or teardown hook runs without.
     """
 
     instance: str
@@ -95,6 +97,7 @@ class Compiled:
     script: bytes = field(default=b"", repr=False)
     programs: dict[str, bytes] = field(default_factory=dict, repr=False)
     archives: dict[str, str] = field(default_factory=dict)
+    omitted: dict[str, str] = field(default_factory=dict)
 
 
 def compile_instance(
@@ -282,8 +285,13 @@ def spec_path(job: JobSpec, spec: TaskSpec | HookSpec) -> str:
     return f"hooks[{job.hooks.index(spec)}]" if isinstance(spec, HookSpec) else task_path(spec)
 
 
-def _config_path(path: str, name: str) -> str:
-    """Return the path of a config value of the instance at `path`. A command has one value, its text."""
+def _config_path(path: str, name: str, variable: Variable | None = None) -> str:
+    """Return the path of a config value of the instance at `path`. A command has one value, its text.
+
+    variable: the entry of `env` or `secrets` that sets the value.
+    """
+    if variable is not None:
+        return variable.key(path)
     return f"{path}.run" if path.startswith("dependencies") else f"{path}.config.{name}"
 
 
@@ -343,6 +351,8 @@ class _Compiler:
         self.left_out: dict[str, Problem] = {}
         self.warnings: list[Problem] = []
         self.too_early: dict[str, str] = {}
+        self.omitted: dict[str, str] = {}
+        self.omits = False  # whether a job-level variable was left out of any config
         task = task_called(bundle.job, name)
         self.is_task = task is not None
         self.task = task or bundle.job.task  # beside steps, a hook has an empty one
@@ -399,7 +409,7 @@ class _Compiler:
         if self.state:
             files = {**files, STATE_FILE: state.encoded(self.state["state"])}
         labels = job_labels(self.bundle)
-        self._check_environment(config, system, labels, path)
+        self._check_environment(spec, config, system, labels, path)
         given = {key: value for key, value in config.items() if key not in system and key not in OWN_VARIABLES}
         if LABELS in given:
             given[LABELS] = ",".join(filter(None, (given[LABELS], labels)))
@@ -416,6 +426,7 @@ class _Compiler:
             left_out={path: problem.message for path, problem in self.left_out.items()},
             executable=frozenset(self.bundle.executable) & files.keys(),
             archives=self.bundle.files or {},
+            omitted=self.omitted,
             script=script_file(self.bundle.plugins[spec.name], given),
         )
 
@@ -438,19 +449,22 @@ class _Compiler:
     def _is_like_siblings(self) -> bool:
         """Return whether no text so far has had a problem, or could read anything that differs between instances."""
         found = self.problems, self.missing, self.param_problems, self.output_problems, self.left_out, self.too_early
-        return not (any(found) or self.order.is_used or self.job.steps or self.task.for_each is not None)
+        return not (any(found) or self.omits or self.order.is_used or self.job.steps or self.task.for_each is not None)
 
-    def _check_environment(self, config: Mapping[str, str], system: Mapping[str, str], labels: str, path: str) -> None:
+    def _check_environment(
+        self, spec: TaskSpec | HookSpec, config: Mapping[str, str], system: Mapping[str, str], labels: str, path: str
+    ) -> None:
         """Report values with which no program could be started. The messages do not contain the values."""
-        variables = {
-            **{_config_path(path, key): (key, value) for key, value in config.items()},
-            self.plugin_key: ("JOB_DESTINATION", system["JOB_DESTINATION"]),
-            "labels": (LABELS, labels),
-        }
-        for key, (name, value) in variables.items():
+        environment = environment_of(self.job, spec)
+        variables = [
+            *((_config_path(path, name, environment.get(name)), name, value) for name, value in config.items()),
+            (self.plugin_key, "JOB_DESTINATION", system["JOB_DESTINATION"]),
+            ("labels", LABELS, labels),
+        ]
+        for key, name, value in variables:
             if (message := argument_problem(value, name)) is not None:
                 self._problem(key, f"{name}: {message}")
-        total = sum(len(name.encode()) + len(value.encode()) + 2 for name, value in variables.values())
+        total = sum(len(name.encode()) + len(value.encode()) + 2 for _key, name, value in variables)
         if total > ENVIRONMENT_BYTES_MAX:
             message = f"its values have {total} bytes, and an environment can have {ENVIRONMENT_BYTES_MAX}; use assets"
             self._problem(f"{path}.config", message)
@@ -492,12 +506,16 @@ class _Compiler:
         Optimus writes defaults into a job when it is created, and does not render them for a run.
         """
         values = {}
+        environment = environment_of(self.job, spec)
         for key, text in raw.items():
+            if key in environment:
+                values |= self._variable(spec, path, environment[key])
+                continue
             before = len(self.problems)
             whole = self.context
             if key not in spec.config and PROJECT_NAME in text:
                 self.context = {**whole, PROJECT_NAME: self.bundle.project}
-            values[key] = self._value(path, key, text)
+            values[key] = self._value(_config_path(path, key), key, text)
             self.context = whole
             if key in spec.config or len(self.problems) == before:
                 continue
@@ -508,9 +526,31 @@ class _Compiler:
             del self.problems[before:]
         return values
 
-    def _value(self, path: str, key: str, text: str) -> str:
+    def _variable(self, spec: TaskSpec | HookSpec, path: str, variable: Variable) -> dict[str, str]:
+        """Render an entry of `env` or `secrets`. The result is empty if the instance runs without it.
+
+        A job-level entry that cannot be rendered must not stop the hooks that report the failure or clean up after it.
+        Nor does it matter to a generated step, or to the task's config as a hook reads it.
+        """
+        problems_before = len(self.problems)
+        missing_before = len(self.missing)
+        value = self._value(variable.key(path), variable.name, variable.template)
+        found = [*self.problems[problems_before:], *self.missing[missing_before:]]
+        if not (found and variable.of_job):
+            return {variable.name: value}
+        if isinstance(spec, HookSpec):
+            if place_of(spec, self.bundle.plugins[spec.name]) not in (Place.FAIL, Place.TEARDOWN):
+                return {variable.name: value}
+            self.omitted[variable.name] = found[0].message
+        elif self.is_task and step_kind(spec.config).kind is not Kind.SPLIT:
+            return {variable.name: value}
+        del self.problems[problems_before:]
+        del self.missing[missing_before:]
+        self.omits = True
+        return {}
+
+    def _value(self, place: str, key: str, text: str) -> str:
         """Render a config value, unless an earlier step has rendered the same one without any finding."""
-        place = _config_path(path, key)
         is_step = self.is_task and bool(self.job.steps)
         if not is_step or PROJECT_NAME in text or _OF_ONE_STEP.search(text):
             return self._text(text, place)
@@ -742,8 +782,8 @@ def missing_secret(place: Problem, name: str, namespace: str) -> Problem:
 
 
 def raw_config(bundle: Bundle, spec: TaskSpec | HookSpec) -> dict[str, str]:
-    """Return the unrendered config of an instance: the job's values over the plugin's defaults."""
-    return {**bundle.plugins[spec.name].default_config, **spec.config}
+    """Return the unrendered config of an instance: the job's values, with `env` and `secrets`, over the defaults."""
+    return {**bundle.plugins[spec.name].default_config, **written_config(bundle.job, spec)}
 
 
 def _names_secret(bundle: Bundle, spec: TaskSpec | HookSpec) -> frozenset[str]:

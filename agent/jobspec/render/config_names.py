@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from agent.jobspec.environment import written_config
 from agent.jobspec.files.plugin import SHELL, Plugin
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec
@@ -49,7 +50,7 @@ def config_names(job: JobSpec, plugins: Mapping[str, Plugin], script: str = "") 
         script: the text of the asset that the task runs (`plugin.script_asset`).
     """
     tasks = tasks_of(job).values()
-    config = [pair for task in tasks for pair in task.config.items()]
+    config = [pair for task in tasks for pair in written_config(job, task).items()]
     names = {key for key, _text in config}
     texts = [script, *(text for _key, text in config)]
     used = {task.name for task in tasks}

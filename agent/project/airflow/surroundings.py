@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 from functools import lru_cache
 from typing import Final, NamedTuple, cast
 
+from agent.jobspec.environment import written_config
 from agent.jobspec.files.airflow import AirflowConfig, outermost
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.kept_folders import is_within
@@ -29,7 +30,7 @@ class Surroundings(NamedTuple):
 def surroundings_of(source: AirflowConfig, sent: frozenset[str], parents: tuple[tuple[str, str], ...]) -> Surroundings:
     """Return those of the DAGs below some `this.yaml` files. sent: the files that they get."""
     probe = parse_job(_PROBE, "probe", parents).draft
-    executor, given = (probe.task.executor, probe.task.config) if probe is not None else ("", {})
+    executor, given = (probe.task.executor, written_config(probe, probe.task)) if probe is not None else ("", {})
     config = {
         **({"IMAGE": source.image, "INSTALL": "false"} if source.image else source.packages),
         **source.env,

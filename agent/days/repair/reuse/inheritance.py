@@ -20,6 +20,7 @@ from agent.days.repair.reuse.kept_work import (
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.environment import written_config
 from agent.jobspec.instances import condition_of, tasks_of, written_instances
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
@@ -210,7 +211,7 @@ class EarlierRuns:
         """Return all texts of a job that are rendered: its config values, conditions, lists of items and assets."""
         texts: list[str] = []
         for _path, spec in written_instances(bundle.job):
-            texts += (*spec.config.values(), condition_of(spec))
+            texts += (*written_config(bundle.job, spec).values(), condition_of(spec))
         for task in tasks_of(bundle.job).values():
             if task.for_each:
                 texts += task.for_each.values

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.environment import env_of
 from agent.jobspec.files.plugin import CONTAINER, SHELL, Plugin
 from agent.jobspec.instances import condition_of
 from agent.jobspec.job_blob import JobBlob
@@ -56,7 +57,7 @@ class Version:
     def as_written(self) -> tuple[object, ...]:
         """The fields that contain all its code, apart from its variables."""
         job = self.job
-        return job.task, job.steps, job.hooks, job.params, self.assets, self.files
+        return job.task, job.steps, job.hooks, job.params, job.env, job.secrets, self.assets, self.files
 
     def plugin(self, spec: TaskSpec | HookSpec) -> Plugin:
         """Return the plugin of an instance. A plan can precede `plugin apply`, so an unknown one is empty."""
@@ -75,9 +76,15 @@ class Version:
             return spec.config
         return {key: text for key, text in spec.config.items() if not _is_no_code(key, origin)}
 
+    def env(self, spec: TaskSpec | HookSpec) -> dict[str, str]:
+        """Return the `env` entries that reach an instance, without those that only configure package installers."""
+        origin = self.plugin(spec).origin
+        entries = env_of(self.job, spec).items()
+        return {name: text for name, text in entries if not (origin and name.startswith(_INSTALLER_PREFIXES))}
+
     def config(self, spec: TaskSpec | HookSpec) -> dict[str, str]:
-        """Return `written_config` over the defaults of the plugin."""
-        return {**self.plugin(spec).default_config, **self.written_config(spec)}
+        """Return `written_config` and `env` over the defaults of the plugin."""
+        return {**self.plugin(spec).default_config, **self.env(spec), **self.written_config(spec)}
 
     def spec_values(self, spec: TaskSpec | HookSpec) -> Iterator[tuple[str, str]]:
         """Yield each value of an instance that is code, with its name. Scripts and queries lose their comments."""
@@ -90,6 +97,8 @@ class Version:
                 yield f"config {key}", prints.of_sql(text)
             else:
                 yield f"config {key}", text
+        for name, text in self.env(spec).items():
+            yield f"env {name}", text
         if isinstance(spec, TaskSpec) and spec.for_each:
             yield "for_each", "\n".join(spec.for_each.values)
         if condition := condition_of(spec):

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.environment import env_of
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import AlertSpec, StepSpec, TaskSpec
 from agent.jobspec.render.launch import TASK_IMAGE
@@ -65,6 +66,7 @@ def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
     params = {name: value for name, value in bundle.params.items() if value != {}}  # an upgrade adds such ones to DAGs
     return (
         _without_operating_keys(task),
+        env_of(bundle.job, task),
         bundle.job.version,
         bundle.plugins.get(task.name),
         variables,
@@ -89,6 +91,7 @@ def _without_operating_keys(task: TaskSpec) -> TaskSpec:
             decides=True,
         )
     config = {key: text for key, text in task.config.items() if key != IMPORTS}
+    task = replace(task, env=UNSET, secrets=UNSET)  # `_work_of` compares `env` together with the job's entries
     return replace(task, config=config, timeout_s=None, alert=AlertSpec(), approval=UNSET)
 
 

@@ -1,0 +1,65 @@
+"""The reader of the `env` and `secrets` keys, which a job and each of its instances can have."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Any, Final
+
+from msgspec import UNSET
+
+from agent.jobspec.files.node_reader import Reader
+from agent.jobspec.yaml_document import shorten
+
+_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_PRIME_PREFIX: Final = "PRIME_"
+
+# Released jobs must keep applying, so these sets never grow. A name that prime reserves later can only get a warning.
+_RESERVED: Final = frozenset({
+    *("JOB_DIR", "OPTIMUS_HOST", "OPTIMUS_HOSTNAME", "WORKSPACE", "WORKSPACE_LOST", "JOB_DESTINATION"),
+    *("DSTART", "DEND", "START_DATE", "END_DATE", "EXECUTION_TIME", "SCHEDULE_TIME", "SCHEDULE_DATE"),
+})  # fmt: skip
+_SET_IN_CONFIG: Final = frozenset(
+    {"JOB_NAME", "JOB_LABELS", "PROJECT", "NAMESPACE", "INSTANCE_TYPE", "INSTANCE_NAME", "SCHEDULED_AT"}
+)
+"""prime's variables that a config value may override, as in Optimus."""
+
+
+def read_environment(reader: Reader, config: Collection[str] = ()) -> dict[str, Any]:
+    """Read `env` and `secrets` as spec fields, without invalid names. config: the names in `config` beside them."""
+    env = {}
+    for name, template in reader.string_map("env").items():
+        if problem := _name_problem(name, dict.fromkeys(config, "config")):
+            reader.child("env").problem(name, problem[0], hint=problem[1])
+        else:
+            env[name] = template
+    taken = dict.fromkeys(config, "config") | dict.fromkeys(env, "env")
+    secrets = []
+    for name in dict.fromkeys(reader.strings("secrets")):
+        if problem := _secret_problem(name, taken):
+            reader.problem("secrets", problem[0], hint=problem[1])
+        else:
+            secrets.append(name)
+    return {"env": env or UNSET, "secrets": tuple(secrets) or UNSET}
+
+
+def _secret_problem(name: str, taken: dict[str, str]) -> tuple[str, str] | None:
+    if _NAME.fullmatch(name):
+        return _name_problem(name, taken)
+    # The entry is not quoted, because it may be `NAME=password`.
+    hint = "list only names here, and store each value with `prime secret set NAME`"
+    return "expected secret names made of letters, digits and '_', not starting with a digit", hint
+
+
+def _name_problem(name: str, taken: dict[str, str]) -> tuple[str, str] | None:
+    """Return a message and a hint if a name cannot be used. taken: the other key that already sets each name."""
+    if not _NAME.fullmatch(name):
+        hint = "use letters, digits and '_', and do not start with a digit"
+        return f"{shorten(name)} is not a valid environment variable name", hint
+    if name in _SET_IN_CONFIG:
+        return f"prime sets {name} for every task", "to override it, move it to the task's `config`"
+    if name in _RESERVED or name.startswith(_PRIME_PREFIX):
+        return f"{name} is reserved for prime's own environment variables", "choose another name"
+    if name in taken:
+        return f"{name} is also set in `{taken[name]}`", "remove one of them"
+    return None

@@ -1,0 +1,53 @@
+"""Which of the keys for existing scripts count as code: for the job's code version, and for what a repair reuses."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from agent.jobspec.bundle import Bundle, used_plugins
+from agent.plugins import shipped
+from agent.service.jobs.code.fingerprints import Fingerprinter
+from agent.service.jobs.code.python_modules import ModuleParser
+from agent.service.jobs.code.sources import FileSet, Sources
+from agent.service.jobs.code.versions import Version
+from agent.service.jobs.code.work import has_same_spec
+from tests.jobspec.specs import job
+
+STEPS = {
+    "shell": {"task": "shell", "config": {"SCRIPT": "true"}},
+    "image": {"task": "container", "config": {"IMAGE": "etl"}},
+    "query": {"task": "sql", "env": {"REGION": "us"}},
+}
+
+
+def bundle(keys: dict[str, Any], shell_keys: dict[str, Any]) -> Bundle:
+    steps = STEPS | {"shell": STEPS["shell"] | shell_keys}
+    spec = job(json.dumps({"version": 3, "name": "job", "owner": "me", "steps": steps, **keys}))
+    return Bundle(job=spec, project="p", namespace="n", plugins=used_plugins(spec, shipped()))
+
+
+def code_of(made: Bundle, step: str) -> list[str]:
+    fingerprinter = Fingerprinter(Sources(FileSet([]), FileSet([])), ModuleParser())
+    return fingerprinter.of(Version.of_bundle(made), None).of_step(step)
+
+
+@pytest.mark.parametrize(
+    ("keys", "shell_keys", "changed"),
+    [
+        ({"env": {"REGION": "eu"}}, {}, {"shell", "image"}),
+        ({}, {"env": {"REGION": "eu"}}, {"shell"}),
+        ({"secrets": ["TOKEN"]}, {"secrets": ["DB"]}, set()),
+    ],
+)
+def test_a_key_changes_the_steps_that_it_applies_to(
+    keys: dict[str, Any], shell_keys: dict[str, Any], changed: set[str]
+) -> None:
+    old = bundle({}, {})
+    new = bundle(keys, shell_keys)
+    assert {step for step in STEPS if not has_same_spec(old, new, step)} == changed
+    assert {step for step in STEPS if code_of(old, step) != code_of(new, step)} == changed
+    if changed:
+        assert Version.of_bundle(old).as_written != Version.of_bundle(new).as_written
