@@ -17,6 +17,7 @@ from agent.jobspec.errors import Problem
 from agent.runtable.commands import InstanceEnded, InstanceStarted
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.catalog_rows import Job, Project
+from agent.runtable.rows.messages import display_text
 from agent.runtable.rows.model import Attempt, Gate, Instance, InstanceKind, Run, Slot
 from agent.runtable.rows.notification_rows import Event
 from agent.runtable.rows.schedule_rows import Missed, Off
@@ -28,7 +29,6 @@ from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
 from agent.service.schedules.status import ScheduleStatus
 from agent.util.pacing import in_slices
-from agent.util.stored_messages import reworded
 from agent.util.timestamps import moment
 from consensus.messages import NONE
 from prime._contract import ERROR_FACT
@@ -157,6 +157,7 @@ def _instance(row: Instance, provisional: str | None) -> r.InstanceView:
         state=row.state,
         reason=row.reason,
         message=row.message,
+        message_text=display_text(row),
         executor=row.plan.executor,
         since=moment(row.since_ms),
         until=maybe(row.due_ms),
@@ -183,6 +184,7 @@ def _attempt(row: Attempt) -> r.AttemptView:
         exit_code=row.exit_code,
         reason=row.reason,
         message=row.message,
+        message_text=display_text(row),
         started_at=maybe(row.started_at_ms),
         finished_at=maybe(row.finished_at_ms),
         stop_wanted=row.stop_wanted,
@@ -331,7 +333,7 @@ def explanation(row: Explanation) -> r.ExplanationView:
     return r.ExplanationView(
         instance=row.instance,
         state=row.state,
-        why=reworded(row.why),
+        why=row.why,
         since=moment(row.since_ms),
         until=maybe(row.until_ms),
         stalled=row.stalled,

@@ -191,6 +191,7 @@ class AttemptView(TypedDict, closed=True):
     lends_slot: bool
     lends_pool: bool
     usage: UsageView | None
+    message_text: str
 
 class AuditView(TypedDict, closed=True):
     at: str
@@ -586,6 +587,7 @@ class ExplainAnswer(TypedDict, closed=True):
     trigger: str | None
     grouped_gates: list[GateExplanationView]
     error: str | None
+    error_text: str | None
 
 class ExplanationView(TypedDict, closed=True):
     instance: str
@@ -613,6 +615,7 @@ class FailedCallbackView(TypedDict, closed=True):
     output: str
     command: str
     exception: str
+    why_text: str
 
 class FailedEventView(TypedDict, closed=True):
     project: str
@@ -626,6 +629,7 @@ class FailedEventView(TypedDict, closed=True):
     output: str
     command: str
     exception: str
+    why_text: str
 
 class FailedJobView(TypedDict, closed=True):
     project: str
@@ -782,6 +786,7 @@ class InstanceView(TypedDict, closed=True):
     after: list[str]
     decides: bool
     memory_request_bytes: int | None
+    message_text: str
 
 class IssuerView(TypedDict, closed=True):
     name: str
@@ -1551,6 +1556,7 @@ class ProblemGroupView(TypedDict, closed=True):
     remedy: SuggestedCommand | None
     grouped_roots: list[JobGroup]
     grouped_blocks: list[JobGroup]
+    why_text: str
 
 class ProblemModelView(TypedDict, closed=True):
     id: str
@@ -1909,6 +1915,7 @@ class RootCauseView(TypedDict, closed=True):
     first_command: str
     names_ticks: bool
     exception: str
+    why_text: str
 
 class RunAnswer(TypedDict, closed=True):
     run: RunView
@@ -2228,6 +2235,7 @@ class TableTickView(TypedDict, closed=True):
     doubt: str
     exception: str
     blocked: bool
+    why_text: str
 
 class TableView(TypedDict, closed=True):
     name: str

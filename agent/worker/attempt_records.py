@@ -10,14 +10,14 @@ from typing import Any, Final
 import msgspec
 
 from agent.errors import AgentStopped
+from agent.runtable.rows.messages import AnyMessage, code_of
 from agent.runtable.rows.model import Reason, Usage
 from agent.store.errors import JournalError
 from agent.store.journal import Journal, JournalEntry
-from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote
+from agent.worker.attempt import MESSAGE_MAX, EndNote, Intent, LocalAttempt, StartNote
 from executors.base import Outcome, Started
 from prime._contract import IDLE
 
-MESSAGE_MAX: Final = 2000
 NOT_FOUND: Final = 127  # exit code of a shell that does not find a program
 
 
@@ -52,12 +52,12 @@ class AttemptRecords:
         await self.journaled(partial(self.journal.intend, attempt.name, payload, not_after_s, self.boot_id))
         return JournalEntry(attempt.name, payload, not_after_s, self.boot_id)
 
-    async def refuse(self, attempt: LocalAttempt, reason: Reason, message: str) -> EndNote:
+    async def refuse(self, attempt: LocalAttempt, reason: Reason, message: AnyMessage) -> EndNote:
         """Record that the attempt will never start. Returns its end."""
         if attempt.fenced and reason is Reason.CANCELLED:  # its agent leaves, and no operator has stopped it
             reason = Reason.FENCED
-        message = attempt.without_secrets(message)
-        await self.journaled(partial(self.journal.refuse, attempt.name, f"{reason}: {message}"))
+        masked = attempt.without_secrets(str(message))
+        await self.journaled(partial(self.journal.refuse, attempt.name, f"{reason}: {masked}"))
         return self.never_ran(attempt, reason, message)
 
     async def found_items(self, attempt: LocalAttempt, items: tuple[str, ...]) -> EndNote:
@@ -97,10 +97,11 @@ class AttemptRecords:
         reason, _, message = (entry.refused or "").partition(": ")
         return self.never_ran(attempt, reason, message)
 
-    def never_ran(self, attempt: LocalAttempt, reason: str, message: str) -> EndNote:
+    def never_ran(self, attempt: LocalAttempt, reason: str, message: AnyMessage) -> EndNote:
         """Return the end of an attempt that did not start."""
-        message = attempt.without_secrets(message)
-        return EndNote(reason, None, message[:MESSAGE_MAX], None, self.clock_ms(), {}, attempt.compiled)
+        masked = attempt.without_secrets(str(message))
+        note = EndNote(reason, None, "", None, self.clock_ms(), {}, attempt.compiled)
+        return note.with_message(code_of(message, masked) or masked)
 
     def not_started(self, attempt: LocalAttempt, reason: str, message: str) -> EndNote:
         """Return the end of an attempt that its executor could not start."""
@@ -130,6 +131,7 @@ class AttemptRecords:
             attempt.compiled,
             by_itself=outcome.stopped is False and reason == outcome.reason,
             usage=msgspec.convert(outcome.usage, Usage | None, from_attributes=True),
+            message_code=code_of(attempt.why_lost, message),
         )
 
 

@@ -24,6 +24,7 @@ from agent.leases.interface import FOREVER, LeaseGuard
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
+from agent.runtable.rows.messages import Message, code_of, joined, message_in, message_of
 from agent.runtable.rows.model import InstanceKind, Reason, Run, policy_of
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, ValueGone, is_full
@@ -31,7 +32,7 @@ from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
 from agent.util.clock import loop_time
 from agent.worker.attempt import EndNote, LocalAttempt, StartNote
-from agent.worker.attempt_records import MESSAGE_MAX, AttemptRecords
+from agent.worker.attempt_records import AttemptRecords
 from agent.worker.capabilities import new_capability
 from agent.worker.conditions import Conditions
 from agent.worker.data_hashes import DataHashes
@@ -166,7 +167,7 @@ class AttemptRunner:
         try:
             result = await self._prepare(attempt, work)
         except UNPREPARED as error:
-            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, str(error))
+            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, message_in(error))
         if result is None:
             return await self._records.refuse(attempt, Reason.CANCELLED, "it was stopped before it began")
         if not isinstance(result, tuple):
@@ -219,7 +220,7 @@ class AttemptRunner:
             reason = Reason.BLOCKED if isinstance(error, Blocked) else Reason.WORKSPACE_LOST
             return await self._records.refuse(attempt, reason, str(error))
         except UNPREPARED as error:
-            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, str(error))
+            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, message_in(error))
         if prepared is None:
             return await self._records.refuse(attempt, Reason.CANCELLED, "it was stopped while the disk was full")
         spec, compiled = prepared
@@ -494,8 +495,7 @@ class AttemptRunner:
         stopped = await self._lease.fenced(attempt.name)
         if stopped is None or note.reason == Reason.FENCED or not (stopped or attempt.interrupted):
             return note
-        message = "the watchdog stopped it, because the agent's lease had ended while the agent was dead or cut off"
-        return msgspec.structs.replace(note, reason=Reason.FENCED, message=message)
+        return msgspec.structs.replace(note, reason=Reason.FENCED).with_message(Message.LEASE_EXPIRED.coded())
 
     async def _with_workspace(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end of an attempt once its files are durable. It has failed if they are lost."""
@@ -527,7 +527,7 @@ class AttemptRunner:
         elif collected.large is not None:
             collected = await self._stored(collected.large, collected.note, run)
         elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
-            collected = CollectedOutputs.gone("its process has ended without returning one")
+            collected = CollectedOutputs.gone(Message.NO_RETURN.coded())
         reported = {ERROR_FACT: collected.error} if collected.error and note.reason == Reason.EXIT_CODE else {}
         dropped = collected.dropped or note.facts.get(OUTPUTS_FACT) == DROPPED  # a pod can lose them too
         try:
@@ -535,15 +535,15 @@ class AttemptRunner:
                 outputs = replace(collected, dropped=dropped)
                 await self._prepare_once(attempt, partial(self._states.check_end, run=run, outputs=outputs))
         except UNPREPARED as error:
-            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, message=str(error))
-            collected = CollectedOutputs(note=collected.note)
+            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR).with_message(message_in(error))
+            collected = CollectedOutputs(note=collected.note, note_code=collected.note_code)
         if collected.report is not None and collected.data is not None:
             collected = await self._with_report(collected.report, collected.data, collected.note, run)
-        message = "; ".join(text for text in (note.message, collected.note, *attempt.warnings) if text)
+        message = joined(message_of(note), code_of(collected.note_code, collected.note) or collected.note)
+        message = joined(message, "; ".join(filter(None, attempt.warnings)))
         fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else reported
-        return msgspec.structs.replace(
-            note, outputs=collected.data, message=message[:MESSAGE_MAX], facts=note.facts | fact | attempt.log_facts
-        )
+        facts = note.facts | fact | attempt.log_facts
+        return msgspec.structs.replace(note, outputs=collected.data, facts=facts).with_message(message)
 
     async def _with_question(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end with what the task asks a person. It has failed if that cannot be asked."""
@@ -553,8 +553,8 @@ class AttemptRunner:
         try:
             return await self._prepare_once(attempt, partial(self._questions.of_task, run=run, note=note))
         except UNPREPARED as error:
-            message = "; ".join(filter(None, (f"its question cannot be asked: {error}", note.message)))[:MESSAGE_MAX]
-            return msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, outputs=None, message=message)
+            message = joined(Message.CANNOT_ASK.coded(error=error), message_of(note))
+            return msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, outputs=None).with_message(message)
 
     async def _with_report(self, report: bytes, outputs: bytes, note: str, run: Run) -> CollectedOutputs:
         try:

@@ -17,6 +17,7 @@ from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.audit import because
+from agent.runtable.rows.messages import Message
 from agent.runtable.rows.model import Reason, Run
 from agent.runtable.rows.question_rows import Answer, Question
 from agent.runtable.runs import approvals
@@ -47,7 +48,7 @@ class Questions:
             question = await self._question(attempt, approvals.step_of(instance.plan))
             return replace(note, reason=Reason.APPROVAL, question=question)
         if (answer := instance.question.answer) is None:
-            return replace(note, reason=Reason.TIMEOUT, message="nobody has decided in time; a retry asks again")
+            return replace(note, reason=Reason.TIMEOUT).with_message(Message.APPROVAL_EXPIRED.coded())
         if answer.options != (APPROVE,):
             return replace(note, reason=Reason.REJECTED, message=because(f"rejected by {answer.by}", answer.reason))
         outputs = {"by": answer.by, "at": timestamp(answer.at_ms), "reason": answer.reason}

@@ -18,6 +18,7 @@ from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
+from agent.runtable.rows.messages import Message
 from agent.runtable.rows.model import SIDE_KINDS, InstancePlan, Run
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
 from agent.runtable.runs import state_hooks
@@ -122,13 +123,12 @@ class RunStates:
         ):
             return row
         writer = f"the run {row.run}" if row.run else "a user"
-        cure = f"`prime run retry {run.id} --all` starts from the present state"
-        raise ValueError(f"{writer} has changed the state since this run loaded version {loaded.version}; {cure}")
+        raise ValueError(Message.STATE_CHANGED.coded(writer=writer, version=loaded.version, run=run.id))
 
     async def _loaded(self, run: Run) -> _Versioned:
         load = state_hooks.load_of(run)
         if load is None or load.outputs is None:
-            raise ValueError(f"{STATE_LOAD} was marked, and has loaded nothing; use `prime run retry {run.id} --all`")
+            raise ValueError(Message.STATE_NOT_LOADED.coded(hook=STATE_LOAD, run=run.id))
         return await asyncio.to_thread(self._read, run.bundle, load.outputs)
 
     def _read_loaded(self, bundle: str, outputs: str) -> _Versioned:

@@ -7,6 +7,7 @@ PagerDuty developer.pagerduty.com: "Events API v2"; github.com/PagerDuty/api-sch
 
 from __future__ import annotations
 
+import html
 import json
 from datetime import date, datetime
 from typing import Any
@@ -24,7 +25,7 @@ from agent.leader.notify.pagerduty import PAGERDUTY_REFUSALS
 from agent.leader.notify.post import AGAIN, Message
 from agent.leader.notify.slack import SLACK_REFUSALS, SlackPost
 from agent.runtable.notify.notification_delivery import TEXT_MAX
-from agent.runtable.rows.notification_rows import Event, EventKind
+from agent.runtable.rows.notification_rows import Event, EventKind, NamedJobs
 from tests.runtable.announcing import announcement
 from tests.runtable.builders import mentions
 
@@ -252,3 +253,32 @@ def test_every_channel_names_the_day_of_the_data_before_the_tick() -> None:
     assert sent(hook)["data"] == {"label": "2026-01-01", "from": "2026-01-01", "to": "2026-01-01"}
     text = sent(message(event(EventKind.PROBLEM), wish("slack://#x"), SLACK, now_ms=0, cause=cause))["text"]
     assert ("2026-01-01" in text, "2026-01-02" in text) == (True, False)
+
+
+def slack_text(**facts: Any) -> str:
+    problem = event(EventKind.PROBLEM)
+    assert problem.problem is not None
+    problem = msgspec.structs.replace(problem, problem=msgspec.structs.replace(problem.problem, **facts))
+    return str(sent(message(problem, wish("slack://#a"), SLACK, now_ms=0, public_url="https://prime.example"))["text"])
+
+
+def test_slack_names_a_family_once() -> None:
+    keys = tuple(f"p/load.store{number}" for number in range(10))
+    text = slack_text(
+        jobs=keys,
+        job_count=10,
+        grouped_jobs=(NamedJobs("p/load", 10, "10 keys"),),
+        grouped_blocked=(NamedJobs("p/daily", 2, "bonn, kiel"), NamedJobs("p/total")),
+    )
+    assert text.startswith("p/load (10 keys) (")
+    assert "blocks: p/daily (bonn, kiel), p/total and 22 more" in text.splitlines()
+
+
+@pytest.mark.parametrize("jobs", [10, 20])
+def test_slack_shortens_other_lines_and_never_the_repair_command(jobs: int) -> None:
+    names = tuple(f"p/{LONGEST}{number}" for number in range(20))
+    command = f"prime repair {' '.join(names[:jobs])} --from 2026-03-01"
+    text = slack_text(jobs=names, job_count=20, blocked=names, command=command, advice=("read this first",))
+    assert {f"repair: {command}", "note: read this first"} <= set(text.splitlines())
+    assert text.endswith("|Open in the web UI>")
+    assert len(html.unescape(text)) <= max(4000, len(command) + 600)

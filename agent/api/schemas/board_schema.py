@@ -123,6 +123,7 @@ class TroubleView(View, frozen=True):
     - `until`: when the run gives up waiting.
     - `blocks`: names of jobs whose runs wait for this one.
     - `open_ticks`: 0 = it is in no problem of `GET /api/v1/problems`, like a failed manual run.
+    - `why_text`: `why` for display.
     """
 
     kind: JobState
@@ -140,6 +141,7 @@ class TroubleView(View, frozen=True):
     open_ticks: int
     data: DataDays | None = None
     exception: str = ""
+    why_text: str = ""
 
 
 class StepView(View, frozen=True):
@@ -180,7 +182,7 @@ class NextTickView(View, frozen=True):
 class FailedJobView(View, frozen=True):
     """The failures of a job in the last 24 hours. `run` is the newest.
 
-    - `output`, `exception`: as in `TroubleView`.
+    - `output`, `exception`, `why_text`: as in `TroubleView`.
     - `recovered`: it is well, and none of these ticks is missing or dismissed.
     - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
     """
@@ -197,6 +199,7 @@ class FailedJobView(View, frozen=True):
     dismissed: bool = False
     data: DataDays | None = None
     exception: str = ""
+    why_text: str = ""
 
 
 class FamilyStateView(View, frozen=True):
@@ -258,7 +261,7 @@ class GridRunView(View, frozen=True):
     """A run as a column of the grid.
 
     - `state`, `seconds`: as in `RecentRunView`.
-    - `why`: why it failed, "" if it did not.
+    - `why`: why it failed, "" if it did not. `why_text`: the same for display.
     - `cells`: the state of each instance in the order of `GridAnswer.instances`, null if the run does not have it.
       `approval` means that it is waiting for approval.
     - `attempts`: the number of attempts of each.
@@ -273,6 +276,7 @@ class GridRunView(View, frozen=True):
     cells: list[str | None]
     attempts: list[int]
     data: DataDays | None = None
+    why_text: str = ""
 
 
 class GridAnswer(View, frozen=True):

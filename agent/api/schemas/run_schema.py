@@ -235,6 +235,7 @@ class AttemptView(View, frozen=True):
     - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
     - `waited`: whether a failed attempt has only reported that something is not ready yet.
     - `lends_slot`: whether a running attempt only waits, and holds no slot. `lends_pool`: nor one of its pool.
+    - `message_text`: `message` for display. Unlike `message`, it may be reworded in a later release.
     """
 
     number: int
@@ -253,6 +254,7 @@ class AttemptView(View, frozen=True):
     lends_slot: bool
     lends_pool: bool = False
     usage: UsageView | None = None
+    message_text: str = ""
 
 
 class InstanceView(View, frozen=True):
@@ -268,6 +270,7 @@ class InstanceView(View, frozen=True):
     - `cleared_attempts`: the number of the last attempt before its last clear.
     - `after`: the instances that it waits for, without setup hooks and commands that the job depends on.
     - `decides`: false for a step with `decides: false` and its items. Their failure does not fail the run.
+    - `message_text`: as in `AttemptView`.
     """
 
     name: str
@@ -290,6 +293,7 @@ class InstanceView(View, frozen=True):
     after: list[str] = []
     decides: bool = True
     memory_request_bytes: int | None = None
+    message_text: str = ""
 
 
 class GateView(View, frozen=True):
@@ -550,7 +554,7 @@ class ExplainAnswer(View, frozen=True):
     - `progress`: what the run does now, like `state` in `RecentRunView`. Null if it has ended.
     - `outlook`: its root cause and expected end. Null if it has succeeded.
     - `trigger`: the event that has started it, with its key and the beginning of its body. Null for other runs.
-    - `error`: as in `RunWaitAnswer`.
+    - `error`: as in `RunWaitAnswer`. `error_text`: the same for display.
     """
 
     run: RunView
@@ -563,6 +567,7 @@ class ExplainAnswer(View, frozen=True):
     trigger: str | None = None
     grouped_gates: list[GateExplanationView] = []
     error: str | None = None
+    error_text: str | None = None
 
 
 class RunsQuery(ReadQuery, frozen=True):

@@ -462,7 +462,7 @@ def _doubt(doubt: api.DoubtfulTickView, names: _Names) -> Iterator[str]:
 
 def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
     subject = f"{names.one(event)} ({formatting.cell(event['event'])}, {when(event['received_at'])})"
-    yield headline(subject, "failed", event["why"])
+    yield headline(subject, "failed", formatting.cause(event))
     if error := formatting.error_line(event):
         yield f"  {formatting.cell(error)}"
     yield _line("look", f"prime run {'logs' if event['output'] else 'explain'} {event['run']}")
@@ -472,7 +472,7 @@ def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
 
 def _callback(callback: api.FailedCallbackView, names: _Names) -> Iterator[str]:
     subject = f"{callback['callback']} of {names.one(callback)} ({when(callback['failed_at'])})"
-    yield headline(subject, "failed", callback["why"])
+    yield headline(subject, "failed", formatting.cause(callback))
     if error := formatting.error_line(callback):
         yield f"  {formatting.cell(error)}"
     yield _line("look", callback["command"])
@@ -484,7 +484,7 @@ def _first_day(view: api.ProblemGroupView | api.JobTicksView) -> str:
 
 
 def _why(cause: api.ProblemGroupView | api.RootCauseView) -> str:
-    why = str(cause.get("exclusion") or cause["why"])
+    why = str(cause.get("exclusion") or formatting.cause(cause))
     failed = {"hook": cause.get("hook"), "step": cause.get("step")}
     return "".join(f"{kind} {name}: " for kind, name in failed.items() if name) + why
 

@@ -48,7 +48,6 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.usage import show_usage
 from agent.cli.terminal.values import show_values
 from agent.client.errors import Refused
-from agent.util.stored_messages import reworded
 from prime._contract import STATE_LOAD, STATE_SAVE
 
 if TYPE_CHECKING:
@@ -187,8 +186,9 @@ def _show_reruns(client: api.Client, run: api.RunView) -> None:
 
 
 def _show_error(client: api.Client, run_id: str) -> None:
-    if error := client.get(("runs", run_id, "explain")).get("error"):
-        formatting.sentence(f"cause: {formatting.cell(reworded(error))}")
+    explained = client.get(("runs", run_id, "explain"))
+    if error := explained.get("error_text") or explained.get("error"):  # older agents send no text
+        formatting.sentence(f"cause: {formatting.cell(error)}")
 
 
 def _show_children(run_id: str, children: list[api.ChildRunView]) -> None:

@@ -261,7 +261,7 @@ def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names, *, of_family:
             formatting.ASKING if tick.get("asking") else "stale" if tick["cell"] == "stale" else tick["state"],
             _rows(tick),
             tick["run"],
-            ": ".join(filter(None, (tick["why"], formatting.error_line(tick)))) or None,
+            ": ".join(filter(None, (formatting.cause(tick), formatting.error_line(tick)))) or None,
         )
         for tick in ticks
     ]

@@ -17,7 +17,6 @@ import click
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
-from agent.util.stored_messages import reworded
 from prime._contract import DELETED_FILES_FACT, KILLED_FACT
 
 if TYPE_CHECKING:
@@ -188,6 +187,17 @@ def error_line(failure: Mapping[str, Any]) -> str:
     if exception and exception in failure.get("why", ""):  # such as a timeout
         return ""
     return str(exception or failure["output"])
+
+
+def message_of(row: api.InstanceView | api.AttemptView) -> str:
+    """Return the message of an instance or attempt for display. Older agents send only the stored wording."""
+    return row.get("message_text") or row.get("message", "")
+
+
+def cause(failure: Mapping[str, Any]) -> str:
+    """Return why something failed: the display text on a terminal, and in a pipe the wording that scripts match."""
+    text = failure.get("why_text") if sys.stdout.isatty() else None  # older agents do not send it
+    return str(text or failure["why"])
 
 
 def file_text(text: str | None) -> str:
@@ -447,11 +457,11 @@ def _remarks(instance: api.InstanceView) -> list[str]:
     name = instance["name"]
     remarks = []
     if instance["message"]:
-        remarks.append(f"{name}: {cell(reworded(instance['message']))}")
+        remarks.append(f"{name}: {cell(message_of(instance))}")
     for attempt in instance["attempts"]:
         facts = attempt["facts"]
         if attempt["message"] not in ("", instance["message"]):
-            remarks.append(f"{name}, attempt {attempt['number']}: {cell(reworded(attempt['message']))}")
+            remarks.append(f"{name}, attempt {attempt['number']}: {cell(message_of(attempt))}")
         if "pod" in facts:
             node = f" on node {facts['node']}" if "node" in facts else ""
             remarks.append(f"{name}, attempt {attempt['number']}: pod {facts['pod']}{node}")

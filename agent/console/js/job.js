@@ -282,7 +282,7 @@ function trouble(row, grid, told) {
       row.schedule ? ". Manual runs and backfills still work." : ". Manual runs still work.",
     );
   if (row.failures && latest && !told) {
-    const why = grid.runs.find((run) => run.id === latest.id)?.why;
+    const why = grid.runs.find((run) => run.id === latest.id)?.why_text;
     const several = failed.length > 1;
     return el(
       "div",
@@ -558,7 +558,7 @@ function failures(grid) {
               "li",
               { key: run.id },
               el("a", { href: runPath(run.id) }, tickTime(run.scheduled_at, run.data)),
-              el("span", { class: "soft reason" }, withCommands(run.why || word(run.state))),
+              el("span", { class: "soft reason" }, withCommands(run.why_text || word(run.state))),
               el(
                 "span",
                 { class: "quiet nowrap" },

@@ -111,11 +111,11 @@ function share(one, total, unit, ticks) {
 
 /**
  * Why something failed, with its exception or else the last line that it wrote.
- * @param {{why: string, output: string, exception?: string, exclusion?: string}} one
+ * @param {{why: string, why_text?: string, output: string, exception?: string, exclusion?: string}} one
  */
-export function withOutput({ why, output, exception, exclusion }) {
+export function withOutput({ why, why_text, output, exception, exclusion }) {
   const error = exception || output;
-  return [withCommands(exclusion || why), error && !why.includes(error) && `: ${error}`];
+  return [withCommands(exclusion || why_text || why), error && !why.includes(error) && `: ${error}`];
 }
 /** @param {Ticks} ticks */
 const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);

@@ -239,10 +239,10 @@ function described(runs) {
     .map(([state, count]) => `${count} ${word(state).toLowerCase()}`)
     .join(", ")}`;
 }
-/** @param {Omit<RecentRun, "id"> & {why?: string}} run */
+/** @param {Omit<RecentRun, "id"> & {why_text?: string}} run */
 export function hintOf(run) {
   const length = run.seconds === null ? "" : ` · ${span(run.seconds)}`;
-  return `${tickText(run)}\n${word(run.state)}${length}${run.why ? `\n${run.why}` : ""}`;
+  return `${tickText(run)}\n${word(run.state)}${length}${run.why_text ? `\n${run.why_text}` : ""}`;
 }
 
 /** How far something is, as a bar. @param {number} done @param {number} most @param {string} [state] */

@@ -215,7 +215,7 @@ function attemptMarks(one, x, chosen, choose) {
           "data-hint":
             `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attemptState(attempt))}` +
             `${attempt.lends_slot ? ", waiting (slot released)" : ""} · ` +
-            `${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
+            `${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message_text}` : ""}`,
           on: {
             click: (event) => {
               event.stopPropagation();

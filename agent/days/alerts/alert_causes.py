@@ -132,8 +132,13 @@ class AlertCauses:
         ticks = root.ticks
         day = ticks.data.label if ticks.data else timestamp(milliseconds(ticks.last))
         tick = f"{ticks.project}/{ticks.job} {day}"
-        upstream = f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})"
-        return Cause(error=root.output, exception=root.exception, upstream=upstream)
+        what = f"{tick}: {ticks.kind.replace('_', ' ')}"
+        return Cause(
+            error=root.output,
+            exception=root.exception,
+            upstream=f"{what} ({root.why})",
+            upstream_text=f"{what} ({root.why_text})",
+        )
 
 
 def _who_decides(run: Run, event: Event) -> str:

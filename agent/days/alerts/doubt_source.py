@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import announcement_key
-from agent.days.alerts.source import NAMED_MAX, Draft, Finding, Source
+from agent.days.alerts.source import NAMED_MAX, Draft, Finding, Source, named_jobs
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.family_groups import family_group
 from agent.days.problems.report.doubt_entries import doubt_entry
@@ -15,6 +15,7 @@ from agent.days.tables.doubts import Doubts
 from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts, Told
 from agent.runtable.rows.tick_rows import Doubt
 from agent.service.data_days import DataDayFinder
+from agent.service.job_groups import job_groups
 from agent.util.time_sets import Periods, union
 
 
@@ -69,6 +70,7 @@ class DoubtSource(Source[_Doubtful]):
             ticks=len(jobs),
             jobs=tuple(jobs[:NAMED_MAX]),
             job_count=len(jobs),
+            grouped_jobs=named_jobs(job_groups(self._finder.table, jobs)),
             blocked=(),
             blocked_count=0,
             command=view.command,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.days.alerts.source import NAMED_MAX, TEXT_MAX
+from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, named_jobs
 from agent.days.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.days.problems.scopes import JOBS_MAX
 from agent.days.problems.survey.groups import Group
@@ -37,7 +37,8 @@ def problem_facts(view: ProblemGroupView, key: str) -> ProblemFacts:
     return ProblemFacts(
         key=key,
         kind=view.kind,
-        why=(f"step {view.step}: {view.why}" if view.step else view.exclusion or view.why)[:TEXT_MAX],
+        why=_why(view, view.why),
+        why_text=_why(view, view.why_text),
         error=view.output,
         exception=view.exception,
         since_ms=milliseconds(view.since),
@@ -46,9 +47,15 @@ def problem_facts(view: ProblemGroupView, key: str) -> ProblemFacts:
         job_count=view.root_jobs,
         blocked=_names(view.blocks),
         blocked_count=view.blocked_jobs,
+        grouped_jobs=named_jobs(view.grouped_roots),
+        grouped_blocked=named_jobs(view.grouped_blocks),
         command=str(lasting_command(view) or ""),
         advice=(*_affected(view), *view.advice),
     )
+
+
+def _why(view: ProblemGroupView, cause: str) -> str:
+    return (f"step {view.step}: {cause}" if view.step else view.exclusion or cause)[:TEXT_MAX]
 
 
 def _affected(view: ProblemGroupView) -> Iterator[str]:

@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, NamedTuple, TypeVar
 
-from agent.runtable.rows.notification_rows import Announcement, ProblemFacts, Told
+from agent.runtable.rows.notification_rows import Announcement, NamedJobs, ProblemFacts, Told
+from agent.service.job_groups import JobGroup
 from agent.util.suggested_commands import SuggestedCommand
 from agent.util.time_sets import Periods
 
@@ -95,6 +96,11 @@ class Source(ABC, Generic[F]):
     def repaired_ms(self, _job: str, _days: Periods, /) -> int:
         """Return when an operator's last successful repair of any of these days began, or 0."""
         return 0
+
+
+def named_jobs(groups: Iterable[JobGroup]) -> tuple[NamedJobs, ...]:
+    """Return grouped jobs as a message stores them."""
+    return tuple(NamedJobs(f"{group.project}/{group.job}", group.count, group.keys) for group in groups)
 
 
 def needs_of(command: SuggestedCommand | None) -> set[str]:

@@ -12,7 +12,7 @@ from agent.days.alerts.announcements import announcement_key
 from agent.days.alerts.missing_inputs import lacks_input
 from agent.days.alerts.open_alerts import told_of
 from agent.days.alerts.pending_work import PendingWork
-from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Source
+from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Source, named_jobs
 from agent.days.alerts.stale_causes import Cause, cause_name
 from agent.days.alerts.stale_messages import Message
 from agent.days.findings import Sources
@@ -23,6 +23,7 @@ from agent.days.problems.tick_ranges import Ticks
 from agent.runtable.rows.notification_rows import Announcement, ProblemFacts, Told
 from agent.runtable.ticks import job_names
 from agent.service.data_days import JobWindows
+from agent.service.job_groups import job_groups
 from agent.util.pacing import in_slices, paced
 from agent.util.time_sets import Periods, union
 
@@ -70,6 +71,7 @@ class StaleSource(Source[Cause]):
             key=announcement_key(endpoint, first.cause, first.root, 0),
             kind=first.kind,
             why=message.why[:TEXT_MAX],
+            why_text=message.why_text[:TEXT_MAX],
             error=message.error,
             exception=message.exception,
             since_ms=min(cause.oldest_ms for cause in findings) or now_ms,
@@ -78,6 +80,8 @@ class StaleSource(Source[Cause]):
             job_count=len(roots),
             blocked=tuple(affected[:NAMED_MAX]),
             blocked_count=len(affected),
+            grouped_jobs=named_jobs(job_groups(self._finder.table, roots)),
+            grouped_blocked=named_jobs(job_groups(self._finder.table, affected)),
             command=message.command,
             advice=tuple(message.advice),
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agent.days.problems.survey.run_causes import cause
+from agent.days.problems.survey.run_causes import why_failed_at
 from agent.errors import Refusal
 from agent.runtable.indexes.listing import key_of
 from agent.runtable.rows.model import RUN_FAILED, InstanceKind, Run
@@ -16,6 +16,7 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import LIST_MAX, Queries
 from agent.store.history.history import RunFilter, encode_cursor
+from agent.util.phrases import Sentence
 
 PAGES_MAX: Final = 10  # of runs that are read to find some that no replay has created
 
@@ -26,7 +27,7 @@ class Column:
 
     run: Run
     state: str
-    why: str
+    why: Sentence | None
     cells: dict[str, str]
     attempts: dict[str, int]
 
@@ -108,7 +109,7 @@ class JobGrids:
         return Column(
             run,
             state,
-            ": ".join(filter(None, cause(run))) if failed else "",
+            why_failed_at(run) if failed else None,
             {
                 one.plan.name: (Progress.APPROVAL if one.plan.name in asking else one.state).value
                 for one in run.instances

@@ -18,7 +18,7 @@ from agent.days.board.troubles import Trouble
 from agent.days.problems.freshness import is_too_old
 from agent.days.problems.problems import Basis, Kept, Problems
 from agent.days.problems.survey.endings import Ending, RunEnd
-from agent.days.problems.survey.run_causes import cause
+from agent.days.problems.survey.run_causes import why_failed
 from agent.jobspec.timing.schedules import schedule_of
 from agent.lineage.job_keys import record_of
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -31,6 +31,7 @@ from agent.service.queries import Queries, listing_scopes, unfinished_runs
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
+from agent.util.phrases import Sentence
 from agent.util.recent import Recent
 from agent.util.timestamps import moment
 
@@ -68,7 +69,7 @@ class FailedJob:
 
     run: Run
     count: int
-    why: str
+    why: Sentence
     recovered: bool
     dismissed: bool
     output: str
@@ -274,7 +275,7 @@ class Overviews:
             ending = endings.get(RunEnd.of(failed[0])) or Ending()
             is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
             dismissed = is_well and any(map(self._is_dismissed, failed))
-            why = cause(failed[0])[1]
+            why = why_failed(failed[0])
             recovered = is_well and not dismissed
             found.append(FailedJob(failed[0], len(failed), why, recovered, dismissed, ending.output, ending.exception))
         return found

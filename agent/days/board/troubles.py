@@ -45,6 +45,7 @@ class Trouble:
         until_ms: when it gives up waiting.
         blocks: the jobs that wait for it.
         output, exception: the last line of the failed attempt, and the exception that ended it.
+        why_text: `why` for people; "" = the same.
     """
 
     row: JobRow
@@ -57,6 +58,7 @@ class Trouble:
     blocks: tuple[str, ...] = ()
     output: str = ""
     exception: str = ""
+    why_text: str = ""
 
 
 async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Trouble | None:
@@ -74,27 +76,28 @@ async def of_open_ticks(row: JobRow, survey: Survey, days: DataDayFinder) -> Tro
     node = graph.nodes[number]
     cause = cause_of(graph, root, windows.day)
     tick = graph.finder.tick(node.ticks) if node.ticks.state in UNFINISHED else None
-    why = cause.why
+    prefix = ""
     if root != number:
         above = graph.nodes[root].ticks
         waits = "waiting for" if tick is not None else "could not start because of"
         day = day_words(windows.known.get(above.path), above.last_ms)
-        why = f"{waits} {above.job_name} ({day}): {why}"
+        prefix = f"{waits} {above.job_name} ({day}): "
     due_ms = tick.due_ms if tick is not None else None
     if due_ms is not None and due_ms <= graph.finder.now_ms:
-        why = f"was due at {timestamp(due_ms)}; {why}"
+        prefix = f"was due at {timestamp(due_ms)}; {prefix}"
     assert node.why_open is not None
     return Trouble(
         row,
         STATES[node.why_open],
         node.run_id,
         cause.instance if root == number else "",
-        why,
+        prefix + cause.why,
         graph.nodes[numbers[0]].ticks.first_ms,
         _gives_up_ms(tick.run) if tick is not None and tick.run is not None else None,
         _held_up(graph, numbers),
         cause.output,
         cause.exception,
+        why_text=prefix + cause.why_text,
     )
 
 
@@ -136,14 +139,25 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
     since_ms = row.failed[0].scheduled_at_ms
     ending = endings.get(last, reach)
     if ending is None:
-        return Trouble(row, row.state, last.run_id, "", Cause.UNREAD.text, since_ms, None, blocks)
+        unread = Cause.UNREAD
+        return Trouble(row, row.state, last.run_id, "", unread.released, since_ms, None, blocks, why_text=unread.text)
     if not ending.has_cause:
         why = f"the record of run {last.run_id} has expired, or this agent does not have it yet"
         return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
     windows = await days.of_jobs(ending.awaited_jobs)
-    why = ending.why_with(windows.day)
+    cause = ending.why_with(windows.day)
     return Trouble(
-        row, row.state, last.run_id, ending.instance, why, since_ms, None, blocks, ending.output, ending.exception
+        row,
+        row.state,
+        last.run_id,
+        ending.instance,
+        cause.released,
+        since_ms,
+        None,
+        blocks,
+        ending.output,
+        ending.exception,
+        cause.text,
     )
 
 

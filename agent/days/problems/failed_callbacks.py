@@ -123,7 +123,8 @@ class FailedCallbacks:
                     callback=callback,
                     failed_at=moment(hook.since_ms),
                     instance=CALLBACKS,
-                    why=how_it_failed(hook).text,
+                    why=how_it_failed(hook).released,
+                    why_text=how_it_failed(hook).text,
                     output="",
                     command=f"prime run logs {run.id} --instance {CALLBACKS}",
                 )

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from agent.days.problems.problem_views import FailedEventView
 from agent.days.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Basis, Kept
 from agent.days.problems.scopes import Scope
+from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
 from agent.errors import Refusal
 from agent.runtable.rows.audit import (
@@ -185,6 +186,7 @@ class FailedEvents:
             event=event.name,
             instance=ending.instance,
             why=ending.why or "the cause is still being determined",
+            why_text=ending.why_text or Cause.UNREAD.text,
             output=ending.output,
             exception=ending.exception,
             command=f"prime run retry {event.run_id}",

@@ -97,6 +97,7 @@ class Outlooks:
         return RootCauseView(
             ticks=node_view(graph, [number], end, windows),
             why=cause.why,
+            why_text=cause.why_text,
             output=cause.output,
             exception=cause.exception,
             problem=problem,

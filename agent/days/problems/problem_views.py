@@ -106,6 +106,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `dismiss_command`: dismisses such roots, else "".
     - `grouped_roots`, `grouped_blocks`: the first jobs, with one entry per family. Empty unless that merges jobs.
     - `remedy`: `command` in structured form.
+    - `why_text`: `why` for display. Unlike `why`, it may be reworded in a later release.
     """
 
     id: str
@@ -148,6 +149,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     remedy: SuggestedCommand | None = None
     grouped_roots: list[JobGroup] = []
     grouped_blocks: list[JobGroup] = []
+    why_text: str = ""
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -203,7 +205,7 @@ class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
 
     - `callback`: `on_success_callback` or `on_failure_callback`.
     - `output`: the last line of the log of the hook `instance`. `command` shows all of it.
-    - `exception`: as in `ProblemGroupView`.
+    - `exception`, `why_text`: as in `ProblemGroupView`.
     """
 
     project: str
@@ -217,13 +219,14 @@ class FailedCallbackView(msgspec.Struct, frozen=True, kw_only=True):
     output: str
     command: str
     exception: str = ""
+    why_text: str = ""
 
 
 class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     """The failed run of an event, which was neither retried nor dismissed.
 
     - `event`: names the event, by its key.
-    - `instance`, `why`, `output`, `exception`: as in `ProblemGroupView`.
+    - `instance`, `why`, `why_text`, `output`, `exception`: as in `ProblemGroupView`.
     - `command`: what to type to retry it.
     """
 
@@ -238,6 +241,7 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     output: str
     command: str
     exception: str = ""
+    why_text: str = ""
 
 
 class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
@@ -432,7 +436,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     - `problem`: the id of its group, if it has one.
     - `hook`, `step`: the hook or the step that has failed, "" if none has.
     - `advice`: what to know before typing `command`.
-    - `output`, `exception`, `first_command`, `names_ticks`: as in `ProblemGroupView`.
+    - `output`, `exception`, `first_command`, `names_ticks`, `why_text`: as in `ProblemGroupView`.
     """
 
     ticks: JobTicksView
@@ -446,6 +450,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     first_command: str = ""
     names_ticks: bool = False
     exception: str = ""
+    why_text: str = ""
 
 
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):

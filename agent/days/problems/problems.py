@@ -275,7 +275,8 @@ class Problems:
     ) -> dict[JobKey, list[Ticks]]:
         """Return the ticks of some groups by job: open roots with the open ticks that they hold up, or stale ticks.
 
-        `match` also selects the roots whose own cause has this text, in any case. Raises Refusal as `complete`.
+        `match` also selects the roots whose own cause has this text, in any case and either wording.
+        Raises Refusal as `complete`.
         """
         survey = await self.complete(() if match else ids, reach)  # a match always needs the causes
         _check_ids(survey, ids)
@@ -309,7 +310,8 @@ def _selected_roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Se
     for number, group in survey.group_of.items():
         cause = general_cause(survey.graph, number)
         lines = (cause.output, cause.exception, cause.group_line)
-        has_text = text and any(text in f"{cause.why}: {line}".casefold() for line in lines)
+        wordings = (cause.why, cause.why_text)
+        has_text = text and any(text in f"{why}: {line}".casefold() for why in wordings for line in lines)
         if has_text or group.is_selected(number, ids):
             roots.append(number)
         yield

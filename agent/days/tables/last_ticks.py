@@ -10,7 +10,7 @@ from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.problems import PATIENCE_S
 from agent.days.problems.report.doubt_entries import doubt_in_words
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
-from agent.days.problems.survey.run_causes import cause
+from agent.days.problems.survey.run_causes import why_failed
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks
 from agent.days.tables.data_ends import end_of
 from agent.days.tables.index import Entry
@@ -101,6 +101,7 @@ async def last_ticks(look: Look, endings: Endings, path: str, entry: Entry) -> l
             seconds=_seconds(run),
             rows=rows.get((path, tick_ms)),
             why=ending.why or usual_words,
+            why_text=ending.why_text or ending.why or usual_words,
             output=ending.output,
             exception=ending.exception,
             asking=tick_ms in asking,
@@ -118,8 +119,7 @@ def _failure(endings: Endings, run: Run | None, reach: Reach) -> Ending:
     from_log = endings.get(RunEnd.of(run), reach)
     if from_log:
         return from_log
-    _instance, why = cause(run)
-    return Ending(why)
+    return Ending().worded(why_failed(run))
 
 
 def _troubles(look: Look, path: str, entry: Entry) -> _Troubles:

@@ -69,6 +69,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     - `run`, `seconds`, `rows`: of the run that stands for it, null if there is none.
     - `why`: the cause if it has no success. `output`: the last line of its failed attempt.
     - `exception`: the Python exception that ended that attempt, "" if none did.
+    - `why_text`: `why` for display.
     - `asking`: its run is waiting for approval.
     - `doubt`: why the tick is doubtful, "" if it is not. It can name another table of the job.
     - `blocked`: the tick is missing only because an upstream job or dbt model lacks data.
@@ -90,6 +91,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     doubt: str = ""
     exception: str = ""
     blocked: bool = False
+    why_text: str = ""
 
 
 class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):

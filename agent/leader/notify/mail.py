@@ -21,7 +21,7 @@ from yarl import URL
 
 from agent import outbound_http
 from agent.jobspec.render.notifications import MAIL_ADDRESS
-from agent.leader.notify.notice import Notice, details_of, explanation, summary
+from agent.leader.notify.notice import Notice, details_of, explanation, for_people, summary
 from agent.leader.notify.post import DeliveryResult
 from agent.outbound_http import ReservedAddress, Resolver
 from agent.runtable.rows.notification_rows import EventKind
@@ -58,13 +58,15 @@ class Mail:
 def payload(notice: Notice) -> Mail:
     """Return the mail about an event."""
     event = notice.event
-    first = printable(summary(notice))
-    lines = [first, "", *map(printable, (*explanation(notice), *details_of(notice)))]
+    shown = for_people(notice)
+    lines = [printable(line) for line in (summary(shown), "", *explanation(shown), *details_of(shown))]
     if notice.link:
         lines += ["", notice.link]
     if event.run_id and event.kind not in {EventKind.REPLAY, EventKind.APPROVAL}:
         lines += ["", f"prime run explain {event.run_id}"]
-    subject = first if len(first) <= SUBJECT_CHARACTERS else f"{first[:SUBJECT_CHARACTERS]}..."
+    subject = printable(summary(notice))
+    if len(subject) > SUBJECT_CHARACTERS:
+        subject = f"{subject[:SUBJECT_CHARACTERS]}..."
     return Mail(notice.address.url, notice.rule.name, event.id, event.at_ms, subject, "\n".join(lines))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 from urllib.parse import quote
 
@@ -12,7 +12,8 @@ import msgspec
 
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
-from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, ProblemFacts
+from agent.runtable.rows.messages import display_text
+from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, NamedJobs, ProblemFacts
 from agent.runtable.views.tick_names import replay_command
 from agent.util.text import NAMES_MAX
 from agent.util.timestamps import timestamp
@@ -35,7 +36,7 @@ class Cause:
     Attributes:
         error: the masked last line of the failed attempt, which may be that of an upstream job.
         exception: the Python exception that ended that attempt; "" = none did.
-        upstream: what holds up the run; "" = nothing.
+        upstream: what holds up the run; "" = nothing. upstream_text: its display text, if it has one.
         data: the days of the data of its ticks; None = the job has no window.
         tables: the first of the `table_count` dbt models that a failed run affects, the failed ones first.
         approval: a sentence about the question that the run waits for, such as who may decide; "" = none.
@@ -50,6 +51,7 @@ class Cause:
     approval: str = ""
     command: str = ""
     exception: str = ""
+    upstream_text: str = ""
 
     @property
     def error_line(self) -> str:
@@ -62,13 +64,34 @@ NO_CAUSE: Final = Cause()
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """An event on its way to one endpoint. link: its page in the console, "" = there is none."""
+    """An event on its way to one endpoint. link: its page in the console, "" = there is none.
+
+    is_for_people: it comes from `for_people`, and names each family once.
+    """
 
     event: Event
     rule: NotificationTarget
     address: NotificationAddress = field(repr=False)
     link: str
     cause: Cause
+    is_for_people: bool = False
+
+
+def for_people(notice: Notice) -> Notice:
+    """Return a notice with the wording of the terminal and the web UI, for Slack and the body of an email.
+
+    Everything else keeps the released wording, because programs and mail filters match it.
+    """
+    event = notice.event
+    facts = event.problem
+    if facts is not None:
+        facts = msgspec.structs.replace(facts, why=facts.why_text or facts.why)
+    return replace(
+        notice,
+        event=msgspec.structs.replace(event, message=display_text(event), problem=facts),
+        cause=replace(notice.cause, upstream=notice.cause.upstream_text or notice.cause.upstream),
+        is_for_people=True,
+    )
 
 
 def link_of(event: Event, public_url: str) -> str:
@@ -157,7 +180,9 @@ def summary(notice: Notice) -> str:
     event = notice.event
     cause = notice.cause
     if event.problem is not None:
-        return _problem_summary(event.problem, cause.data, gone=event.state == PROBLEM_GONE)
+        facts = event.problem
+        jobs = _names(notice, facts.jobs[:NAMES_MAX], facts.grouped_jobs[:NAMES_MAX], facts.job_count)
+        return _problem_summary(facts, jobs, cause.data, gone=event.state == PROBLEM_GONE)
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
     what += f" for {cause.data.label}" if cause.data is not None and event.kind is not EventKind.REPLAY else ""
     if event.kind is EventKind.APPROVAL:
@@ -174,12 +199,11 @@ def summary(notice: Notice) -> str:
     return f"{what} {text}" + (f"; it waits for {cause.upstream}" if cause.upstream else "")
 
 
-def _problem_summary(facts: ProblemFacts, data: DataDays | None, *, gone: bool) -> str:
+def _problem_summary(facts: ProblemFacts, jobs: str, data: DataDays | None, *, gone: bool) -> str:
     """Return a problem or a doubt in one sentence. `data` is that of its oldest tick.
 
     A problem also ends by a dismissal, so the sentence for its end does not claim that the data was loaded.
     """
-    jobs = _some(facts.jobs[:NAMES_MAX], facts.job_count)
     if facts.event is EventKind.STALE:
         return f"Resolved: {jobs} (was: {facts.why})" if gone else f"{jobs}: {facts.why}"
     if not facts.ticks:
@@ -196,8 +220,16 @@ def _problem_summary(facts: ProblemFacts, data: DataDays | None, *, gone: bool) 
     return f"{subject} {facts.kind.replace('_', ' ')}: {facts.why}"
 
 
-def _some(names: Sequence[str], count: int) -> str:
-    return ", ".join(names) + (f" and {count - len(names)} more" if count > len(names) else "")
+def _names(notice: Notice, paths: Sequence[str], groups: Sequence[NamedJobs], count: int) -> str:
+    """Return the first of `count` jobs. People see a family once, as in `shop/load (10 keys)`."""
+    if not (notice.is_for_people and groups):
+        return _with_rest(paths, count - len(paths))
+    names = [f"{group.path} ({group.keys})" if group.keys else group.path for group in groups]
+    return _with_rest(names, count - sum(group.count for group in groups))
+
+
+def _with_rest(names: Sequence[str], rest: int) -> str:
+    return ", ".join(names) + (f" and {rest} more" if rest > 0 else "")
 
 
 def explanation(notice: Notice) -> list[str]:
@@ -211,13 +243,19 @@ def explanation(notice: Notice) -> list[str]:
         return _question(notice)
     lines = [f"error: {cause.error_line}"] if cause.error_line else []
     lines += [cause.approval] if cause.approval else []
-    lines += [f"tables: {_some(cause.tables, cause.table_count)}"] if cause.tables else []
+    lines += [f"tables: {_with_rest(cause.tables, cause.table_count - len(cause.tables))}"] if cause.tables else []
     if facts is not None:
         effect = "affects" if event.kind is EventKind.STALE else "blocks"
-        lines += [f"{effect}: {_some(facts.blocked, facts.blocked_count)}"] if facts.blocked else []
-        lines += [f"repair: {facts.command}"] if facts.command else []
+        blocked = _names(notice, facts.blocked, facts.grouped_blocked, facts.blocked_count)
+        lines += [f"{effect}: {blocked}"] if blocked else []
+        lines += [repair_line(facts)] if facts.command else []
         lines += [f"note: {advice}" for advice in facts.advice]
     return lines
+
+
+def repair_line(facts: ProblemFacts) -> str:
+    """Return the line of `explanation` that contains the command."""
+    return f"repair: {facts.command}"
 
 
 def _question(notice: Notice) -> list[str]:

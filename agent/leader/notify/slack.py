@@ -18,13 +18,14 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from agent.leader.notify.notice import Notice, details_of, explanation, summary
+from agent.leader.notify.notice import Notice, details_of, explanation, for_people, repair_line, summary
 from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
 from agent.runtable.rows.notification_rows import EventKind
 from agent.util.recent import Recent
 from agent.util.text import printable
 
 SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
+LINE_CHARACTERS_MIN: Final = 200  # of a line that is cut to make room for a command
 SLACK_PAUSE_MS: Final = 1_000  # a channel accepts one message a second, with short bursts
 SLACK_REFUSALS: Final = {
     400: "Slack rejected the message",
@@ -103,10 +104,28 @@ def _text(notice: Notice, *more: str) -> str:
     """Return the text of a message for Slack. `&`, `<` and `>` are markup there, so they are escaped."""
     link = notice.link if _is_plain(notice) else f"<{notice.link}|Open in the web UI>"
     last_line = f"\n{link}" if notice.link else ""
-    lines = (summary(notice), *explanation(notice), ", ".join((*details_of(notice), *more)))
-    text = "\n".join(lines)[: SLACK_CHARACTERS - len(last_line)]
+    shown = for_people(notice)
+    lines = [summary(shown), *explanation(shown), ", ".join((*details_of(shown), *more))]
+    room = SLACK_CHARACTERS - len(last_line)
+    facts = notice.event.problem
+    text = "\n".join(lines)[:room] if facts is None else "\n".join(_shortened(lines, room, repair_line(facts)))
     text = "\n".join(map(printable, text.split("\n")))
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;") + last_line
+
+
+def _shortened(lines: Sequence[str], room: int, command: str) -> list[str]:
+    """Cut the longest lines until all fit in `room` characters, but never the line `command`.
+
+    A cut command could repair the wrong days. A very long one therefore exceeds `room`, which is only Slack's advice.
+    """
+    lengths = sorted(len(line) for line in lines if line != command)
+    left = room - sum(len(line) for line in lines if line == command) - (len(lines) - 1)
+    while lengths and lengths[0] * len(lengths) <= left:  # the shortest line needs no more than its share
+        left -= lengths.pop(0)
+    if not lengths:
+        return list(lines)
+    longest = max(left // len(lengths), LINE_CHARACTERS_MIN)
+    return [line if line == command or len(line) <= longest else f"{line[: longest - 1]}…" for line in lines]
 
 
 class _Status(msgspec.Struct):

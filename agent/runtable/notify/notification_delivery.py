@@ -130,7 +130,7 @@ def delivered(table: Table, cmd: c.Delivered) -> str:
     if event.endpoint in table.outbox:
         held_ms = table.rows.time_ms + min(cmd.wait_ms, WAIT_MAX_MS)
         table.put_endpoint(event.endpoint, Endpoint(held_ms=held_ms) if cmd.wait_ms else None)
-    brief = replace(event, bundle="", place="", message="", error="", item="", problem=None)
+    brief = replace(event, bundle="", place="", message="", message_code=None, error="", item="", problem=None)
     _keep(table, table.rows.delivered, brief, DELIVERED_MAX)
     return "ok"
 

@@ -34,6 +34,7 @@ from agent.runtable.rows.gate_rows import Gate as Gate
 from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.grant_rows import Token
 from agent.runtable.rows.kept_rows import KeptFolder
+from agent.runtable.rows.messages import MessageCode
 from agent.runtable.rows.notification_rows import Announcement, Endpoint, Event, NotificationRule, Unsent
 from agent.runtable.rows.partition_rows import Family, PartitionSet
 from agent.runtable.rows.question_rows import Question
@@ -332,6 +333,7 @@ class Attempt(Row):
         earlier: the agents that had it before the current one, oldest first; at most the last EARLIER_MAX.
         waited: it has found that something is not ready yet. Only the newest WAITED_KEPT of these are kept.
         lends_pool: while it lacks its slot, it holds no slots of its pool either.
+        message_code: identifies `message`, if that has a display text (`messages.py`).
     """
 
     number: int
@@ -358,6 +360,7 @@ class Attempt(Row):
     slot: Slot = Slot.TAKEN
     lends_pool: bool = False
     usage: Usage | None = None
+    message_code: MessageCode | None = None
 
     @property
     def open(self) -> bool:
@@ -410,6 +413,7 @@ class Instance(Row):
         read_ms: the time of `read_index`; 0 = that was before feature level 22.
         kept: it has its result from an earlier run, until it is cleared. If it has not ended, it continues that work.
         question: the last one that it has asked since its last clear, with the answer.
+        message_code: as in `Attempt`.
     """
 
     plan: InstancePlan
@@ -430,6 +434,7 @@ class Instance(Row):
     kept: Kept | None = None
     question: Question | None = None
     read_ms: Count = 0
+    message_code: MessageCode | None = None
 
     @property
     def final(self) -> bool:

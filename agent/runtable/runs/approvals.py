@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.runtable.rows.messages import AnyMessage, Message
 from agent.runtable.rows.model import (
     GENERATED,
     Instance,
@@ -94,25 +95,21 @@ def unfinished_before(run: Run, instance: Instance) -> list[str]:
 
 def end_without(
     table: Table, run: Run, instance: Instance, by_name: Mapping[str, Instance]
-) -> tuple[InstanceState, Reason | None, str] | None:
+) -> tuple[InstanceState, Reason | None, AnyMessage] | None:
     """Return the end of an approval whose step has its result already, or of a step without a valid approval."""
     plan = instance.plan
     step = by_name.get(step_of(plan)) if plan.kind is InstanceKind.APPROVAL else None
     if step is not None and step.final:
-        return InstanceState.SKIPPED, None, "its step does not run again"
+        return InstanceState.SKIPPED, None, Message.APPROVAL_NOT_NEEDED.coded()
     approval = by_name.get(APPROVAL_OF + plan.name)
     if approval is None or approval.plan.kind is not InstanceKind.APPROVAL:
         return None
     if approval.skipped_by_condition:
         return InstanceState.SKIPPED, Reason.CONDITION, approval.message
     if is_missing(approval):
-        return InstanceState.UPSTREAM_FAILED, None, "nobody has approved it; a retry asks again"
+        return InstanceState.UPSTREAM_FAILED, None, Message.NOT_APPROVED.coded()
     if job := new_input(table, run, approval):
-        return (
-            InstanceState.UPSTREAM_FAILED,
-            None,
-            f"the data of {job} has changed since the question; a repair asks again",
-        )
+        return InstanceState.UPSTREAM_FAILED, None, Message.APPROVAL_OUTDATED.coded(job=job)
     return None
 
 

@@ -16,6 +16,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
+from agent.runtable.rows.messages import AnyMessage, Message
 from agent.runtable.rows.model import (
     INSTANCE_UNSUCCESSFUL,
     Instance,
@@ -97,7 +98,7 @@ def room(task: Instance, active: int) -> int:
 
 def result(
     task: Instance, items: Sequence[Instance], states: Sequence[InstanceState]
-) -> tuple[InstanceState, Reason | None, str]:
+) -> tuple[InstanceState, Reason | None, AnyMessage]:
     """Return the state of a task whose items have ended, with reason and message.
 
     states: of the items, as later instances see them.
@@ -105,7 +106,7 @@ def result(
     if task.mark is not None:
         return task.mark, Reason.MARKED, ""
     if not items:
-        return InstanceState.SKIPPED, None, "its list has no values"
+        return InstanceState.SKIPPED, None, Message.NO_ITEMS.coded()
     failed = [item for item, state in zip(items, states, strict=True) if state in INSTANCE_UNSUCCESSFUL]
     if failed:
         ends = {item.state for item in failed}

@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import takewhile
 from typing import Final
 
+from agent.runtable.rows.messages import AnyMessage, Message, about, message_of
 from agent.runtable.rows.model import INSTANCE_UNSUCCESSFUL, Instance, InstanceState, Reason, Run
 from agent.runtable.table import Table
 
@@ -54,16 +55,16 @@ def start_time(table: Table, run: Run) -> None:
         table.deadlines.add_run(run)
 
 
-def after_try(run: Run, sensor: Instance, now_ms: int) -> tuple[InstanceState, Reason | None, str]:
+def after_try(run: Run, sensor: Instance, now_ms: int) -> tuple[InstanceState, Reason | None, AnyMessage]:
     """Return the state of a sensor that is not met, with reason and message."""
     assert sensor.plan.sensor is not None
     if verdict(run) in {InstanceState.UPSTREAM_FAILED, InstanceState.SKIPPED}:
-        return InstanceState.SKIPPED, None, "another dependency of the run was not met"
+        return InstanceState.SKIPPED, None, Message.OTHER_DEPENDENCY.coded()
     last = sensor.last
     tries = sensor.number - sensor.clears
     if now_ms < sensor.until_ms and not 0 < sensor.plan.sensor.tries_max <= tries:
         assert last is not None
-        return InstanceState.UP_FOR_RETRY, last.reason, last.message
-    found = f": {last.message}" if tries and last is not None and last.message else ""
-    message = f"not met in time, after {tries} tr{'y' if tries == 1 else 'ies'}{found}"
+        return InstanceState.UP_FOR_RETRY, last.reason, message_of(last)
+    found = message_of(last) if tries and last is not None else ""
+    message = about(f"not met in time, after {tries} tr{'y' if tries == 1 else 'ies'}", found)
     return InstanceState.SKIPPED if sensor.plan.sensor.skips else InstanceState.FAILED, Reason.TIMEOUT, message

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from agent.runtable.rows.messages import Message, MessageCode
 from agent.runtable.rows.model import (
     GENERATED,
     INSTANCE_UNSUCCESSFUL,
@@ -62,16 +63,16 @@ def held_back(run: Run, instance: Instance) -> InstanceState | None:
     return None if instance.plan.kind in SIDE_KINDS else InstanceState.UPSTREAM_FAILED
 
 
-def why_unsaved(run: Run) -> str:
-    """Return why the state stays although the work of a run has ended, and does not fail it; "" = it is saved."""
+def why_unsaved(run: Run) -> MessageCode | None:
+    """Return why the state stays although the work of a run has ended, and does not fail it; None = it is saved."""
     tasks = [one for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.plan.item_of]
     for task in tasks:
         if task.state in INSTANCE_UNSUCCESSFUL and not task.plan.allow_failure:
-            return f"the state stays, because {task.plan.name} has not succeeded"
+            return Message.UNSAVED_AFTER_FAILURE.coded(task=task.plan.name)
     results = [task for task in tasks if task.plan.is_result] or tasks
     if all(task.state is InstanceState.SKIPPED and not _had_no_items(task) for task in results):
-        return f"the state stays, because {results[-1].plan.name} was skipped"
-    return ""
+        return Message.UNSAVED_AFTER_SKIP.coded(task=results[-1].plan.name)
+    return None
 
 
 def _had_no_items(task: Instance) -> bool:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from agent.runtable.assignment.placement import fits
 from agent.runtable.indexes.ready_queue import SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.messages import AnyMessage, Message
 from agent.runtable.rows.model import Instance, InstancePlan, InstanceState, OnAgentLost, Reason, Run
 from agent.runtable.rows.workspace_rows import KEEP_MS, Workspace
 from agent.runtable.table import Table
@@ -106,11 +107,11 @@ def stranded(table: Table, run: Run) -> list[Instance]:
     ]
 
 
-def why_lost(workspace: Workspace) -> str:
+def why_lost(workspace: Workspace) -> AnyMessage:
     """Return the message of an instance that fails because of a lost workspace."""
     if workspace.gone:
         return f"the workspace on {workspace.agent} is gone; `prime run retry` starts over"
-    return f"the agent {workspace.agent} is lost or removed, and has the workspace; use `prime run retry`"
+    return Message.WORKSPACE_AGENT_LOST.coded(agent=workspace.agent)
 
 
 def runs_on(table: Table, agent: str) -> tuple[str, ...]:

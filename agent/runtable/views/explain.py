@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Final
+
+import msgspec
 
 from agent.runtable.assignment.placement import adopts, fits, lasts_for, may_run, takes, user_refusal
 from agent.runtable.assignment.suspects import Suspects
@@ -13,6 +15,7 @@ from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent, Pause
 from agent.runtable.rows.audit import Action
 from agent.runtable.rows.gate_rows import GateKind
+from agent.runtable.rows.messages import display_text
 from agent.runtable.rows.model import (
     Attempt,
     Audit,
@@ -62,6 +65,7 @@ class Explanation:
         since_ms, until_ms: milliseconds since the epoch. until_ms None = it has ended, or what it waits for has no
             deadline.
         stalled: the state of its open attempt cannot be seen, because of its agent or its engine.
+        why_as_stored: `why` with the stored wording of an unfinished instance's message; "" = the same.
     """
 
     instance: str
@@ -70,6 +74,7 @@ class Explanation:
     since_ms: int
     until_ms: int | None
     stalled: bool = False
+    why_as_stored: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +112,15 @@ def explain(
         unproven: the attempts whose end cannot be proven, by (instance, number).
         silent: the agents that do not respond to the leader and are not lost yet.
     """
-    return [_explanation(table, run, i, unproven, silent, words) for i in run.instances]
+    explanations = []
+    for instance in run.instances:
+        explanation = _explanation(table, run, instance, unproven, silent, words)
+        if instance.message_code is not None and not instance.final:
+            without_code = msgspec.structs.replace(instance, message_code=None)
+            as_stored = _explanation(table, run, without_code, unproven, silent, words)
+            explanation = replace(explanation, why_as_stored=as_stored.why)
+        explanations.append(explanation)
+    return explanations
 
 
 def _explanation(
@@ -235,6 +248,7 @@ def _why_pinned(table: Table, need: SchedulingKey, key: InstanceKey, silent: Con
 
 def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: SchedulingKey) -> str:
     """Explain an instance whose agent is lost: which agent can adopt the work, or what can end it."""
+    lost = display_text(instance)
     if not attempt.engine:
         by_hand = "an operator to cancel or mark it with `--assume-stopped`, or for the run to time out"
         if attempt.agent not in table.rows.agents:
@@ -242,15 +256,15 @@ def _why_unknown(table: Table, instance: Instance, attempt: Attempt, need: Sched
                 f"agent {attempt.agent} was removed from the cluster and can no longer report the result of attempt "
                 f"{attempt.number}: waiting for {by_hand}"
             )
-        return f"{instance.message} (attempt {attempt.number}): waiting for that agent to report, for {by_hand}"
+        return f"{lost} (attempt {attempt.number}): waiting for that agent to report, for {by_hand}"
     executor = instance.plan.executor
     agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
     if any(adopts(agent, need, attempt.engine) for agent in agents):
-        return f"{instance.message}: attempt {attempt.number} is about to be adopted by another agent"
+        return f"{lost}: attempt {attempt.number} is about to be adopted by another agent"
     reaching = [agent for agent in agents if agent.adoptable.get(executor) == attempt.engine]
     out = "; ".join(_unavailable(reaching, need))
     return (
-        f"{instance.message}: attempt {attempt.number} is waiting for an agent whose {executor!r} executor reaches "
+        f"{lost}: attempt {attempt.number} is waiting for an agent whose {executor!r} executor reaches "
         f"the same Docker daemon or Kubernetes cluster, or for the run to time out{'; ' if out else ''}{out}"
     )
 
@@ -294,7 +308,7 @@ def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
         return f"skipped: {instance.message}"
     if instance.state is InstanceState.SKIPPED and not instance.message:
         return "nothing failed" if instance.plan.kind is InstanceKind.FAIL else f"skipped: {_by_rule(run, instance)}"
-    message = f": {instance.message}" if instance.message else ""
+    message = f": {display_text(instance)}" if instance.message else ""
     aside = (
         "; this does not fail the run" if instance.state is InstanceState.FAILED and not instance.plan.decides else ""
     )

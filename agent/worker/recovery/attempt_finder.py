@@ -18,6 +18,7 @@ import msgspec
 from agent.leases.interface import Guarded, LeaseGuard
 from agent.leases.watchdog import fenceable, how_to_end
 from agent.replication.replica import Replica
+from agent.runtable.rows.messages import AnyMessage, Message
 from agent.runtable.rows.model import Attempt, AttemptState, Reason
 from agent.store.journal import JournalEntry
 from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote
@@ -59,7 +60,7 @@ class AttemptFinder:
         await self.guard(attempt, executor, runs=True)
         same_boot = entry.boot_id == self.settings.boot_id
         not_after_s = entry.not_after_s if same_boot and entry.not_after_s is not None else float("-inf")
-        absent = "the agent ended before the start; nothing was started"
+        absent = Message.STOPPED_BEFORE_START.coded()
         if not same_boot and executor.kind == "process" and not await self._has_state(attempt, executor):
             lost = Outcome(None, Reason.AGENT_LOST, RESTARTED, self._began_ms(attempt), facts={"lost": "abruptly"})
             return self.records.ended(attempt, lost)
@@ -86,7 +87,7 @@ class AttemptFinder:
         attempt: LocalAttempt,
         executor: Executor,
         not_after_s: float,
-        absent: str,
+        absent: AnyMessage,
         reason: Reason = Reason.AGENT_LOST,
     ) -> EndNote | None:
         """Find an attempt whose start or state is unknown. Return None once it is found, else how it ended.
@@ -102,7 +103,7 @@ class AttemptFinder:
             return None
         if attempt.started is None:
             return self.records.never_ran(attempt, reason, absent)
-        lost = "it had started, but its engine no longer has it"
+        lost = Message.VANISHED.coded()
         return self.records.ended(attempt, await self.end_lost(attempt, executor, lost))
 
     async def _attach(self, executor: Executor, name: str, directory: Path, not_after_s: float) -> Started | None:
@@ -151,16 +152,16 @@ class AttemptFinder:
         facts = row.facts if row is not None and row.state is AttemptState.RUNNING else None
         return await executor.adopt(attempt.name, self.preparer.directory_of(attempt), facts)
 
-    async def end_lost(self, attempt: LocalAttempt, executor: Executor, why: str) -> Outcome:
+    async def end_lost(self, attempt: LocalAttempt, executor: Executor, why: AnyMessage) -> Outcome:
         """End the rest of an attempt that can no longer be followed. Returns once its end is proven (P3)."""
         log.warning(
-            "an attempt is lost; whatever still runs of it is stopped", extra={**attempt.fields(), "error": why}
+            "an attempt is lost; whatever still runs of it is stopped", extra={**attempt.fields(), "error": str(why)}
         )
         await until_stopped(
             lambda: executor.stop(attempt.name, self.preparer.directory_of(attempt), 0), attempt.fields()
         )
-        message = f"{why}; whatever still ran of it was stopped"
-        return Outcome(None, Reason.EXECUTOR_ERROR, message, self._began_ms(attempt))
+        attempt.why_lost = Message.REST_STOPPED.coded(why=why)
+        return Outcome(None, Reason.EXECUTOR_ERROR, str(attempt.why_lost), self._began_ms(attempt))
 
     def _began_ms(self, attempt: LocalAttempt) -> int | None:
         """Return a time for the start of an attempt that may have begun. None if its start is known."""

@@ -32,6 +32,7 @@ from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
+from agent.runtable.rows.messages import Message, about, message_in
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Origin, Run, RunState
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.ticks import job_names
@@ -121,7 +122,7 @@ class Inputs:
             try:
                 found |= await self._input(name)
             except ValueError as error:
-                raise NoInput(f"input {name}: {error}") from error
+                raise NoInput(about(f"input {name}", message_in(error))) from error
             except HistoryError as error:
                 raise HistoryBehind(str(error)) from error
         files = {INPUTS_FILE: msgspec.json.encode(found)} if names else {}
@@ -199,7 +200,7 @@ class Inputs:
             try:
                 found[member_name(family, partition)] = await self._ticks(key, reader, is_fan_in=True)
             except NoInput as error:
-                raise NoInput(f"key {partition}: {error}") from error
+                raise NoInput(about(f"key {partition}", message_in(error))) from error
         return _with_success(found)
 
     @cached_property
@@ -233,7 +234,7 @@ class Inputs:
                 results.append({"scheduled_at": timestamp(tick_ms), "run": "", "state": "omitted", "outputs": {}})
                 continue
             if (run_id := await tick_run_id(self._replica, *key, tick_ms)) is None:
-                raise NoInput(f"{tick} has no run; replay that tick, or run this job with --upstream")
+                raise NoInput(Message.INPUT_WITHOUT_RUN.coded(what=tick))
             results.append(await self._result(run_id, tick, lenient=lenient))
         return results
 
@@ -268,7 +269,7 @@ class Inputs:
         if replica.history.missing and (row is None or known is None or row.index < known.index):
             raise HistoryBehind(f"the history lacks {what}")
         if row is None:
-            raise NoInput(f"the history has no run of {what}; replay that tick")
+            raise NoInput(Message.INPUT_FORGOTTEN.coded(what=what))
         return run_of(row)
 
     async def _result(self, run_id: str, what: str, *, lenient: bool) -> _Result:
@@ -277,7 +278,7 @@ class Inputs:
         if run.namespace != self._run.namespace:
             raise NoInput(f"it is in the namespace {run.namespace}; values pass only within a namespace")
         if run.finished_at_ms is None:
-            raise NoInput(f"{what} is {run.state}; run this job again when that has ended")
+            raise NoInput(Message.INPUT_UNFINISHED.coded(what=what, state=run.state))
         entry: _Result = {"scheduled_at": timestamp(run.scheduled_at_ms), "run": run.id, "state": run.state.value}
         if run.state is not RunState.SUCCESS:
             if run.state is not RunState.SKIPPED and not lenient:
@@ -288,7 +289,7 @@ class Inputs:
             raise NoInput(f"{what} was loaded in a batch, and has no return value; {cure}")
         tasks = [one for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.dropped]
         if run.origin is Origin.EXTERNAL or not tasks:
-            raise NoInput(f"{what} was imported, and has no outputs; replay it")
+            raise NoInput(Message.INPUT_IMPORTED.coded(what=what))
         steps = [one for one in tasks if not one.plan.item_of]
         if not is_step(run, steps[0]):
             return entry | await self._of_task(run, steps[0], what)
@@ -328,7 +329,7 @@ class Inputs:
             return entry
         has_worked = last is not None and last.state is AttemptState.SUCCESS and instance.number > instance.clears
         if instance.kept is None and not has_worked:
-            raise _Marked(f"{what} was marked as successful, and has no outputs; replay it")
+            raise _Marked(Message.INPUT_MARKED.coded(what=what))
         if instance.outputs is not None:
             try:
                 data = await self._jobs.blob("outputs", instance.outputs)

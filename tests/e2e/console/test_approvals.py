@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from agent.runtable.rows.messages import Message
 from agent.security import token_file
 from agent.service.auth.tokens import new_token
 from prime._contract import DAG_ROLE
@@ -143,3 +144,14 @@ def test_a_form_sends_several_options_and_typed_params(agent: AgentProcess, brow
     got = json.loads(agent.output(run_id, "ask"))["answer"]
     wanted = {"rows": 2**53 + 1, "until": None, "note": None, "level": 2, "dry": False, "extra": {"a": [1]}}
     assert (got["options"], got["params"]) == (["<b>EU</b>", "US"], wanted)
+
+
+def test_an_expired_approval_has_the_same_wording_on_every_page(agent: AgentProcess, browser: Browser) -> None:
+    apply(agent, "expiring", within="1ms")
+    run_id = agent.submit("expiring")
+    until(lambda: agent.client().get(f"/api/v1/runs/{run_id}")["run"]["state"] == "failed", "the approval expires")
+    with signed_in(agent, browser, "vera", "viewer", f"runs/{run_id}") as page:
+        for path in (f"runs/{run_id}", "jobs/p/expiring", ""):
+            page.goto(f"{agent.url}/ui/{path}")
+            expect(page.locator("main")).to_contain_text(Message.APPROVAL_EXPIRED.text)
+            assert Message.APPROVAL_EXPIRED.value not in page.content()

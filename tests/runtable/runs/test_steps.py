@@ -45,7 +45,7 @@ def test_a_step_reports_the_failure_of_an_earlier_one_with_an_exit_code(driver: 
     driver.submit(judge, replace(task("b", ("a",)), trigger_rule=TriggerRule.ALL_DONE))
     driver.go("a", Reason.EXIT_CODE, exit_code=code)
     assert driver.instance("a").state == state
-    assert ("exit code 97 means that a step before it has failed" in driver.why("a")) == (code == 97)
+    assert ("exit code 97 means that an upstream step failed" in driver.why("a")) == (code == 97)
 
 
 @pytest.mark.parametrize(("is_result", "state"), [(False, "success"), (True, "skipped")])

@@ -224,6 +224,7 @@ class Reports:
             id=group.id,
             kind=group.kind,
             why=cause.why,
+            why_text=cause.why_text,
             exclusion=EXCLUDED if is_excluded else "",
             dismiss_command=dismiss_command(group) if is_excluded else "",
             output=cause.output,

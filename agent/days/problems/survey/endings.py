@@ -24,6 +24,7 @@ from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
 from agent.runtable.rows.audit import Action
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
+from agent.runtable.rows.messages import message_of, sentence_of
 from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.approvals import step_of
@@ -80,7 +81,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     """How a run has ended.
 
     Attributes:
-        why: what has happened, with the value of a failed item. Only for display.
+        why: what has happened, with the value of a failed item, in its released wording. why_text: for people.
         cause, key: the same without that value, as in `Sentence`. Problems are grouped by the key.
         hook, step: the failed instance, if that is a hook; if it is a step, or the step of a failed item.
         output: the last line of the failed attempt's stderr, or else of its stdout.
@@ -124,11 +125,21 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     in_batch: bool = False
     has_written: bool = False
     group_line: str = ""
+    why_text: str = ""
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
         """Return an ending of which only one sentence is known."""
-        return cls(why=why.text, cause=why.phrase, key=why.key)
+        return cls(why=why.released, why_text=why.text, cause=why.phrase, key=why.key)
+
+    def worded(self, why: Sentence) -> Ending:
+        """Return this ending with a more detailed sentence. It is still grouped by the same key."""
+        return replace(self, why=why.released, why_text=why.text)
+
+    @property
+    def sentence(self) -> Sentence:
+        """The cause, to quote it in another sentence."""
+        return Sentence(self.cause or Cause.RECORDED, self.key, self.why_text or self.why, self.why)
 
     @property
     def has_cause(self) -> bool:
@@ -148,9 +159,9 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         """Return only the ticks that the run waited for, without its ID, messages or log lines."""
         return replace(Ending.because(Cause.MOVED.fill()), awaited=self.awaited, previous_ms=self.previous_ms)
 
-    def why_with(self, day_of: TickName) -> str:
+    def why_with(self, day_of: TickName) -> Sentence:
         """Return why the run has ended. If a gate has ended it, `day_of` gives the words for the awaited tick."""
-        return self.why if self.shut_by is None else gate_sentence(self.shut_by, day_of).text
+        return self.sentence if self.shut_by is None else gate_sentence(self.shut_by, day_of)
 
     @property
     def awaited_jobs(self) -> list[str]:
@@ -367,7 +378,7 @@ def _recorded_cause(run: Run) -> Ending:
         return _cause_at_gate(run, run.shut_by)
     for instance in run.instances:
         if instance.message:
-            why = Cause.WITH_MESSAGE.fill(what=instance.plan.name, message=instance.message)
+            why = Cause.WITH_MESSAGE.fill(what=instance.plan.name, message=sentence_of(message_of(instance)))
             return Ending.because(why)
     why = Cause.RECORDED.fill(reason=(run.reason or run.state).replace("_", " "))
     return Ending.because(why)
@@ -386,8 +397,7 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
 
     is_hook = failed.plan.kind not in {InstanceKind.TASK, InstanceKind.SENSOR}
     return replace(
-        Ending.because(how),
-        why=why_failed(run).text,  # `how`, with the value of a failed item
+        Ending.because(how).worded(why_failed(run)),  # adds the value of a failed item
         instance=name,
         output_explains=failed.reason is Reason.EXIT_CODE,
         hook=name if is_hook else "",

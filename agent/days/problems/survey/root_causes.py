@@ -76,7 +76,7 @@ def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Endin
     if run is None or node.ticks.state not in UNFINISHED:
         return general
     if node.why_open is OpenKind.FAILED:
-        return replace(general, why=f"{general.why} (the rest of its run goes on)")
+        return general.worded(Cause.PARTLY_RUNNING.fill(cause=general.sentence))
     if any(gate.waits for gate in run.gates):  # no instance has begun, so there is nothing to add
         return general
     return _with_current_instance(table, run, general)
@@ -96,12 +96,15 @@ def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:
     """Add to a cause the instance that waits for approval, or else the first unfinished one with its explanation."""
     asking = table.asking.get(run.id)
     if asking:
-        why = general.why if general.cause is Cause.AWAITS_APPROVAL else f"{general.why} ({ASKING})"  # say it only once
-        return replace(general, instance=min(asking), why=why)
+        if general.cause is not Cause.AWAITS_APPROVAL:  # say it only once
+            general = general.worded(Cause.WITH_DETAIL.fill(cause=general.sentence, detail=ASKING))
+        return replace(general, instance=min(asking))
     unfinished = {instance.plan.name for instance in run.instances if not instance.final}
     for explanation in explain(table, run):
         if explanation.instance in unfinished:
-            return replace(general, instance=explanation.instance, why=f"{general.why} ({explanation.why})")
+            detail = Sentence(Cause.RECORDED, "", explanation.why, explanation.why_as_stored or explanation.why)
+            why = Cause.WITH_DETAIL.fill(cause=general.sentence, detail=detail)
+            return replace(general.worded(why), instance=explanation.instance)
     return general
 
 
@@ -117,8 +120,8 @@ def _cause_of_ended_run(graph: WaitGraph, number: int, day_of: TickName) -> Endi
         return ending
     inputs = graph.ticks_of(graph.awaited(number))
     has_unfinished_input = any(ticks.state in UNFINISHED for ticks in inputs)
-    how = Cause.GAVE_UP if has_unfinished_input else Cause.FREED
-    return replace(Ending.because(how.fill()), why=f"{how.text} (at that time: {ending.why_with(day_of)})")
+    how = (Cause.GAVE_UP if has_unfinished_input else Cause.FREED).fill()
+    return Ending.because(how).worded(Cause.WITH_FORMER_CAUSE.fill(cause=how, former=ending.why_with(day_of)))
 
 
 def _follows_success(table: Table, ticks: Ticks) -> bool:

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from agent.days.problems.survey.causes import Cause
+from agent.runtable.rows.messages import message_of, sentence_of
 from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Reason, Run
 from agent.util.phrases import Sentence
 from prime._contract import IDLE
@@ -28,15 +29,15 @@ def first_failed(run: Run) -> Instance | None:
     return next(its_items, first)
 
 
-def cause(run: Run) -> tuple[str, str]:
-    """Return the instance because of which a run has failed, and what happened; ("", "") if nothing has failed."""
+def why_failed_at(run: Run) -> Sentence:
+    """Return `why_failed`, preceded by the name of the failed instance if there is one."""
     failed = first_failed(run)
     why = why_failed(run)
-    return failed.plan.name if failed else "", why.text if why.key else ""
+    return why if failed is None else Cause.WITH_MESSAGE.fill(what=failed.plan.name, message=why)
 
 
 def why_failed(run: Run) -> Sentence:
-    """Return what made a run fail."""
+    """Return what made a run fail. The sentence is empty if nothing has failed."""
     failed = first_failed(run)
     if failed is not None:
         return _with_item(run, failed)
@@ -78,12 +79,13 @@ def is_unapproved(failed: Instance) -> bool:
 
 def how_it_failed(instance: Instance) -> Sentence:
     """Return what has happened to a failed instance, such as `exit code 2`."""
+    message = sentence_of(message_of(instance))
     if is_unapproved(instance):
-        return Cause.NOT_APPROVED.fill(message=instance.message or instance.reason)
+        return Cause.NOT_APPROVED.fill(message=message if instance.message else instance.reason)
     exit_code = None if instance.last is None else instance.last.exit_code
     what = Cause.RECORDED.fill(reason=(instance.reason or "failed").replace("_", " "))
     if instance.reason == Reason.EXIT_CODE and exit_code is not None:
         what = Cause.EXIT_CODE.fill(code=exit_code)
     if instance.message and instance.message != what.key:  # container executors store the exit code as the message
-        return Cause.WITH_MESSAGE.fill(what=what, message=instance.message)
+        return Cause.WITH_MESSAGE.fill(what=what, message=message)
     return what
