@@ -24,16 +24,47 @@ ROOT: Final = Path(__file__).parents[1]
 
 # Costly tests, which only `scripts/check all` runs. A pattern with `!` is an exception.
 SYSTEM: Final = (
-    # Real agents, except one case of each: the console, a DAG, the README, a killed leader and a container.
+    # Real agents, containers and browsers, except the README and a killed leader.
     "e2e/",
-    "!e2e/console/test_flows.py::test_a_failure_says_why",
-    "!e2e/dags/test_runs.py::test_values_a_mapped_task*[3.",
     "!e2e/documents/test_first_steps.py::test_the_readme",
     "!e2e/test_cluster.py::test_a_leader_is_killed",
-    "!e2e/test_docker_jobs.py::test_the_main_example",
-    # The whole-agent simulation, except one seed.
-    "chaos/test_chaos.py",
-    "!chaos/test_chaos.py::test_no_seed_breaks_a_promise[0]",
+    # Simulations and searches from seeds.
+    "chaos/",
+    "consensus/test_simulator.py",
+    "gossip/test_cluster.py",
+    "leader/test_repair_waking.py",
+    "leases/test_lease_simulation.py",
+    "runtable/assignment/test_memory.py",
+    "runtable/runs/test_losses.py::test_every_order_of_loss",
+    # Data tracking scenarios, which play many days on a simulated agent.
+    "api/routes/test_*_models.py",
+    "api/routes/test_blocked_work.py",
+    "api/routes/test_changed_schedules.py",
+    "api/routes/test_days_again.py",
+    "api/routes/test_first_loads.py",
+    "api/routes/test_problems.py",
+    "api/routes/test_repair_",
+    "api/routes/test_tables.py",
+    "days/stale/",
+    "days/test_builds.py",
+    # Tests that start a process for almost every case, or that wait for disks and sockets.
+    "backup/test_scheduled.py",
+    "consensus/disk/test_wal.py",
+    "executors/local/",
+    "executors/test_contract.py",
+    "executors/test_failing_supervisor.py",
+    "executors/test_run_as.py",
+    "executors/test_supervisor.py",
+    "plugins/test_airflow_mounts.py",
+    "plugins/test_functions.py",
+    "project/test_data_reports.py",
+    "releases/test_earlier_tests.py",
+    "replication/test_driver.py",
+    "transport/test_wire.py",
+    "worker/test_*_collector.py",
+    "worker/test_confinement.py",
+    "worker/test_engine.py",
+    "worker/test_orphans.py",
 )
 SYSTEM_FILE: Final = re.compile(r"^pytestmark = .*\bpytest\.mark\.system\b", re.MULTILINE)
 

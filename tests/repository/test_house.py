@@ -59,20 +59,24 @@ def test_no_files_import_each_other_in_a_circle() -> None:
 
 def test_no_file_imports_from_a_file_of_tests() -> None:
     """What tests share is in a harness beside them."""
-    assert importers("tests", r"tests\.(\w+\.)*test_") == []
+    assert importers("tests", r"tests\.(\w+\.)*test_", "test_") == []
 
 
 def test_scripts_import_nothing_from_the_tests() -> None:
     """A program that needs their harnesses lives among them, as `tests/bench/runs` does."""
-    assert importers("scripts", r"tests\b") == []
+    assert importers("scripts", r"tests\b", "tests") == []
 
 
-def importers(folder: str, pattern: str) -> list[str]:
-    """The Python files of a folder that import a name that begins so. Scripts have no suffix."""
+def importers(folder: str, pattern: str, word: str) -> list[str]:
+    """The Python files of a folder that import a name that begins so. Scripts have no suffix.
+
+    word: a part of each such name. Files without it need not be parsed.
+    """
     return [
         f"{path.relative_to(ROOT)}: {name}"
         for path in sorted((ROOT / folder).rglob("*"))
         if path.suffix == ".py" or (path.is_file() and re.match(rb"#!.*python", path.read_bytes()))
+        if word in path.read_text().replace(f"def {word}", "")
         for name in imported(path)
         if re.match(pattern, name)
     ]
