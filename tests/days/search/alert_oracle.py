@@ -78,6 +78,11 @@ class AlertOracle:
         self._missing: set[Day] = set()  # including the closed days that others wait for
         self._now = 0.0
 
+    @property
+    def forgotten(self) -> set[Day]:
+        """The days that were correct or closed when prime forgot their results."""
+        return self._days.forgotten
+
     def check(self, history: Iterable[Fact | Message], until: float) -> None:
         """Check the part of the history since the last call."""
         for entry in sorted((*self._due_ticks(until), *history), key=lambda entry: entry.at):

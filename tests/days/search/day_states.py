@@ -65,6 +65,7 @@ class DayStates:
         closed: the days that were missing until they were dismissed, superseded or pruned.
         changes: by day and root job, when something changed that the day has not read yet.
         promised: the days that a confirmed plan has yet to run.
+        forgotten: the days that were correct or closed when prime forgot their results.
         disturbed_at: the time of the last command, deployment or scheduled tick.
         down_until: the end of the last outage or failover.
     """
@@ -77,6 +78,7 @@ class DayStates:
         self.closed: set[Day] = set()
         self.changes: dict[Day, dict[str, float]] = {}
         self.promised: set[Day] = set()
+        self.forgotten: set[Day] = set()
         self.disturbed_at = 0.0
         self.down_until = 0.0
         self._states: dict[Day, State] = {}
@@ -255,6 +257,14 @@ class DayStates:
             if not state.unfinished:
                 self._complete(day)
 
+    def skipped(self, name: str, tick: float) -> None:
+        """A load finds no data, so its day and those downstream need no run."""
+        self._worked_at = self.now
+        for day in self._days(name, tick):
+            for one in (day, *self.downstream(day)):
+                self.missing.pop(one, None)
+                self.promised.discard(one)
+
     def compared(self, name: str, outdated: dict[int, bool]) -> None:
         """The warehouse shows whether the rows of some days are outdated."""
         for number, is_outdated in outdated.items():
@@ -322,6 +332,23 @@ class DayStates:
             if self.jobs[follower.job].after and self[follower].is_excused:
                 self.closed.remove(follower)
                 self.missing[follower] = ABSENT
+
+    # Retention
+
+    def forgot(self, name: str, tick: float) -> None:
+        """A tick record forgets a result. A day that is wrong by then must stay reported, but others may go wrong."""
+        for day in self._days(name, tick):
+            self[day].is_requested = True  # a downstream day can only be repaired once this one has a result again
+            changed_at = min(self.changes.get(day, {}).values(), default=-inf)
+            is_noticed = day in self.missing or changed_at < self.now - MINUTE
+            if not (self.is_wrong(day) and is_noticed):
+                self[day].is_excused = True
+                self.forgotten.add(day)
+
+    def expired(self) -> None:
+        """Runs are deleted with their values, so a repair of their readers may rerun them."""
+        for day, state in self._states.items():
+            state.is_requested |= any(self.jobs[reader].values for reader in self._readers[day.job])
 
     # The user
 

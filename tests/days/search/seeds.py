@@ -8,6 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from tests.days.search.aged.play import AgedPlayer
+from tests.days.search.aged.stories import AgedStory, aged_story_of
 from tests.days.search.batches.play import BatchPlayer
 from tests.days.search.batches.stories import BatchStory, batch_story_of
 from tests.days.search.draw import story_of
@@ -21,7 +23,13 @@ from tests.days.search.stories import FALSE_ALARM, NO_NEWS, RESOLUTION, Broken, 
 from tests.days.search.wide_draw import wide_story_of
 
 AnyStory = Story | GapStory | KeyStory | BatchStory
-PLAYERS: Final = {Story: Player, GapStory: GapPlayer, KeyStory: KeyPlayer, BatchStory: BatchPlayer}
+PLAYERS: Final = {
+    Story: Player,
+    GapStory: GapPlayer,
+    KeyStory: KeyPlayer,
+    BatchStory: BatchPlayer,
+    AgedStory: AgedPlayer,
+}
 ERROR: Final = "error"  # the check of an outcome in which prime or the simulation has raised an exception
 
 
@@ -42,6 +50,7 @@ DRAWS: Final[dict[str, Callable[[int], AnyStory]]] = {
     "on-call": _on_call_story_of,
     "keys": key_story_of,
     "batches": batch_story_of,
+    "aged": aged_story_of,
 }
 
 

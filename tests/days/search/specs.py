@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from tests.days.search.oracle import Code, Warehouse
-from tests.days.search.stories import HOOKS, ITEMS, Job, Story, date_of
+from tests.days.search.stories import HOOKS, ITEMS, SKIP_EXIT_CODE, Job, Story, date_of
 
 
 def files_of(story: Story, warehouse: Warehouse) -> dict[str, list[dict[str, str]]]:
@@ -84,6 +84,8 @@ def _work(job: Job, code: Code) -> dict[str, Any]:
             work["hooks"] = [setup | container("setup"), teardown | container("teardown") | {"discards_steps": True}]
         return work | window
     task = container("task")
+    if job.skips:
+        task["skip_exit_code"] = [SKIP_EXIT_CODE]
     if job.shape == "items":
         task = container("{{ .item }}") | {"for_each": {"values": ITEMS}}
     if job.kind == "cursor":

@@ -18,6 +18,7 @@ NO_NEWS, SILENCE, RESOLUTION, NEEDLESS_WORK = "no news", "silence", "wrong resol
 NOON: Final = 12
 ITEMS: Final = ("de", "fr")
 HOOKS: Final = ("setup", "teardown")
+SKIP_EXIT_CODE: Final = 99
 
 
 class Broken(AssertionError):
@@ -69,6 +70,7 @@ class Job(Plain):
         deletes: it deletes its day when it starts, so other tasks can find that day half written.
         compares: it has `compare_data`, and reports its rows.
         stages: its steps pass their rows through a folder that a setup hook creates and a teardown hook removes.
+        skips: the days for which the source of a load has no data, so that its task skips them.
     """
 
     name: str
@@ -85,6 +87,7 @@ class Job(Plain):
     namespace: str = "main"
     compares: bool = False
     stages: bool = False
+    skips: tuple[int, ...] = ()
 
     @property
     def has_days(self) -> bool:
@@ -173,7 +176,7 @@ class Story(Plain):
             yield replace(self, actions=without(self.actions, action))
         yield from self.with_defaults("alerts", "spares_mail", "repairs_all", "channel")
         for job in self.jobs:
-            keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares")
+            keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares", "skips")
             for plainer in job.with_defaults(*keys):
                 yield replace(self, jobs=tuple(plainer if one is job else one for one in self.jobs))
 

@@ -14,7 +14,7 @@ from tests.days.search.alarms import Alarms
 from tests.days.search.day_states import LOST
 from tests.days.search.oracle import Code, Warehouse
 from tests.days.search.simulation import Simulation
-from tests.days.search.stories import HOOKS, ITEMS, MINUTE, Action, Broken, Job, date_of
+from tests.days.search.stories import HOOKS, ITEMS, MINUTE, SKIP_EXIT_CODE, Action, Broken, Job, date_of
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
 
@@ -50,6 +50,8 @@ class Tasks:
         now = self.simulation.now
         if role in HOOKS:
             return self._hook(job, tick, role)
+        if job.days_of(tick)[0] in job.skips:
+            return self._skip(job, tick)
         rows = self._read(job, tick, code, environment)
         failures = (one for one in self.failures if now < one.at + one.hours and self._matches(one, job, tick, role))
         planned_exit_code = next((failure.exit_code for failure in failures), 0)
@@ -85,7 +87,7 @@ class Tasks:
             outputs["code"] = json.dumps(code)
         if job.kind == "cursor":
             outputs["_state"] = {"last": max(_days(rows), default=int(environment["LAST"]))}
-        attempt = Attempt(round(takes * HOUR), planned_exit_code, outputs, ended)
+        attempt = Attempt(round(takes * HOUR), planned_exit_code, outputs, ended, error=exception_of(name))
         return replace(attempt, data_report=report_of(f"w.{name}", rows)) if job.compares else attempt
 
     def _hook(self, job: Job, tick: float, role: str) -> Attempt:
@@ -94,6 +96,14 @@ class Tasks:
             self._staged.discard((job.name, tick))
         self.simulation.note(f"{job.name} {date_of(int(tick // DAY) - 1)} runs its {role} hook")
         return Attempt(1000, 0, {}, lambda _exit_code: None)
+
+    def _skip(self, job: Job, tick: float) -> Attempt:
+        """Start a load that finds no data. No job has rows for that day."""
+        (day,) = job.days_of(tick)
+        self.simulation.note(f"{job.name} {date_of(day)} skips")
+        self.simulation.record("skipped", job.name, tick)
+        self._warehouse.excused.add((job.name, day))
+        return Attempt(1000, SKIP_EXIT_CODE)
 
     def _changes_rows(self, job: Job, item: str, rows: Rows) -> bool:
         """Return whether a task replaces some rows by other ones."""
@@ -158,6 +168,11 @@ class Tasks:
         for one in warehouse.jobs.values():
             if one is job or job.name in one.above:
                 self.simulation.record("compared", one.name, warehouse.outdated(one, _days(rows)))
+
+
+def exception_of(job: str) -> str:
+    """Return the exception with which the tasks of a job fail."""
+    return "PermissionError: access denied" if job == "load" else "KeyError: 'amount'"
 
 
 def _item(role: str) -> str:

@@ -12,8 +12,10 @@ from collections.abc import Callable, Coroutine
 from types import SimpleNamespace
 from typing import Any, Final, cast
 
+from agent.backup.restore import next_generation, settle_history
 from agent.cluster.registration import AgentRegistration
 from agent.daemon.leader_loops import leader_loops
+from agent.days.problems.survey.endings import ReadOutput
 from agent.errors import Refusal
 from agent.rendering.renderer import Renderer
 from agent.replication.cluster_clock import ClusterClock
@@ -104,6 +106,8 @@ class Lease(NoLease):
 
     async def fresh(self) -> bool:
         """See `LeaseGuard`."""
+        while self._host.name not in self._host.cluster.table.rows.agents:  # a new agent registers first
+            await asyncio.shield(self._host.replica.changed())
         return not self._host.cluster.table.rows.agents[self._host.name].lost
 
 
@@ -114,7 +118,7 @@ class Host:
 
     def __init__(self, cluster: Cluster, node: int, slots: int) -> None:
         self.cluster, self.node, self.name, self.boot = cluster, node, f"a{node}", 1
-        self._slots = slots
+        self.slots = slots
         self.journal = MemoryJournal()
         self.engine = TaskEngine(self, cluster.world, cluster.tasks, MemoryDisk(cluster.history))
         self.wall_ms = cluster.now
@@ -140,7 +144,7 @@ class Host:
 
     def row(self) -> Agent:
         """Return the agent's description of itself."""
-        row = Agent(self.name, 1, f"{self.name}:1", f"{self.name}:2", self._slots, EXECUTORS, "1", node=self.node)
+        row = Agent(self.name, 1, f"{self.name}:1", f"{self.name}:2", self.slots, EXECUTORS, "1", node=self.node)
         row.level, row.labels = NEWEST, dict(LABELS) if self.node == 1 else {}
         return row
 
@@ -151,7 +155,8 @@ class Host:
         self.loop = SimulatedLoop(self.cluster.agenda, self, lambda: 1, self.cluster.failed)  # type: ignore[abstract]
         self.replica = SharedReplica(self)
         self.service = Service(Context(self.replica, blobs, Renderer(blobs, KEYS), KEYS, self.name))
-        if self._slots:
+        self.service.problems.endings.read_output = self.cluster.read_output
+        if self.slots:
             self.spawn(self._work())
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -192,7 +197,13 @@ class Host:
 
 
 class Cluster:
-    """Two agents that work and lead, and a third for the requests of users. broken: the first error."""
+    """Two agents that work and lead, and a third for the requests of users.
+
+    Attributes:
+        broken: the first error.
+        read_output: returns the log of an attempt. None = there are no logs.
+        on_commit: called after each command.
+    """
 
     def __init__(self, begin_ms: int, slots: int, finished_max: int, tasks: Tasks, wipes_until_ms: int) -> None:
         self.agenda, self._begin_ms, self._wipes_until_ms = Agenda(), begin_ms, wipes_until_ms
@@ -205,6 +216,8 @@ class Cluster:
         self.table = Table(TableImage(index=1, cluster="sim", agents=agents, level=NEWEST, limits=limits))
         self.leader: Host | None = None
         self.term = 0
+        self.read_output: ReadOutput | None = None
+        self.on_commit: Callable[[], None] = lambda: None
 
     def now(self) -> int:
         """Return the time of all clocks."""
@@ -238,6 +251,7 @@ class Cluster:
             self.history.append(rows_of(index, applied.finished))
         if index % CHECKED_EVERY == 0:
             invariants.check(self.table)
+        self.on_commit()
         self._wake()
         return applied
 
@@ -262,6 +276,23 @@ class Cluster:
             self.agenda.after(ELECTION_MS, self._elect)
         self.agenda.after(down_ms, host.start)
         self.agenda.after(down_ms + ELECTION_MS, self._elect)
+
+    def restore(self) -> None:
+        """Replace the workers by new ones, which start from a snapshot of the table without its history."""
+        for host in self.workers:
+            host.alive = False
+            host.loop.kill()
+        self.history.close()
+        self.history = memory_history()
+        self.history.note_missing(0, self.table.rows.index)
+        finished = next_generation(self.table, self.now())
+        self.table.rows.hold_ms = 0  # the old agents are known to have stopped
+        settle_history(self.history, finished, self.table.rows.index)
+        self.workers = [Host(self, host.node + 10, host.slots) for host in self.workers]
+        self.leader = None
+        for host in self.workers:
+            host.start()
+        self._elect()
 
     def _declare_lost(self, host: Host, boot: int) -> None:
         row = self.table.rows.agents[host.name]

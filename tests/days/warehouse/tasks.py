@@ -23,6 +23,7 @@ class Attempt:
         ended: takes its exit code, None if it was lost.
         data_report: the JSON of `prime/_data_report.py`, for a task that stands for a function or for `sql`.
         log: the lines that the worker has added.
+        error: the exception that it reports if it fails, as a function does.
     """
 
     takes_ms: int
@@ -31,6 +32,7 @@ class Attempt:
     ended: Callable[[int | None], None] = lambda _code: None
     data_report: bytes = b""
     log: list[str] = field(default_factory=list)
+    error: str = ""
 
 
 class Tasks:

@@ -80,7 +80,9 @@ class Rendering(Preparer):
         """See Preparer."""
         attempt.scrubbed = True
         known = self.engine.attempts.get(attempt.name)
-        return CollectedOutputs(encode_outputs(known.outputs) if known is not None and known.outputs else None)
+        if known is None:
+            return CollectedOutputs()
+        return CollectedOutputs(encode_outputs(known.outputs) if known.outputs else None, error=known.error)
 
     async def data_report(self, attempt: LocalAttempt) -> bytes:
         """See Preparer."""

@@ -1,0 +1,1 @@
+"""Stories in which everything that can expire does so within days."""
