@@ -28,10 +28,6 @@ from prime._sources import Sources
 from prime._specs import keyword_warnings, lacking, plain, spec_of
 
 JOBS_FILE: Final = re.compile(r"(.+_)?jobs\.py")
-_DECLARE: Final = """import your own modules by their path from optimus.yaml, or declare the package in the jobs file:
-    # /// script
-    # dependencies = ["{}"]
-    # ///"""
 _BASES: Final = (Path(), Path("src"))  # where the task finds the project's modules
 _READS: Final = ("open", "os.scandir", "os.listdir")  # audit events
 _Error = tuple[str, int, str]  # file, line, message
@@ -54,10 +50,13 @@ def main(result: str, target: str, *namespaces: str) -> None:
     leading = LeadingImports(_files_of)
     jobs: list[dict[str, Any]] = []
     errors: list[_Error] = []
+    missing = ""  # the top-level module that the import has not found
     try:
         importlib.import_module(target.removesuffix(".py").replace("/", ".") if is_file else target)
     except BaseException as error:  # also SystemExit: a file that ends early has not defined all of its jobs
         errors.append(_failure(error, root, target))
+        if isinstance(error, ModuleNotFoundError):
+            missing = str(error.name).partition(".")[0]
     os.chdir(root)
     data = {(_inside(root, reader), name) for reader, path in [*opened] if reader and (name := _inside(root, path))}
     if is_file and not errors:
@@ -71,7 +70,7 @@ def main(result: str, target: str, *namespaces: str) -> None:
     paths = {_inside(root, path) for path in (*files, *(path for _, path in [*opened])) if isinstance(path, str)}
     warnings = [(job["line"], f"job {job['spec']['name']}: {text}") for job in jobs for text in job.pop("warnings")]
     found = {"jobs": jobs, "errors": errors, "warnings": warnings, "read": sorted(path for path in paths if path)}
-    Path(result).write_text(json.dumps({**found, "sources": sources.paths()}), encoding="ascii")
+    Path(result).write_text(json.dumps({**found, "missing": missing, "sources": sources.paths()}), encoding="ascii")
     os._exit(0)  # a thread that the import has started must not hold up the command
 
 
@@ -131,10 +130,6 @@ def _failure(error: BaseException, root: Path, target: str) -> _Error:
         message = f"SyntaxError: {error.msg}"
     elif isinstance(error, SystemExit):
         message = f"the import called sys.exit({error.code!r}); a jobs file must run to completion"
-    elif isinstance(error, ModuleNotFoundError) and target.endswith(".py"):
-        if (root / "pyproject.toml").is_file():
-            message += "; to use a package or workspace member, add it to the dependencies of the root pyproject.toml"
-        message += f"; {_DECLARE.format(str(error.name).partition('.')[0])}"
     elif missing := re.search(r"'prime' has no attribute '(\w+)'|import name '(\w+)' from 'prime'", message):
         message += f"; {equivalent('attribute', missing[1] or missing[2]) or 'see `prime help reference/python-api`'}"
     elif "for >>: 'function'" in message:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from agent.errors import PrimeError
 from agent.project.sent_files import Packed, Packer
+from agent.util.text import with_hint
 from prime._contract import CACHE_BYTES
 
 if TYPE_CHECKING:
@@ -28,7 +29,11 @@ _CONFIG: Final = ("PYTHON", "INSTALL", "PACKAGES", "REQUIREMENTS")  # only a job
 
 
 class ChildFailed(PrimeError):
-    """A child has given no result."""
+    """A child has given no result. `hint` says what to do, and is appended to the message."""
+
+    def __init__(self, message: str, *, hint: str = "") -> None:
+        super().__init__(with_hint(message, hint))
+        self.hint = hint
 
 
 def interpreter(scratch: Path, config: Mapping[str, str]) -> list[str]:
@@ -55,7 +60,9 @@ def installed(scratch: Path, config: Mapping[str, str]) -> list[str]:
     try:
         return [output_of("python_find", scratch, config)]
     except ChildFailed as error:
-        raise ChildFailed(f"cannot install the required packages: {error}; fix the error, or use --python") from None
+        raise ChildFailed(
+            f"cannot install the required packages: {error}", hint="fix the error, or use --python"
+        ) from None
 
 
 def has_python(python: str) -> bool:
@@ -86,7 +93,8 @@ def output_of(program: str, scratch: Path, config: Mapping[str, str]) -> str:
         check=False,
     )
     if done.returncode:
-        raise ChildFailed(" ".join(_PROGRESS.sub("", done.stderr.decode(errors="replace")).split()))
+        lines = _PROGRESS.sub("", done.stderr.decode(errors="replace")).splitlines()
+        raise ChildFailed("\n    ".join(line.rstrip() for line in lines if line.strip()).lstrip())
     return os.fsdecode(done.stdout)
 
 

@@ -183,7 +183,7 @@ class Folder(Reader):
             others = frozenset(str(other) for other in bases.values() if other != base)
             files[name] = self._job_files(base, others, below and below.resolve())
         if chosen is None and self.imports_at_once:
-            self._read_ahead(Path(path) for found in files.values() for path, _ in found if path.endswith(".py"))
+            self._read_ahead((name, Path(path)) for name in files for path, _ in files[name] if path.endswith(".py"))
         for name, base in bases.items():
             yield from self._jobs_in(name, base, files[name], chosen)
         if chosen is None and below is None:
@@ -205,12 +205,27 @@ class Folder(Reader):
             self.keep_imports(is_read=False)
         return was_used
 
-    def _read_ahead(self, paths: Iterable[Path]) -> None:
-        if self.importer is not None:
-            quiet = Reader(self.root)  # `_defined` reports what cannot be read
-            texts = {name: quiet.read(path) for path in paths if (name := self.name(path)) not in self.importer.results}
-            files = {name: text for name, text in texts.items() if jobs_files.imports_prime(text)}
-            self.importer.read_ahead(files, self._job_folders())
+    def _read_ahead(self, paths: Iterable[tuple[str, Path]]) -> None:
+        """Import some jobs files at once. paths: each with its namespace."""
+        if self.importer is None:
+            return
+        quiet = Reader(self.root)  # `_defined` reports what cannot be read
+        files = []
+        for namespace, path in paths:
+            if (name := self.name(path)) not in self.importer.results and jobs_files.imports_prime(
+                text := quiet.read(path)
+            ):
+                files.append((name, text, self._inherited(namespace, path)))
+        self.importer.read_ahead(files, self._job_folders())
+
+    def _inherited(self, namespace: str, path: Path) -> jobs_files.Inherited:
+        """Return what the jobs in a jobs file inherit. Without an owner, a job has its namespace as one."""
+        owner = (self.name(path), f'owner: "{namespace}"\n')
+        return jobs_files.Inherited(
+            parents=(*self._parents(self._above(path.parent, namespace)), owner),
+            requirements=next((one.requirements for one in self.valid_project.namespaces if one.name == namespace), ""),
+            plugins={one.name: repr((one.default_config, one.default_assets)) for one in self.plugins.values()},
+        )
 
     def _warn_of_unread_modules(self) -> None:
         """Warn of each Python file that defines jobs, although it is no jobs file and none imports it."""
@@ -333,7 +348,7 @@ class Folder(Reader):
             self._add(Problem(self.name(path), 1, 1, "", f"is not a jobs file; expected {expected}"))
 
     def _defined(self, namespace: str, path: Path) -> Iterator[FolderJob]:
-        """Yield the jobs of a jobs file. Without an owner, a job has its namespace as one."""
+        """Yield the jobs of a jobs file."""
         if self.importer is None or self.project is None:
             return
         name = self.name(path)
@@ -341,14 +356,14 @@ class Folder(Reader):
         if not jobs_files.imports_prime(text := self.read(path)):
             self.unread += [name] if len(self.problems) > known else []
             return
-        parents = (*self._parents(self._above(path.parent, namespace)), (name, f'owner: "{namespace}"\n'))
-        of_plugins = {one.name: repr((one.default_config, one.default_assets)) for one in self.plugins.values()}
+        inherited = self._inherited(namespace, path)
+        parents = inherited.parents
         found = self.importer.load(
             name,
             text,
             self._job_folders(),
             lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents)),
-            {"": repr(parents), **of_plugins},
+            inherited,
         )
         jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in found.jobs]
         self.followers.add(jobs)

@@ -15,30 +15,29 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.python_calls import PINS_ASSET
 from agent.project import children
 from agent.project.children import ChildFailed
+from agent.project.function_packages import PACKAGES_ASSET, UV_PROJECT, PackageFinder, Packages
 from agent.project.kept_imports import Found, KeptImports
-from agent.project.local_packages import MANIFEST, local_packages
+from agent.project.local_packages import MANIFEST
 from agent.project.sent_files import Packed, Packer
 from agent.util.text import listed
 
+if TYPE_CHECKING:
+    from agent.jobspec.jobspec import JobSpec
+
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
 IMPORT_S: Final = 60.0
-PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
-_OWN_PACKAGE: Final = re.compile(r"""(?i)["'](prime[-_.](?:client|engine))(?![\w.-])[^"'@]*["']""")  # without a URL
 _IMPORTS_PRIME: Final = re.compile(r"^\ufeff?(from\s+prime\b|import\s+([\w. ]+,\s*)*prime\b)", re.MULTILINE)
 _DEFINES: Final = re.compile(r"^(@prime\.job\b|prime\.(job|spec)\()", re.MULTILINE)
-_BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
-_ANY_PYTHON: Final = ">=3.10"  # as every task has
 _ADD_FILES: Final = "add the missing files to the `files` argument"
-_MOVE_INSIDE: Final = "move it into the project, or build it with `uv build --wheel -o wheels` and `uv add` the wheel"
-_PREINSTALLED: Final = re.compile(r"\bINSTALL\W+(?i:false)")  # in a config
 _FAILURES: Final = (ChildFailed, OSError, UnicodeError)
 _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
@@ -82,26 +81,28 @@ class Imported:
 
 
 @dataclass(frozen=True, slots=True)
-class _Packages:
-    """The packages of a jobs file: the config REQUIREMENTS, and the files that declare them, by path in `in/`."""
+class Inherited:
+    """What the jobs of a file get from the project around it.
 
+    Attributes:
+        parents: (path, text) of the `this.yaml` files above it, nearest first.
+        requirements: the `job.requirements` of its namespace.
+        plugins: the templates of the project's plugins, by name.
+    """
+
+    parents: tuple[tuple[str, str], ...] = ()
     requirements: str = ""
-    texts: Mapping[str, str] = field(default_factory=dict)
-    local: Mapping[str, Packed] = field(default_factory=dict)  # the archives of the local packages, by path
-    unsent: Sequence[str] = ()  # a message for each local package that cannot be uploaded
+    plugins: Mapping[str, str] = field(default_factory=dict)
 
-    @property
-    def are_assets(self) -> bool:
-        return self.requirements == PACKAGES_ASSET
+    def sets(self, key: str) -> bool:
+        """Return whether a config key may be inherited. This saves parsing; `merged` decides."""
+        return any(key in text for _path, text in self.parents)
 
-    def warnings(self) -> Iterator[str]:
-        """Warn about missing local packages, and if one of prime's own would come from PyPI, which is open to all."""
-        yield from self.unsent
-        declaration = self.texts.get(self.requirements, "")
-        may_name_source = "tool.uv" in declaration or "uv.toml" in self.texts
-        if not may_name_source and (found := _OWN_PACKAGE.search(declaration)):
-            remedy = "remove it, because tasks get `prime` from the agent"
-            yield f"the dependency {found[1]} is not published on PyPI, so anyone could claim that name; {remedy}"
+    def merged(self, text: str, path: str) -> JobSpec | None:
+        """Return a job with what it inherits, or None if it is unreadable."""
+        from agent.jobspec.files.job import parse_job
+
+        return parse_job(text, path, self.parents).draft
 
 
 def imports_prime(text: str) -> bool:
@@ -131,31 +132,32 @@ class Importer:
     def __init__(self, root: Path, packer: Packer, kept: KeptImports | None = None) -> None:
         self._root = root
         self._packer = packer
+        self._finder = PackageFinder(root, packer)
         self.kept = kept
         self._ahead: dict[object, Found | None] = {}  # by `_key`
         self._accepts_concurrent = False
         self._installing = threading.Lock()
-        self._pythons: dict[tuple[str, ...], list[str]] = {}
+        self._pythons: dict[object, list[str]] = {}
         self.results: dict[str, Imported] = {}
         self.lines: dict[str, int] = {}
 
-    def read_ahead(self, texts: Mapping[str, str], namespaces: Sequence[str]) -> None:
-        """Import jobs files on all cores, for `load`. texts: by the name of the file. Raises nothing.
+    def read_ahead(self, files: Iterable[tuple[str, str, Inherited]], namespaces: Sequence[str]) -> None:
+        """Import jobs files on all cores, for `load`. files: each one's name, text and surroundings. Raises nothing.
 
         `load` repeats an import that has failed, because two files can get in each other's way, as with a DuckDB file.
         A file can also define too few jobs without an error, as when it reads a cache that another one is writing.
         """
         self._accepts_concurrent = True
-        pending: list[tuple[object, str, _Packages]] = []
-        for file, text in texts.items():
+        pending: list[tuple[object, str, Packages]] = []
+        for file, text, inherited in files:
             with suppress(*_FAILURES):
-                key = _key(file, text, namespaces, packages := self._packages(file, text))
+                key = _key(file, text, namespaces, packages := self._packages(file, text, inherited))
                 pending += [(key, file, packages)] if self._known(key) is None else []
         if len(pending) < 2:
             return
         from concurrent.futures import ThreadPoolExecutor
 
-        def run(key: object, file: str, packages: _Packages) -> None:
+        def run(key: object, file: str, packages: Packages) -> None:
             with suppress(*_FAILURES):
                 found = self._import(file, packages, namespaces)
                 found.was_concurrent = True
@@ -172,11 +174,11 @@ class Importer:
             return None  # `prime dev` must not apply what `job exec` has kept of such an import
         return found
 
-    def _import(self, file: str, packages: _Packages, namespaces: Sequence[str]) -> Found:
+    def _import(self, file: str, packages: Packages, namespaces: Sequence[str]) -> Found:
         if "." in file.removesuffix(".py"):
             raise ChildFailed("cannot import this file; put it in the project, with no dot in its path before .py")
         with _scratch() as scratch:
-            python = self._python(packages, scratch)
+            python = self._python(file, packages, scratch)
             begin_ns = time.time_ns()
             return Found(_collect(python, self._root, scratch, file, *namespaces), begin_ns)
 
@@ -186,7 +188,7 @@ class Importer:
         text: str,
         namespaces: Sequence[str],
         entries: Callable[[Defined], Iterable[str]],
-        inherited: Mapping[str, str] | None = None,
+        inherited: Inherited | None = None,
     ) -> Imported:
         """Import a jobs file, unless that has been done. Raises nothing.
 
@@ -194,14 +196,14 @@ class Importer:
             file, text: its name in the project, and its content.
             namespaces: the folders of all namespaces.
             entries: returns the `files` of a job, with the inherited ones.
-            inherited: the templates of the project's plugins by name, and under "" the files `this.yaml` above it.
         """
         if file not in self.results:
-            result = self.results[file] = Imported(read=["pyproject.toml", "uv.lock", "uv.toml", f"{file}.lock"])
+            result = self.results[file] = Imported(read=[*UV_PROJECT, f"{file}.lock"])
             try:
-                self._load(result, file, text, namespaces, entries, inherited or {})
+                self._load(result, file, text, namespaces, entries, inherited or Inherited())
             except _FAILURES as error:
-                result.problems.append(Problem(file, 1, 1, "", str(error)))
+                hint = error.hint if isinstance(error, ChildFailed) else ""
+                result.problems.append(Problem(file, 1, 1, "", str(error), hint=hint))
             result.jobs = [] if result.problems else result.jobs
             self.lines.update({job.path: job.line for job in result.jobs})
         return self.results[file]
@@ -213,76 +215,91 @@ class Importer:
         text: str,
         namespaces: Sequence[str],
         entries: Callable[[Defined], Iterable[str]],
-        inherited: Mapping[str, str],
+        inherited: Inherited,
     ) -> None:
-        key = _key(file, text, namespaces, packages := self._packages(file, text))
-        result.read += [name for archive in packages.local.values() for name in archive.listing.files]
+        result.read += filter(None, [inherited.requirements])
+        key = _key(file, text, namespaces, packages := self._packages(file, text, inherited))
         found = self._known(key) or self._import(file, packages, namespaces)
+        if found.result["errors"] and not packages.requirements and (others := self._inherited(file, inherited)):
+            key = _key(file, text, namespaces, packages := others)
+            found = self._known(key) or self._import(file, packages, namespaces)
+        result.read += [] if packages.are_assets else packages.texts
+        result.read += [name for archive in packages.local.values() for name in archive.listing.files]
         child = found.result
         proven = len(found.importable)
         result.read += child["read"]
-        result.problems += [Problem(name, line, 1, "", message) for name, line, message in child["errors"]]
+        hint = self._hint_for_missing(child["missing"], packages) if child.get("missing") else ""
+        result.problems += [Problem(name, line, 1, "", message, hint=hint) for name, line, message in child["errors"]]
         jobs = json.loads(json.dumps(child["jobs"])) if self.kept else child["jobs"]  # `_defined` changes them
         for job in jobs:
             _drop_unread_defaults(job, inherited)
-        result.jobs = [_defined(file, job, packages) for job in jobs]
-        if not _PREINSTALLED.search(inherited.get("", "")):
-            result.jobs = [_with_local_packages(job, packages, entries) for job in result.jobs]
+        declared = Packages() if packages.is_inherited else packages
+        result.jobs = [
+            _with_local_packages(_defined(file, job, declared), declared, entries, inherited) for job in jobs
+        ]
         result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in child["warnings"]]
-        result.warnings += [Problem(file, 1, 1, "", text, Severity.WARNING) for text in packages.warnings()]
+        result.warnings += [
+            Problem(file, 1, 1, "", text, Severity.WARNING) for text in (*declared.unsent, *declared.notes)
+        ]
         if not result.problems:
             for problem in self._lacking(file, result.jobs, found, entries, packages):
                 (result.problems if problem.severity is Severity.ERROR else result.warnings).append(problem)
         if self.kept is not None and (not found.state or len(found.importable) > proven):
             self.kept.put(key, None if result.problems else found)
 
-    def _packages(self, file: str, text: str) -> _Packages:
-        """Return the packages of a jobs file: those of its block, else those of the project."""
-        text = text.replace("\r\n", "\n")
-        project = self._texts("pyproject.toml", "uv.lock", "uv.toml")
-        if block := _BLOCK.search(text):
-            document = _declaration(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
-            lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
-            return self._with_local(file, document, PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
-        if re.search(r"(?m)^# /// script$", text):
-            raise ChildFailed("the `# /// script` block is not closed; begin each line with `# `, and add `# ///`")
-        if re.search(r"(?m)^\s*\[project\]", project.get("pyproject.toml", "")):
-            document = _declaration("pyproject.toml", project["pyproject.toml"])
-            declared = document.get("project", document)
-            needs_python = declared.get("requires-python", _ANY_PYTHON) != _ANY_PYTHON
-            if needs_python or declared.get("dependencies") or declared.get("dynamic"):  # else no index is needed
-                return self._with_local(file, document, "pyproject.toml", project)
-        return _Packages()
+    def _packages(self, file: str, text: str, inherited: Inherited) -> Packages:
+        """Return the packages of a jobs file, in the order that `function_packages.py` describes."""
+        if packages := self._finder.of_script(file, text):
+            return packages
+        if not inherited.requirements:
+            return self._finder.of_project(file)
+        if packages := self._inherited(file, inherited):
+            return packages
+        python = _inherited_config(file, inherited)[0].get("PYTHON", "") if inherited.sets("PYTHON") else ""
+        return self._finder.of_namespace(file, inherited.requirements, python)
 
-    def _with_local(self, file: str, document: Mapping[str, Any], name: str, texts: Mapping[str, str]) -> _Packages:
-        """Return the packages that a document declares, including the local ones."""
-        try:
-            paths = local_packages(self._root, document, is_locked="uv.lock" in texts)
-        except (AttributeError, TypeError):  # a value has the wrong type, which uv reports with its line
-            paths = []
-        outside = [path for path in paths if path.startswith(("..", "/"))]
-        local, messages = self._packer.pack(file, [path for path in paths if path not in outside])
-        messages += [f"{path}: the path is outside the project; {_MOVE_INSIDE}" for path in outside]
-        return _Packages(name, texts, local, [f"cannot upload the local package {text}" for text in messages])
+    def _inherited(self, file: str, inherited: Inherited) -> Packages | None:
+        """Return the packages that a this.yaml gives to the tasks of a jobs file, if it gives them any."""
+        if not inherited.sets("REQUIREMENTS"):
+            return None
+        config, files = _inherited_config(file, inherited)
+        return self._finder.inherited(file, config, files) if _installed(config) else None
 
-    def _texts(self, *names: str) -> dict[str, str]:
-        return {name: path.read_text("utf-8") for name in names if (path := self._root / name).is_file()}
+    def _hint_for_missing(self, module: str, packages: Packages) -> str:
+        """Return what to do about a module that the import has not found."""
+        own_modules = "import your own modules by their path from optimus.yaml"
+        if packages.requirements == PINS_ASSET:
+            return f"add its package to the lock file, outside any development group, or {own_modules}"
+        if packages.requirements not in ("", PACKAGES_ASSET, MANIFEST):
+            return f"add its package to {packages.requirements}, or {own_modules}"
+        if not packages.requirements and (unused := self._finder.unused_file()):
+            return (
+                f"to install the packages in {unused}, add `requirements: {unused}` beside `job.path` in optimus.yaml"
+            )
+        block = f'\n    # /// script\n    # dependencies = ["{module}"]\n    # ///'
+        in_file = f"{own_modules}, or declare the package in the jobs file:{block}"
+        if (self._root / MANIFEST).is_file():
+            in_project = "to use a package or workspace member, add it to the dependencies of the root pyproject.toml"
+            return f"{in_project}; {in_file}"
+        return in_file
 
-    def _python(self, packages: _Packages, scratch: Path) -> list[str]:
+    def _python(self, file: str, packages: Packages, scratch: Path) -> list[str]:
         """Return the command of an interpreter that has these packages, and no others."""
-        key = tuple(packages.texts.values())
+        key = packages.key
         with self._installing:
             if key in self._pythons:
                 return self._pythons[key]
             (scratch / "in").mkdir()
             for name, text in packages.texts.items():
-                (scratch / "in" / name).write_text(text, "utf-8")
-            children.copy_files(self._packer, MANIFEST, packages.local, scratch / "in")
-            config = {"REQUIREMENTS": packages.requirements} if packages.requirements else {}
+                (path := scratch / "in" / name).parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(text, "utf-8")
+            children.copy_files(self._packer, file, packages.local, scratch / "in")
             try:
-                python = children.interpreter(scratch, config)
-            except ChildFailed as error:
-                raise ChildFailed("; ".join(packages.unsent) or str(error)) from None
+                python = children.interpreter(scratch, packages.config)
+            except ChildFailed:
+                if packages.unsent:
+                    raise ChildFailed("; ".join(packages.unsent)) from None
+                raise
             if not Path(python[0]).is_relative_to(scratch):  # it is there if the user has no cache
                 self._pythons[key] = python
             return python
@@ -293,7 +310,7 @@ class Importer:
         jobs: Sequence[Defined],
         found: Found,
         entries: Callable[[Defined], Iterable[str]],
-        packages: _Packages,
+        packages: Packages,
     ) -> Iterator[Problem]:
         """Yield a problem for each module that needs files which the task of a job does not get.
 
@@ -322,14 +339,14 @@ class Importer:
                 yield Problem(file, job.line, 1, "", f"{message}; {_ADD_FILES}", Severity.WARNING)
 
     def _import_error(
-        self, module: str, job: Defined, packed: Mapping[str, Packed], found: Found, packages: _Packages
+        self, module: str, job: Defined, packed: Mapping[str, Packed], found: Found, packages: Packages
     ) -> str:
         """Return why a module cannot be imported from the files of a job's task; "" = it can."""
         proof = " ".join((module, *(archive.digest for archive in packed.values())))
         if proof not in found.importable:
             with _scratch() as scratch:
                 children.copy_files(self._packer, job.path, packed, folder := scratch / "task")
-                if errors := _collect(self._python(packages, scratch), folder, scratch, module)["errors"]:
+                if errors := _collect(self._python(job.path, packages, scratch), folder, scratch, module)["errors"]:
                     return str(errors[0][2]).replace(f"{folder}/", "")
             found.importable.append(proof)
         return ""
@@ -343,10 +360,20 @@ class Importer:
         return bool(data) and not any(one in sent for one in data)
 
 
-def _key(file: str, text: str, namespaces: Sequence[str], packages: _Packages) -> object:
+def _key(file: str, text: str, namespaces: Sequence[str], packages: Packages) -> object:
     """Return what decides the result of an import, beside the variables and the files that it reads."""
-    local = tuple(archive.digest for archive in packages.local.values())
-    return file, text, tuple(namespaces), tuple(packages.texts.items()), local
+    return file, text, tuple(namespaces), packages.key
+
+
+def _inherited_config(file: str, inherited: Inherited) -> tuple[Mapping[str, str], Sequence[str]]:
+    """Return the config and the `files` that a function in a jobs file would inherit."""
+    job = inherited.merged(as_yaml({"version": 3, "name": "any", "task": {"name": "python"}}), file)
+    return ({}, ()) if job is None else (job.task.config, job.files or ())
+
+
+def _installed(config: Mapping[str, Any]) -> str:
+    """Return the file whose packages a task with this config installs, or ""."""
+    return "" if str(config.get("INSTALL")).lower() == "false" else str(config.get("REQUIREMENTS", ""))
 
 
 def _cores() -> int:
@@ -362,22 +389,6 @@ def _scratch() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="prime-jobs-") as name:
         shutil.copytree(_HOME / "prime", Path(name, "lib", "prime"))  # without the packages beside it
         yield Path(name).resolve()
-
-
-def _declaration(file: str, declaration: str) -> Mapping[str, Any]:
-    """Return the keys of a declaration of packages in TOML. Raises ChildFailed, also if it requires `prime`."""
-    import tomllib
-
-    try:
-        document = tomllib.loads(declaration)
-    except tomllib.TOMLDecodeError as error:
-        raise ChildFailed(f"the packages in {file} are not valid TOML: {error}") from error
-    declared: Mapping[str, Any] = document.get("project", document)
-    required = declared.get("dependencies", ())
-    if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
-        why = "that name belongs to an unrelated project on PyPI; remove it, because tasks get `prime` from the agent"
-        raise ChildFailed(f"{file} requires the prime package, but {why}")
-    return document
 
 
 def _collect(python: Sequence[str], folder: Path, scratch: Path, *arguments: str) -> Any:
@@ -396,7 +407,7 @@ def as_yaml(spec: Mapping[str, Any]) -> str:
     return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-def _drop_unread_defaults(job: dict[str, Any], inherited: Mapping[str, str]) -> None:
+def _drop_unread_defaults(job: dict[str, Any], inherited: Inherited) -> None:
     """Remove each `template_default` that no template needs. It can be today's date, or a token of the caller.
 
     A template that asks `index .params "NAME"` can do without a value, and keeps its meaning.
@@ -404,8 +415,8 @@ def _drop_unread_defaults(job: dict[str, Any], inherited: Mapping[str, str]) -> 
     params = job["spec"].get("params")
     if not (job["modules"] and isinstance(params, dict)):
         return
-    text = json.dumps([{**job["spec"], "description": ""}, job["assets"], inherited.get("")])
-    text += json.dumps([templates for plugin, templates in inherited.items() if plugin in text])
+    text = json.dumps([{**job["spec"], "description": ""}, job["assets"], repr(inherited.parents)])
+    text += json.dumps([templates for plugin, templates in inherited.plugins.items() if plugin in text])
     needed = {*re.findall(r"(?<!\w)\.params\.(\w+)", text)} - {*re.findall(r'\.params +\\+"(\w+)', text)}
     for name, param in params.items():
         if isinstance(param, dict) and name not in needed:
@@ -417,11 +428,16 @@ def _configs(spec: Mapping[str, Any]) -> list[dict[str, Any]]:
     return [task["config"] for task in tasks if isinstance(task.get("config"), dict)]
 
 
-def _with_local_packages(job: Defined, packages: _Packages, entries: Callable[[Defined], Iterable[str]]) -> Defined:
+def _with_local_packages(
+    job: Defined, packages: Packages, entries: Callable[[Defined], Iterable[str]], inherited: Inherited
+) -> Defined:
     """Add local packages to the `files` of a job that installs them, unless the job lists their files itself."""
-    configs = _configs(job.spec) if job.modules else []
-    installed = [one.get("REQUIREMENTS") for one in configs if str(one.get("INSTALL")).lower() != "false"]
-    if not packages.local or packages.requirements not in installed:
+    if not packages.local or not job.modules:
+        return job
+    configs: Sequence[Mapping[str, Any]] = _configs(job.spec)
+    if inherited.sets("INSTALL") and (merged := inherited.merged(job.text, job.path)):
+        configs = [task.config for task in merged.steps or (merged.task,)]
+    if packages.requirements not in map(_installed, configs):
         return job
     sent = [entry for entry in entries(job) if not entry.startswith(".")]
     missing = [path for path in packages.local if not any(map(Path(path, MANIFEST).is_relative_to, sent))]
@@ -433,7 +449,7 @@ def _with_local_packages(job: Defined, packages: _Packages, entries: Callable[[D
     return replace(job, spec=spec, text=as_yaml(spec), files=tuple(files))
 
 
-def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
+def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
     """Return a job of the child's result, with the files and packages of its functions."""
     spec = job["spec"]
     assets = job["assets"]

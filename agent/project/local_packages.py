@@ -43,6 +43,15 @@ def local_packages(root: Path, declaration: _Toml, *, is_locked: bool) -> list[s
     return paths[1:]
 
 
+def parent_workspace(root: Path) -> Path | None:
+    """Return the folder above a project whose uv workspace has that project as a member."""
+    for folder in root.parents:
+        if manifest := _manifest(folder):  # uv looks no further than the nearest pyproject.toml
+            with suppress(AttributeError, TypeError):  # a value has the wrong type, so uv cannot use it either
+                return folder if root.relative_to(folder).as_posix() in _members(folder, manifest) else None
+    return None
+
+
 def _members(root: Path, declaration: _Toml) -> dict[str, _Toml]:
     """Return the pyproject.toml of each workspace member, by its folder."""
     workspace = declaration.get("tool", {}).get("uv", {}).get("workspace", {})

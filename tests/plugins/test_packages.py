@@ -9,6 +9,7 @@ import pytest
 from agent.plugins.programs import uv_settings
 from agent.plugins.programs.packages import request_of
 from tests.plugins.attempts import write
+from tests.plugins.real_packages import online, online_host
 
 PROJECT = '[project]\nname = "etl"\n'
 OF_PROJECT = {"REQUIREMENTS": "pyproject.toml"}
@@ -107,3 +108,20 @@ def test_dbt_gets_a_python_on_which_it_runs(version, pin, python, tmp_path):
         patch.setattr("sys.version_info", version)
         assert request_of({}, packages, None).python == python
         assert request_of({"PYTHON": "3.15"}, packages, None).python == "3.15"
+
+
+@pytest.mark.system
+def test_a_local_package_is_built_from_its_sources_and_the_task_still_gets_its_build_folder(tmp_path):
+    files = {
+        "requirements.txt": "./billing",
+        "billing/pyproject.toml": '[project]\nname = "billing"\nversion = "1"',
+        "billing/billing/__init__.py": "RATE = 20",
+        "billing/build/lib/billing/__init__.py": "RATE = 19",  # written later, so setuptools would keep it
+        "billing/build/lib/billing/removed.py": "",
+        "main.py": """import billing, os
+print("got", billing.RATE, "removed.py" in os.listdir(billing.__path__[0]), end=" ")
+print(*sorted(os.listdir("billing/build/lib/billing")))
+""",
+    }
+    code, output = online_host(tmp_path).run("python", files, REQUIREMENTS="requirements.txt", **online())
+    assert (code, "got 20 False __init__.py removed.py" in output) == (0, True), output

@@ -101,6 +101,34 @@ def test_a_path_outside_the_project_is_reported_and_a_wheel_replaces_it(folder, 
     assert (found.problems, found.warnings, path in found.jobs[0].files) == ([], [], True)
 
 
+@pytest.mark.parametrize(
+    ("inherited", "keys", "is_uploaded"),
+    [
+        ('# task: {config: {INSTALL: "false"}}', "", True),
+        ('task: {config: {INSTALL: "false"}}', "", False),
+        ('task: {config: {INSTALL: "false"}}', "task={'config': {'INSTALL': 'true'}}", True),
+    ],
+)
+def test_the_merged_config_decides_whether_local_packages_are_uploaded(
+    folder, monkeypatch, inherited, keys, is_uploaded
+):
+    monkeypatch.setenv(INTERPRETER, sys.executable)
+    write(folder, FILES | {"jobs/jobs.py": JOB.format(keys), "jobs/this.yaml": f"owner: me\n{inherited}\n"})
+    (job,) = load_folder(folder).jobs()
+    assert ("libs/rates" in job.file.parsed.job.files) == is_uploaded
+
+
+@pytest.mark.parametrize(("member", "is_warned"), [("packages/*", True), ("others/*", False)])
+def test_an_ignored_parent_workspace_is_warned_of(tmp_path, monkeypatch, member, is_warned):
+    monkeypatch.setenv(INTERPRETER, sys.executable)
+    workspace = f'[tool.uv.workspace]\nmembers = ["{member}"]'
+    write(
+        tmp_path, {"pyproject.toml": workspace, "packages/shop/pyproject.toml": manifest("shop", tiny="{index = 'a'}")}
+    )
+    found = load(tmp_path / "packages/shop", JOB.format(""))
+    assert ["uv workspace" in warning.message for warning in found.warnings] == [True] * is_warned
+
+
 def test_a_project_still_applies_if_its_jobs_inherit_part_of_a_local_package(folder, monkeypatch):
     monkeypatch.setenv(INTERPRETER, sys.executable)
     write(folder, FILES | {"jobs/jobs.py": JOB.format(""), "jobs/this.yaml": "files: [libs/rates/src]"})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -33,17 +34,25 @@ DURATIONS: Final = (KEEP_LOGS, POKE_INTERVAL, RETRY_DELAY)
 _DOTTED_SETTINGS: Final = (*DURATIONS, RETRY_COUNT)  # no variable has such a name by chance
 _OF_PROJECT: Final = ("check_passwords", "password_exemptions", "preset_path")  # keys directly below `project`
 _NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and does not create tables"}
+_LOCK_FILES: Final = ("poetry.lock", "Pipfile.lock", "pylock.toml")
+_UV_FILES: Final = ("pyproject.toml", "uv.lock")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceConfig:
-    """A namespace with its config and variables. job_path: relative to `optimus.yaml`; "" = it has only DAG files."""
+    """A namespace with its config and variables. Paths are relative to `optimus.yaml`.
+
+    Attributes:
+        job_path: its job folder; "" = it has only DAG files.
+        requirements: the file that lists the packages of its Python functions; "" = none.
+    """
 
     name: str
     job_path: str
     airflow: AirflowConfig | None = None
     config: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
+    requirements: str = ""
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -235,6 +244,7 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         airflow = read_airflow(reader.child("airflow")) if reader.has("airflow") else None
         only_dags = airflow is not None and not reader.has("job")
         path = "" if only_dags else job.required("path", "the namespace's job folder")
+        requirements = _requirements(job)
         job.close()
         config = plain_values(reader, "config")
         variables = plain_values(reader, "variables")
@@ -244,11 +254,29 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
             message = "has no effect here; move this project-wide setting to project.config"
             reader.child("config").problem(SCHEDULER, message, Severity.WARNING)
         namespaces[name] = NamespaceConfig(
-            name=name, job_path=path, airflow=airflow, config=config, variables=variables
+            name=name, job_path=path, airflow=airflow, config=config, variables=variables, requirements=requirements
         )
         reader.find("datastore")
         reader.close()
     return tuple(namespaces.values())
+
+
+def _requirements(job: Reader) -> str:
+    """Return the normalised path in `job.requirements`, or ""."""
+    if not (text := job.string("requirements", "")):
+        return ""
+    path = posixpath.normpath(text)
+    name = posixpath.basename(path)
+    if path.startswith(("/", "../")):
+        job.problem("requirements", f"expected a file inside the project folder, got {shorten(text)}")
+    elif name == "Pipfile":
+        job.problem("requirements", "prime cannot read a Pipfile", hint=f"name its lock file: {path}.lock")
+    elif not (name.endswith((".txt", ".in")) or name in _LOCK_FILES or path in _UV_FILES):
+        expected = "a requirements file, poetry.lock, Pipfile.lock, pylock.toml or the project's own pyproject.toml"
+        job.problem(
+            "requirements", f"expected {expected}, got {shorten(text)}", hint="export the packages to a .txt file"
+        )
+    return path
 
 
 def parse_presets(text: str, file: str) -> tuple[dict[str, WindowPreset] | None, tuple[Problem, ...]]:

@@ -293,12 +293,29 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
             # environment, because a file with settings could name another.
             own = folder / "bin" / "python"
             target = ("--python", str(own.resolve() if request.install[0] == "sync" else own))
-            run_uv(*request.install, *target, failure=f"the packages of {request.source} cannot be installed")
+            with _set_aside(request.leftovers):
+                run_uv(*request.install, *target, failure=f"the packages of {request.source} cannot be installed")
     for packages in folder.glob("lib/*/site-packages"):
         (packages / "prime-sources.pth").write_text(_ADD_SOURCES)
     if CACHE in settings:
         _sync(folder)
     (folder / READY).touch()
+
+
+@contextlib.contextmanager
+def _set_aside(folders: Iterable[Path]) -> Iterator[None]:
+    """Hide folders from a build, and then put them back, because the task may read them."""
+    import shutil
+
+    writable = (folder for folder in folders if os.access(folder.parent, os.W_OK))  # setuptools cannot build elsewhere
+    hidden = {folder: folder.rename(folder.with_name(f".{folder.name}.aside")) for folder in writable}
+    try:
+        yield
+    finally:
+        for folder, aside in hidden.items():
+            with contextlib.suppress(FileNotFoundError):
+                shutil.rmtree(folder)
+            aside.rename(folder)
 
 
 def _sync(folder: Path) -> None:

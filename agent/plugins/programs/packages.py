@@ -30,6 +30,7 @@ _VARIABLE: Final = r"\$\{(\w+)\}"
 _INPUTS: Final = "/<in>"  # stands for the path of `in/`, which can have spaces
 _ARCHIVES: Final = (".whl", ".gz", ".zip")
 _PROJECT_FILES: Final = ("pyproject.toml", "uv.lock")
+_BUILD_FOLDERS: Final = ("build/lib", "build/lib.*", "build/bdist.*")
 _INSTALL: Final = ("pip", "install", "--no-editable")  # a link to the attempt's folder would not outlast the attempt
 
 
@@ -45,12 +46,14 @@ class Request(NamedTuple):
         python: a version, a range of versions or a path; "" = the interpreter of this program.
         install: the arguments of uv that install its packages; () = it has none.
         source: where the packages are declared, for messages.
+        leftovers: the folders in which earlier builds have left copies of its local packages.
     """
 
     key: str
     python: str
     install: tuple[str, ...]
     source: str
+    leftovers: tuple[Path, ...] = ()
 
 
 class _Declared(NamedTuple):
@@ -85,7 +88,8 @@ def request_of(settings: Mapping[str, str], packages: Sequence[str], script: Pat
     inputs.add_settings(declared.folder)
     inputs.add(_existing(map(str, _whole_folders(declared)), Path()))
     parts = (FORMAT, sys.executable, sys.version, python, declared.install[:1], declared.text, chosen, inputs.parts)
-    return Request(hashlib.sha256(ascii(parts).encode()).hexdigest()[:24], python, declared.install, declared.source)
+    key = hashlib.sha256(ascii(parts).encode()).hexdigest()[:24]
+    return Request(key, python, declared.install, declared.source, tuple(inputs.leftovers))
 
 
 def _python_for(declared: _Declared) -> str:
@@ -181,6 +185,7 @@ class _Inputs:
         self._settings = settings
         self._seen: set[Path] = set()
         self.parts: list[object] = []
+        self.leftovers: list[Path] = []
 
     def add_declaration(self, text: str, folder: Path, *, is_toml: bool) -> None:
         """Add what the text of a declaration refers to. Its paths start at a folder."""
@@ -205,10 +210,20 @@ class _Inputs:
                 continue
             self._seen.add(path)
             files = [path] if path.is_file() else sorted(file for file in path.rglob("*") if _is_source(file))
+            leftovers = _build_leftovers(path)
+            self.leftovers += leftovers
+            files = [file for file in files if not any(map(file.is_relative_to, leftovers))]
             self.parts += [(str(file), hashlib.sha256(file.read_bytes()).hexdigest()) for file in files]
             declaration = path / "pyproject.toml" if path.is_dir() else path
             if declaration.is_file() and declaration.suffix not in _ARCHIVES:
                 self.add_declaration(_text(declaration), declaration.parent, is_toml=declaration.suffix == ".toml")
+
+
+def _build_leftovers(package: Path) -> list[Path]:
+    """Return the folders with setuptools' copies of a package. It would prefer them to sources that look older."""
+    if not any((package / manifest).is_file() for manifest in ("pyproject.toml", "setup.py")):
+        return []
+    return sorted(folder for pattern in _BUILD_FOLDERS for folder in package.glob(pattern))
 
 
 def _paths(text: str, folder: Path, *, is_toml: bool) -> Iterator[Path]:

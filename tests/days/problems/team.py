@@ -98,8 +98,8 @@ class Team(Simulation):
     def fail_over(self):
         self.cluster.kill(self.cluster.leader, 60_000, power=False)
 
-    def store_rows_of_0_27(self, without=""):
-        for key, row in list(self.cluster.table.rows.announced.items()):
+    def store_rows_of_0_27(self, rows=None, without=""):
+        for key, row in list((rows or self.cluster.table.rows.announced).items()):
             old = None if key == without else replace(row, told=(), sent_ms=0, needs=None)
             self.cluster.commit(codec.encode(c.AnnounceProblem(self.cluster.now(), key, old)))
 

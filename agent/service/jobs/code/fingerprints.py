@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import instance_name
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
-from agent.jobspec.python_calls import Kind, step_kind
+from agent.jobspec.python_calls import CONSTRAINTS_ASSET, PINS_ASSET, Kind, step_kind
 from agent.jobspec.tables import dbt_models
 from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import Imports, PythonFiles
@@ -25,6 +25,7 @@ from prime._dag_contract import DAG_FILE, VALUES_FILE, DagDescription, source_of
 
 _CHECKS: Final = "checks"
 _GENERATED_ASSETS: Final = frozenset({DAG_FILE, VALUES_FILE, *dbt_models.ASSETS})
+_LOCKED_PACKAGES: Final = frozenset({PINS_ASSET, CONSTRAINTS_ASSET})
 _OF_PACKAGES: Final = re.compile(
     r"requirements[\w.-]*\.(?:txt|in)|(?:pyproject|uv)\.toml|(?:uv|poetry)\.lock|\.python-version"
     r"|packages\.yml|package-lock\.yml"
@@ -157,7 +158,7 @@ class Fingerprinter:
         if step.kind is Kind.SPLIT:  # it is generated, and calls nothing
             return []
         if step.kind is Kind.FUNCTION:
-            own_assets = set(self.sources.assets) - of_others
+            own_assets = set(self.sources.assets) - of_others - _LOCKED_PACKAGES
             data = {path for path in named | own_assets if not path.endswith(PYTHON)}
             files = [self._of_function(step.function), self._files(data)]
         else:
@@ -234,7 +235,7 @@ class Fingerprinter:
         """Return all files but some, those in the folder of the checks, and those that only declare packages."""
         if (left_out, checks) not in self._scripts:
             of_checks = (f"{_CHECKS}/", f"{normpath(checks.strip())}/")
-            paths = self.sources.files.keys() - left_out - _GENERATED_ASSETS
+            paths = self.sources.files.keys() - left_out - _GENERATED_ASSETS - _LOCKED_PACKAGES
             code = (path for path in paths if not path.startswith(of_checks) and not _declares_packages(path))
             self._scripts[left_out, checks] = self._files(code)
         return self._scripts[left_out, checks]

@@ -1,0 +1,225 @@
+"""The packages of a jobs file. Its import at apply and its functions' tasks install them from the same files.
+
+The first of these sources decides: the file's script block, its namespace's `job.requirements`, and the project's
+pyproject.toml. An inherited REQUIREMENTS outranks `job.requirements`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from posixpath import basename, dirname, join, normpath
+from typing import Any, Final
+
+from agent.jobspec.python_calls import PINS_ASSET
+from agent.project.children import ChildFailed
+from agent.project.local_packages import MANIFEST, local_packages, parent_workspace
+from agent.project.sent_files import Packed, Packer
+
+PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
+UV_PROJECT: Final = (MANIFEST, "uv.lock", "uv.toml")
+USUAL_FILES: Final = ("requirements.txt", "poetry.lock", "Pipfile.lock")
+_OWN_PACKAGE: Final = re.compile(r"""(?i)["'](prime[-_.](?:client|engine))(?![\w.-])[^"'@]*["']""")  # without a URL
+_OWN_REQUIREMENT: Final = re.compile(r"(?im)^\s*(prime(?:[-_.](?:client|engine))?)(?![\w.-])[^@\n]*$")
+_BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
+_INCLUDED: Final = re.compile(r"(?m)^\s*(?:-r|-c|--requirement|--constraint)[ =]*([^\s#]+)")
+_LOCAL: Final = re.compile(
+    r"(?m)^\s*(?:(?:-e|--editable|-f|--find-links)[ =]*|[\w.-]+\s*@\s*)?(?:file:)?(\.[^\s#;\[]*)"
+)
+_ANY_PYTHON: Final = ">=3.10"  # as every task has
+_MOVE_INSIDE: Final = "move it into the project, or build it with `uv build --wheel -o wheels` and `uv add` the wheel"
+_FROM_AGENT: Final = "remove it, because tasks get `prime` from the agent"
+
+
+@dataclass(frozen=True, slots=True)
+class Packages:
+    """The packages of a jobs file.
+
+    Attributes:
+        requirements: the config REQUIREMENTS.
+        texts: the files that declare the packages, by path in `in/`.
+        local: the archives of the local packages, by entry.
+        unsent: a message for each local package that cannot be uploaded.
+        notes: further warnings.
+        python: the config PYTHON for the import.
+        is_inherited: jobs get these packages from a this.yaml, so only the import needs them from here.
+    """
+
+    requirements: str = ""
+    texts: Mapping[str, str] = field(default_factory=dict)
+    local: Mapping[str, Packed] = field(default_factory=dict)
+    unsent: Sequence[str] = ()
+    notes: Sequence[str] = ()
+    python: str = ""
+    is_inherited: bool = False
+
+    @property
+    def are_assets(self) -> bool:
+        """Whether prime has generated `texts`, which therefore are not files of the project."""
+        return self.requirements in (PACKAGES_ASSET, PINS_ASSET)
+
+    @property
+    def config(self) -> dict[str, str]:
+        """The config that installs them."""
+        values = {"REQUIREMENTS": self.requirements, "PYTHON": self.python}
+        return {key: value for key, value in values.items() if value}
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """A value that is equal for packages that give the same environment."""
+        digests = tuple(archive.digest for archive in self.local.values())
+        return self.requirements, self.python, tuple(self.texts.items()), digests
+
+
+class PackageFinder:
+    """Reads the declarations of packages in a project. Its methods raise ChildFailed, OSError and UnicodeError."""
+
+    def __init__(self, root: Path, packer: Packer) -> None:
+        self._root = root
+        self._packer = packer
+
+    def of_script(self, file: str, text: str) -> Packages | None:
+        """Return the packages in the script block of a jobs file, or None if it has no block."""
+        text = text.replace("\r\n", "\n")
+        if block := _BLOCK.search(text):
+            document = _declaration(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
+            lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
+            return self._of_uv(file, document, PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
+        if re.search(r"(?m)^# /// script$", text):
+            raise ChildFailed("the `# /// script` block is not closed; begin each line with `# `, and add `# ///`")
+        return None
+
+    def of_project(self, file: str) -> Packages:
+        """Return the packages in the pyproject.toml beside optimus.yaml."""
+        project = self._texts(*UV_PROJECT)
+        if re.search(r"(?m)^\s*\[project\]", project.get(MANIFEST, "")):
+            document = _declaration(MANIFEST, project[MANIFEST])
+            declared = document.get("project", document)
+            needs_python = declared.get("requires-python", _ANY_PYTHON) != _ANY_PYTHON
+            if needs_python or declared.get("dependencies") or declared.get("dynamic"):  # else no index is needed
+                return self._of_uv(file, document, MANIFEST, project)
+        return Packages()
+
+    def of_namespace(self, file: str, path: str, python: str) -> Packages:
+        """Return the packages in the file that `job.requirements` names."""
+        from agent.project import lock_files
+
+        if not (self._root / path).is_file():
+            hint = "correct `job.requirements` in optimus.yaml; the path is relative to that file"
+            raise ChildFailed(f"the requirements file {path} does not exist", hint=hint)
+        if path in UV_PROJECT:
+            return self._of_own_project(file)
+        if basename(path) == lock_files.PIPENV:
+            return self._of_pins(path, lock_files.pipenv_assets(self._read(path)), python)
+        if basename(path) == lock_files.POETRY:
+            pyproject = self._read(join(dirname(path), MANIFEST))
+            return self._of_pins(path, lock_files.poetry_assets(self._read(path), pyproject), python)
+        texts, paths = self._requirement_files(path)
+        _reject_own_packages(texts)
+        local, unsent = self._pack_local(file, paths)
+        return Packages(path, texts | self._texts("uv.toml"), local, unsent, python=python)
+
+    def inherited(self, file: str, config: Mapping[str, str], entries: Iterable[str]) -> Packages:
+        """Return the packages of an inherited REQUIREMENTS, which names a file among the inherited `files`."""
+        local, unsent = self._packer.pack(file, entries)
+        return Packages(config["REQUIREMENTS"], {}, local, unsent, python=config.get("PYTHON", ""), is_inherited=True)
+
+    def unused_file(self) -> str:
+        """Return the file in which the project seems to declare its packages for another tool, or ""."""
+        return next((name for name in USUAL_FILES if (self._root / name).is_file()), "")
+
+    def _of_own_project(self, file: str) -> Packages:
+        packages = self.of_project(file)
+        if not packages.requirements:
+            hint = "for a Poetry project, name poetry.lock in `job.requirements`"
+            raise ChildFailed(f"{MANIFEST} has no dependencies in a [project] table", hint=hint)
+        return packages
+
+    def _of_pins(self, path: str, assets: Mapping[str, str], python: str) -> Packages:
+        _reject_own_packages({path: assets[PINS_ASSET]})
+        return Packages(PINS_ASSET, assets, python=python)
+
+    def _of_uv(self, file: str, document: Mapping[str, Any], name: str, texts: Mapping[str, str]) -> Packages:
+        """Return the packages that a pyproject.toml or a script block declares, including the local ones."""
+        try:
+            paths = local_packages(self._root, document, is_locked="uv.lock" in texts)
+        except (AttributeError, TypeError):  # a value has the wrong type, which uv reports with its line
+            paths = []
+        notes = list(_unpublished(document, texts, name))
+        if name == MANIFEST and (workspace := parent_workspace(self._root)):
+            notes.append(
+                f"this project is a member of the uv workspace in {workspace}, but tasks ignore that workspace's lock "
+                "file and settings, so package versions may differ; move optimus.yaml to the workspace's root, or run "
+                "`uv export --no-dev --no-emit-project -o requirements.txt` and name that file in `job.requirements`"
+            )
+        return Packages(name, texts, *self._pack_local(file, paths), notes)
+
+    def _pack_local(self, file: str, paths: Sequence[str]) -> tuple[dict[str, Packed], list[str]]:
+        outside = [path for path in paths if path.startswith(("..", "/"))]
+        local, messages = self._packer.pack(file, [path for path in paths if path not in outside])
+        messages += [f"{path}: the path is outside the project; {_MOVE_INSIDE}" for path in outside]
+        return local, [f"cannot upload the local package {text}" for text in messages]
+
+    def _requirement_files(self, first: str) -> tuple[dict[str, str], list[str]]:
+        """Return a requirements file and those that it includes, by path, and the local packages that they name."""
+        texts: dict[str, str] = {}
+        local: dict[str, None] = {}
+        pending = [first]
+        while pending:
+            path = pending.pop(0)
+            if path in texts:
+                continue
+            if path.startswith(("..", "/")):
+                raise ChildFailed(f"{first} includes {path}, which is outside the project", hint="copy it inside")
+            texts[path] = self._read(path)
+            included = (name for name in _INCLUDED.findall(texts[path]) if "://" not in name)
+            pending += [normpath(join(dirname(path), name)) for name in included]
+            local |= dict.fromkeys(map(normpath, _LOCAL.findall(texts[path])))
+        if "." in local:
+            hint = "list its dependencies instead; prime uploads the modules that your jobs import"
+            raise ChildFailed(f"{first} installs the project itself", hint=hint)
+        return texts, list(local)
+
+    def _texts(self, *names: str) -> dict[str, str]:
+        return {name: path.read_text("utf-8") for name in names if (path := self._root / name).is_file()}
+
+    def _read(self, path: str) -> str:
+        """Return the text of a file. In PowerShell, `pip freeze >` writes UTF-16."""
+        try:
+            data = (self._root / path).read_bytes()
+        except OSError as error:
+            raise ChildFailed(f"cannot read {path}, which the packages need: {error.strerror}") from None
+        encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
+        return data.decode(encoding).replace("\r\n", "\n")
+
+
+def _declaration(file: str, declaration: str) -> Mapping[str, Any]:
+    """Return the keys of a declaration of packages in TOML. Raises ChildFailed, also if it requires `prime`."""
+    import tomllib
+
+    try:
+        document = tomllib.loads(declaration)
+    except tomllib.TOMLDecodeError as error:
+        raise ChildFailed(f"the packages in {file} are not valid TOML: {error}") from error
+    declared: Mapping[str, Any] = document.get("project", document)
+    required = declared.get("dependencies", ())
+    if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
+        why = "that name belongs to an unrelated project on PyPI"
+        raise ChildFailed(f"{file} requires the prime package, but {why}", hint=_FROM_AGENT)
+    return document
+
+
+def _unpublished(document: Mapping[str, Any], texts: Mapping[str, str], name: str) -> Iterator[str]:
+    """Warn if one of prime's own packages would come from PyPI, where anyone can register a name."""
+    tools = document.get("tool")
+    may_name_source = (isinstance(tools, dict) and "uv" in tools) or "uv.toml" in texts
+    if not may_name_source and (found := _OWN_PACKAGE.search(texts[name])):
+        yield f"the dependency {found[1]} is not published on PyPI, so anyone could claim that name; {_FROM_AGENT}"
+
+
+def _reject_own_packages(texts: Mapping[str, str]) -> None:
+    for path, text in texts.items():
+        if found := _OWN_REQUIREMENT.search(text):
+            raise ChildFailed(f"{path} requires {found[1]}, but prime is not published on PyPI", hint=_FROM_AGENT)
