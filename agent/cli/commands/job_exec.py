@@ -220,9 +220,12 @@ def _confirm(environment: Environment) -> None:
 
 def _left_out(bundle: Bundle) -> Iterator[str]:
     """Yield what a run has, and this command has not."""
+    from agent.jobspec.instances import has_conditions
+
     job = bundle.job
     yield from ["dependencies"] if job.dependencies else []
     yield from ["the other instances"] if job.hooks or job.steps or job.task.for_each is not None else []
+    yield from ["`when` conditions"] if has_conditions(job) else []
     yield from ("retries", "limits and alerts")
 
 
