@@ -35,8 +35,14 @@ REPORT = Job("report", "report", 4, ("build",))
 MAIL = Job("mail", "mail", 2, ("load",), after=True)
 DAILY = Job("report", "report", 4, ("load",))
 SIBLINGS = (LOAD, Job("other", "load", 2), Job("report", "report", 4, ("load", "other")))
+CONDITIONAL = Job("other", "load", 2, shape="steps", conditional=True)
 
 OF_MUTANTS = {
+    "a repair forgets why a step was skipped": (
+        FALSE_GREEN,
+        Story((CONDITIONAL,), (Action(72, "fail", "other", hours=8, how="store"),)),
+    ),
+    "a step ignores its condition": (FALSE_GREEN, Story((CONDITIONAL,), ())),
     "only the last revision of a rebuild counts": (
         FALSE_GREEN,
         Story(
@@ -418,6 +424,12 @@ def test_a_user_who_acts_only_on_notifications_ends_with_correct_data(seed):
     assert not outcome.check, outcome
 
 
+@pytest.mark.parametrize("seed", range(effort(short=3, long=100)))
+def test_conditional_steps_leave_correct_data_p13(seed):
+    outcome = outcome_of(1000 + seed, "when")
+    assert not outcome.check, outcome
+
+
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_story_fails_without_each_mend_and_passes_with_it(name):
     check, story = OF_MUTANTS[name]
@@ -443,7 +455,7 @@ def test_a_seed_gives_the_same_story_and_the_same_runs_each_time():
 
 def test_the_stories_and_the_oracles_import_nothing_of_prime():
     pure = ("stories", "draw", "oracle", "alarms", "gap_stories", "gap_oracle")
-    pure += ("wide_draw", "history", "day_states", "inbox", "alert_oracle")
+    pure += ("wide_draw", "history", "day_states", "inbox", "alert_oracle", "conditions")
     allowed = {f"{search.__name__}.{name}" for name in pure} | {"tests.days.data"}
     for name in pure:
         tree = ast.parse(Path(search.__file__).with_name(f"{name}.py").read_text())

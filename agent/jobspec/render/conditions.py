@@ -22,8 +22,8 @@ from agent.jobspec.yaml_document import nearest, shorten
 
 _WORDS: Final = {"true": True, "false": False}
 _UNREADABLE: Final = {
-    **dict.fromkeys(SECRET_ROOTS, "cannot read secrets; test the secret in a step that returns true or false"),
-    ITEM: "cannot read .item, because it is evaluated once for all items; filter the `for_each` list instead",
+    **dict.fromkeys(SECRET_ROOTS, ("cannot read secrets", "test the secret in a step that returns true or false")),
+    ITEM: ("cannot read .item, because it is evaluated once for all items", "filter the `for_each` list instead"),
 }
 _INSTEAD_OF_STRING: Final = 'declare the param with `type: boolean`, or compare the string, as in `eq VALUE "yes"`'
 
@@ -31,8 +31,9 @@ _INSTEAD_OF_STRING: Final = 'declare the param with `type: boolean`, or compare 
 class _Invalid(Exception):
     """A condition is neither true nor false."""
 
-    def __init__(self, message: str, code: Code = Code.OTHER) -> None:
+    def __init__(self, message: str, hint: str = "", code: Code = Code.OTHER) -> None:
         super().__init__(message)
+        self.hint = hint
         self.code = code
 
 
@@ -63,11 +64,12 @@ def is_met(
     context["params"] = _params(bundle)
     try:
         _check_names(bundle, text, key, tasks)
-        if outputs is not None and reads_params(paths_read(text), bundle.open_params):  # as in a scheduled run
-            raise _Invalid("reads a required param that this run did not set; give the param a default")  # noqa: TRY301
+        if outputs is not None:
+            _check_required_params(bundle, text)
         return _result(bundle, text, key, context, tasks, budget)
     except _Invalid as error:
-        raise SpecError([Problem(spec_file(bundle.job), 1, 1, key, str(error), code=error.code)]) from error
+        problem = Problem(spec_file(bundle.job), 1, 1, key, str(error), code=error.code, hint=error.hint)
+        raise SpecError([problem]) from error
 
 
 def _params(bundle: Bundle) -> dict[str, object]:
@@ -88,11 +90,17 @@ def _check_names(bundle: Bundle, text: str, key: str, tasks: Tasks) -> None:
         raise _Invalid(f"{error}{error.hint}") from error
     for root, *fields in sorted(paths_read(text)):
         if root in _UNREADABLE and f".{root}" in text:  # a string such as "item" is a path too
-            raise _Invalid(_UNREADABLE[root])
+            raise _Invalid(*_UNREADABLE[root])
         if root == "params" and fields and fields[0] not in bundle.job.params:
             raise _Invalid(f"the job has no param {fields[0]!r}{nearest(fields[0], bundle.job.params)}")
         if root == "tasks" and fields and fields[0] not in tasks:
             raise _Invalid(f"cannot read .tasks.{fields[0]}{tasks.why(fields[0])}")
+
+
+def _check_required_params(bundle: Bundle, text: str) -> None:
+    """Check that a run has the params that its condition needs. A scheduled run only has their defaults."""
+    if reads_params(paths_read(text), bundle.open_params):
+        raise _Invalid("reads a required param that this run did not set", "give the param a default")
 
 
 def _result(
@@ -105,10 +113,10 @@ def _result(
         if tasks.reads.guessed and tasks.reads.instance is None:
             return None
         if error.message.endswith(STRING_AS_TRUTH):
-            raise _Invalid(f"{error}; {_INSTEAD_OF_STRING}") from error
+            raise _Invalid(str(error), _INSTEAD_OF_STRING) from error
         if lacks_params:
             return None
-        raise _Invalid(f"{error}{error.hint}{tasks.why(error.key)}", tasks.code(error.key)) from error
+        raise _Invalid(f"{error}{error.hint}{tasks.why(error.key)}", code=tasks.code(error.key)) from error
     if tasks.reads.guessed or lacks_params:
         return None
     if value is None and _reads_optional_param(bundle, text):
@@ -127,4 +135,4 @@ def _as_boolean(value: object) -> bool:
     if isinstance(value, str) and value in _WORDS:
         return _WORDS[value]
     found = "no value" if value is None else shorten(value if isinstance(value, str) else str(value))
-    raise _Invalid(f"expected true or false, got {found}; use a boolean, or a comparison such as `eq` or `gt`")
+    raise _Invalid(f"expected true or false, got {found}", "use a boolean, or a comparison such as `eq` or `gt`")

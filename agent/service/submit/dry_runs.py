@@ -25,4 +25,4 @@ def refuse_conditional_params(bundle: Bundle) -> None:
             "so the day could count as loaded although a step was skipped"
         )
         hint = f"keep the defaults, or start a manual run with `prime job run {job.name} --day DAY --param NAME=VALUE`"
-        raise Refusal("invalid", f"{text}; {hint}", 422)
+        raise Refusal("invalid", text, 422, hint=hint)

@@ -17,6 +17,20 @@ def story_of(seed: int) -> Story:
     """Return the story of a seed."""
     luck = random.Random(seed)
     jobs = tuple(_cursor_jobs(luck) if luck.random() < 0.1 else _daily_jobs(luck))
+    return _story_with(luck, jobs)
+
+
+def conditional_story_of(seed: int) -> Story:
+    """Return a story in which the loads, and some of the reports, have steps with `when`."""
+    luck = random.Random(f"when {seed}")
+    jobs = [replace(job, values=False) for job in _daily_jobs(luck)]  # steps return no single value
+    for position, job in enumerate(jobs):
+        if job.kind == "load" or (job.kind == "report" and luck.random() < 0.5):
+            jobs[position] = replace(job, shape="steps", conditional=True)
+    return _story_with(luck, tuple(jobs))
+
+
+def _story_with(luck: random.Random, jobs: tuple[Job, ...]) -> Story:
     begin, nights = 2, luck.choice((2, 2, 3, 3, 4))
     if any(job.weekly for job in jobs):  # its first tick is on day 7
         begin, nights = luck.choice(((5, 2), (5, 3), (6, 2)))

@@ -4,23 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from agent.days.alerts import day_sets, reconciler, stale_sources
 from agent.days.alerts.open_alerts import Comparison
 from agent.days.alerts.pending_work import PendingWork
 from agent.days.alerts.stale_causes import StaleCauses
 from agent.days.problems.census.open_ticks import OpenTickFinder
-from agent.days.repair.reuse import new_input
+from agent.days.repair.reuse import kept_work, new_input
 from agent.days.repair.selection.gap_ticks import GapTicks
 from agent.days.stale import lookback
 from agent.days.stale.inherited_marks import InheritedMarks
 from agent.jobspec import reads
 from agent.jobspec.coverage.gaps import Coverage
 from agent.lineage import builds
+from agent.runtable.commands import KeptInstance
 from agent.runtable.handlers import operator_commands
 from agent.runtable.rows.model import FinishedRow, Run
 from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.runs import conditions
 from agent.runtable.table import Table
 from agent.runtable.ticks import followers, former_windows, repeated_ticks, stale_ticks, tick_record, unchanged_runs
 from agent.runtable.ticks.tick_data import Reading
@@ -69,6 +71,10 @@ def _start_without_kept_work(run: Run) -> int:
 def _end_unless_work_is_kept(run: Run) -> int:
     kept = [one.read_ms for one in run.instances if one.read_ms and one.kept is not None]
     return min(kept, default=max(one.since_ms for one in run.instances))
+
+
+def _kept_without_reason(*values: Any, **named: Any) -> KeptInstance:
+    return KeptInstance(*values, **named | {"skipped_by_condition": False})
 
 
 def _note_except_rebuilds(table: Table, path: str, tick_ms: int, *, hides_success: bool) -> None:
@@ -137,6 +143,8 @@ MUTANTS: Final = {
     "a mark keeps the steps of an active run": Mutant(
         [(operator_commands, "_discard_steps", _discard_steps_of_ended_runs)]
     ),
+    "a repair forgets why a step was skipped": Mutant([(kept_work, "KeptInstance", _kept_without_reason)], "when"),
+    "a step ignores its condition": Mutant([(conditions, "is_undecided", _returning(value=False))], "when"),
     "a run after a failure can be unchanged": Mutant(
         [
             (unchanged_runs, "_other_runs_of_tick", _other_runs_with_a_hash),

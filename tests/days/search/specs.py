@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from tests.days.search.conditions import AUDIT, conditional_steps
 from tests.days.search.oracle import Code, Warehouse
 from tests.days.search.stories import HOOKS, ITEMS, SKIP_EXIT_CODE, Job, Story, date_of
 
@@ -78,6 +79,8 @@ def _work(job: Job, code: Code) -> dict[str, Any]:
             "store", FETCHED="{{ .tasks.fetch.outputs.rows }}", FETCHED_BY="{{ .tasks.fetch.outputs.code }}"
         )
         steps = {"fetch": container("fetch"), "store": store | {"after": ["fetch"]}}
+        if job.conditional:
+            steps |= conditional_steps(store, container(AUDIT))
         work: dict[str, Any] = {"steps": {name: {"task": "container", **step} for name, step in steps.items()}}
         if job.stages:
             setup, teardown = ({"name": "container", "instance": kind, "hooktype": kind} for kind in HOOKS)

@@ -68,6 +68,7 @@ class Job(Plain):
         values: it reads the value of the job above, and not its table.
         lookback: in days.
         deletes: it deletes its day when it starts, so other tasks can find that day half written.
+        conditional: its steps have `when` (`conditions.py`).
         compares: it has `compare_data`, and reports its rows.
         stages: its steps pass their rows through a folder that a setup hook creates and a teardown hook removes.
         skips: the days for which the source of a load has no data, so that its task skips them.
@@ -85,6 +86,7 @@ class Job(Plain):
     on_stale: str = ""
     deletes: bool = False
     namespace: str = "main"
+    conditional: bool = False
     compares: bool = False
     stages: bool = False
     skips: tuple[int, ...] = ()
@@ -177,7 +179,7 @@ class Story(Plain):
         yield from self.with_defaults("alerts", "spares_mail", "repairs_all", "channel")
         for job in self.jobs:
             keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares", "skips")
-            for plainer in job.with_defaults(*keys):
+            for plainer in job.with_defaults("conditional", *keys):
                 yield replace(self, jobs=tuple(plainer if one is job else one for one in self.jobs))
 
     def _without_job(self, name: str) -> Story:

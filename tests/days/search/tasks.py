@@ -10,6 +10,7 @@ from typing import Any
 from tests.days.compared import report_of
 from tests.days.data import DAY, Rows, Table, from_output, to_output
 from tests.days.project import hours
+from tests.days.search import conditions
 from tests.days.search.alarms import Alarms
 from tests.days.search.day_states import LOST
 from tests.days.search.oracle import Code, Warehouse
@@ -44,6 +45,9 @@ class Tasks:
     def begin(self, environment: Mapping[str, str]) -> Attempt:
         """Start an attempt, which knows only its environment."""
         name, revisions, edit, role = environment["WORK"].split(",")
+        self._judge(lambda: conditions.check_start(environment))
+        if role == conditions.AUDIT:
+            return Attempt(1000, 0)
         code = Code(*json.loads(environment["FETCHED_BY"])) if role == "store" else Code(int(revisions), edit)
         job = self._warehouse.jobs[name]
         tick = job.tick_of(int(environment["NUMBER"])) if job.kind == "event" else hours(environment["SCHEDULED_AT"])
@@ -85,6 +89,7 @@ class Tasks:
         outputs: dict[str, Any] = {"rows": json.dumps(to_output(rows))}
         if role == "fetch":
             outputs["code"] = json.dumps(code)
+            outputs["odd"] = conditions.is_odd(outputs["rows"])
         if job.kind == "cursor":
             outputs["_state"] = {"last": max(_days(rows), default=int(environment["LAST"]))}
         attempt = Attempt(round(takes * HOUR), planned_exit_code, outputs, ended, error=exception_of(name))
