@@ -18,7 +18,7 @@ from agent.jobspec.yaml_document import Problems, compose, shorten
 
 KEY: Final = "programs"
 SEPARATOR: Final = "\n--- # programs\n"
-BYTES_MAX: Final = 512 * 1024  # of all programs of a plugin (P12)
+BYTES_MAX: Final = 768 * 1024  # of all programs of a plugin (P12)
 
 
 def listed_programs(text: str) -> tuple[str, tuple[str, ...]]:
