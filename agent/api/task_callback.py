@@ -117,6 +117,8 @@ async def _files_packed(request: web.Request) -> web.StreamResponse:
         task_api.refuse_unknown(worker)
     response = web.StreamResponse(headers={"Content-Type": "application/x-tar"})
     await response.prepare(request)
+    if request.method == "HEAD":
+        return response
     pieces = folder.packed()
     while piece := await asyncio.to_thread(next, pieces, b""):
         await response.write(piece)

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.api.harness import CALLBACK_HOST, Prime, in_loop, job_yaml, prime, refusal
+from tests.framework.head_requests import body_after_head
 
 HOOK = (
     "hooks:\n  - name: container\n    executor: mock\n    hooktype: post\n"
@@ -156,5 +157,6 @@ async def test_an_attempt_can_fetch_its_folder_as_an_archive(tmp_path: Path) -> 
         files = [one for one in (spec.directory / "in").rglob("*") if one.is_file()]
         assert found == {one.name: (one.read_bytes(), one.stat().st_mode & 0o777) for one in files}
         assert {".env", ".secret", "query.sql", "blob.bin"} == set(found)
+        assert await body_after_head(agent.callbacks.make_url(f"/{capability}/files")) == b""
         async with agent.callbacks.get("/wrong/files") as response:
             assert await refusal(response) == (403, "forbidden")

@@ -1,13 +1,16 @@
 """What an application gets from a run on three agents: its result, the cause of its failure, and its children."""
 
+import asyncio
 import json
 
 import pytest
 import urllib3
+from yarl import URL
 
 import prime as package
 from tests.e2e.cluster import cluster
 from tests.e2e.value_jobs import Project
+from tests.framework.head_requests import body_after_head
 from tests.framework.waiting import until
 
 JOBS = """
@@ -117,8 +120,8 @@ def finished(shop, job, **params):
     return run
 
 
-def get(agent, run, route="result", token="", **query):
-    headers = {"Authorization": f"Bearer {token}"} if token else {}
+def get(agent, run, route="result", token="", headers=(), **query):
+    headers = dict(headers) | ({"Authorization": f"Bearer {token}"} if token else {})
     url = f"{agent.url}/api/v1/runs/{run}/{route}"
     return urllib3.request("GET", url, fields={"consistent": "true", **query}, headers=headers, retries=False)
 
@@ -135,6 +138,18 @@ def test_every_agent_sends_a_file_as_an_attachment_whatever_its_name(three, shop
             'attachment; filename="_____Set-Cookie_ a_b_.html"; '
             "filename*=UTF-8''%C3%BC_%3B__Set-Cookie%3A%20a%3Db_.html"
         )
+
+
+@pytest.mark.parametrize("size", [250, 9_000_000])
+def test_a_download_is_resumed_on_another_agent(three, shop, size):
+    run = finished(shop, "file", name="orders.bin", size=size)
+    for route, query in {"result": {}, "value": {"instance": "python"}}.items():
+        whole = get(three.members[0], run, route, **query)
+        cut = size * 2 // 3
+        headers = {"Range": f"bytes={cut}-", "If-Range": whole.headers["ETag"]}
+        rest = get(three.members[1], run, route, headers=headers, **query)
+        assert (rest.status, rest.data) == (206, whole.data[cut:])
+        assert asyncio.run(body_after_head(URL(f"{shop.agent.url}/api/v1/runs/{run}/{route}").with_query(query))) == b""
 
 
 def test_values_are_plain_json_unless_that_would_lose_their_data(three, shop):

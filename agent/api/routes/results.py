@@ -11,8 +11,9 @@ import msgspec
 from aiohttp import web
 
 from agent.api.context import ApiContext
-from agent.api.routes.values import BYTES_TYPE, reading_values, streamed
+from agent.api.routes.values import BYTES_TYPE, built_content, reading_values, stored_content
 from agent.api.schemas import schema as s
+from agent.api.server import downloads
 from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.task_outputs import OutputsRefused, decode_outputs, shown_value
@@ -51,7 +52,7 @@ class _Span(NamedTuple):
     file_name: str | None = None
 
 
-@ROUTES.read("/api/v1/runs/{run}/result", "runResult", Within.RUN, media="*/*", refusals=(409, 410, 413))
+@ROUTES.read("/api/v1/runs/{run}/result", "runResult", Within.RUN, media="*/*", ranges=True, refusals=(409, 410, 413))
 async def _result(request: web.Request, asked: ResultQuery) -> web.StreamResponse:
     """Get a run's result as plain JSON, or download the file that it returned."""
     context = context_of(request)
@@ -63,12 +64,10 @@ async def _result(request: web.Request, asked: ResultQuery) -> web.StreamRespons
         found = await _of_instance(context, run, instance)
     headers = {"Content-Type": JSON_TYPE, "X-Content-Type-Options": "nosniff"}
     if isinstance(found, bytes):
-        return web.Response(body=found, headers=headers)
+        return await downloads.send(request, await built_content(found), headers)
     if found.file_name is not None:
         headers |= {"Content-Type": BYTES_TYPE, "Content-Disposition": _attachment(found.file_name)}
-    return await streamed(
-        request, context.worker.values.part(found.blob, found.offset, found.size), headers, found.size
-    )
+    return await downloads.send(request, await stored_content(context, found.blob, found.offset, found.size), headers)
 
 
 def _last_task(run: Run) -> Instance:

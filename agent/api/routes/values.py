@@ -10,11 +10,14 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from aiohttp import web
 
+from agent.api.context import ApiContext
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
+from agent.api.server import downloads
 from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.task_outputs import decode_outputs
+from agent.store.blobs import name_of
 from agent.store.errors import BlobError, ValueGone
 from agent.util.value_file import Header, header_of, size_of, span_of
 from agent.worker.start.inputs import HistoryBehind, Inputs
@@ -150,7 +153,7 @@ def _view(header: Header, size: int, gone: str) -> ValueView:
     )
 
 
-@ROUTES.read("/api/v1/runs/{run}/value", "runValue", Within.RUN, media=BYTES_TYPE, refusals=(409, 410))
+@ROUTES.read("/api/v1/runs/{run}/value", "runValue", Within.RUN, media=BYTES_TYPE, ranges=True, refusals=(409, 410))
 async def _value(request: web.Request, asked: ValueQuery) -> web.StreamResponse:
     """Get a Python function's encoded return value, or another task's outputs as JSON."""
     context = context_of(request)
@@ -160,12 +163,15 @@ async def _value(request: web.Request, asked: ValueQuery) -> web.StreamResponse:
         raise Refusal("no_value", f"{asked.instance} has no return value, because no attempt succeeded", 409)
     blob = await queries.read_outputs(one.blob)
     if (header := header_of(blob)) is None:
-        return web.Response(body=blob, content_type=BYTES_TYPE)
+        return await downloads.send(request, await built_content(blob), {"Content-Type": BYTES_TYPE})
     if asked.position is not None and asked.position >= len(header.items or ()):
         raise Refusal("invalid", f"query: the value of {asked.instance} has no element {asked.position}", 400)
-    size = span_of(header, blob, asked.position)[1] if header.held else None
-    pieces = context.worker.values.content(blob, asked.position)
-    return await streamed(request, pieces, {"Content-Type": BYTES_TYPE}, size)
+    if header.held and not header.gone:
+        content = await stored_content(context, blob, *span_of(header, blob, asked.position))
+    else:  # a small value, or the address of one in a store
+        with reading_values():
+            content = await built_content(await anext(context.worker.values.content(blob, asked.position)))
+    return await downloads.send(request, content, {"Content-Type": BYTES_TYPE})
 
 
 @contextmanager
@@ -179,22 +185,24 @@ def reading_values() -> Iterator[None]:
         raise Refusal("unavailable", str(error), 503, retry_after_s=1) from error
 
 
-async def streamed(
-    request: web.Request, pieces: AsyncIterator[bytes], headers: dict[str, str], size: int | None
-) -> web.StreamResponse:
-    """Send the pieces of a value as they are read. size: None if there is only one piece."""
-    with reading_values():
-        first = await anext(pieces, b"")
-    response = web.StreamResponse(headers=headers)
-    response.content_length = len(first) if size is None else size
-    await response.prepare(request)
-    await response.write(first)
-    try:
-        async for piece in pieces:
-            await response.write(piece)
-    except (ValueGone, BlobError):  # the client notices the missing bytes, and gets the cause with its next try
-        response.force_close()
-    return response
+async def stored_content(context: ApiContext, blob: bytes, offset: int, size: int) -> downloads.Content:
+    """Return a span of a value as a download. blob: the outputs of a value that is neither gone nor in a store."""
+
+    async def read(part_offset: int, part_size: int) -> AsyncIterator[bytes]:
+        with reading_values():
+            async for piece in context.worker.values.part(blob, offset + part_offset, part_size):
+                yield piece
+
+    return downloads.Content(size, await asyncio.to_thread(name_of, blob), read)
+
+
+async def built_content(data: bytes) -> downloads.Content:
+    """Return bytes in memory as a download."""
+
+    async def read(offset: int, size: int) -> AsyncIterator[bytes]:
+        yield data[offset : offset + size]
+
+    return downloads.Content(len(data), await asyncio.to_thread(name_of, data), read)
 
 
 @ROUTES.read("/api/v1/runs/{run}/inputs", "runInputs", Within.RUN, refusals=(409, 410))

@@ -82,6 +82,12 @@ def _operation(route: Route) -> dict[str, Any]:
                 "schema": {"type": "string", "maxLength": 256},
             }
         )
+    if route.ranges:
+        description = "one byte range, such as `bytes=1000-`, to resume a download"
+        operation["parameters"].append(
+            {"name": "Range", "in": "header", "description": description, "schema": {"type": "string"}}
+        )
+        operation["responses"]["206"] = {"description": "the requested range", "content": {route.media: {}}}
     if route.any_body:
         operation["requestBody"] = {"required": True, "content": {"application/json": {"schema": {}}}}
     if route.body is not None:
@@ -142,6 +148,8 @@ def _problems(route: Route) -> dict[str, Any]:
     statuses = {*EVERY_ROUTE, *route.refusals}
     if route.body is not None:
         statuses |= {408, 413, 415}
+    if route.ranges:
+        statuses |= {416}
     if route.method != "GET":
         statuses |= {507}
     if issubclass(route.query, s.ReadQuery):

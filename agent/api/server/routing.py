@@ -86,6 +86,7 @@ class Route:
         refusals: error statuses, in addition to `openapi.EVERY_ROUTE`.
         body_optional: whether an empty body means `{}`.
         idempotency_key: whether requests can have the header Idempotency-Key.
+        ranges: whether requests can ask for a part of the response with the header Range.
         any_body: the body is any JSON value, and the handler reads its bytes.
         query_of_write: the parameters that a request with a body can have. They are only checked.
     """
@@ -105,6 +106,7 @@ class Route:
     body_bytes_max: int = BODY_BYTES_MAX
     body_optional: bool = False
     idempotency_key: bool = False
+    ranges: bool = False
     any_body: bool = False
     query_of_write: type[Request] = NoQuery
 

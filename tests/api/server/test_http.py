@@ -14,6 +14,7 @@ import pytest
 from agent.api.app import ROUTES
 from tests.api.asking import JOBS, rest
 from tests.api.harness import Prime, in_loop, job_yaml, prime, refusal
+from tests.framework.head_requests import body_after_head
 
 PLUGINS = "/api/v1/projects/p/plugins"
 
@@ -34,7 +35,7 @@ async def test_the_head_of_every_read_can_be_asked_for_alone(tmp_path: Path) -> 
             path = route.path.format_map(named)
             async with agent.client.get(path) as whole, agent.client.head(path) as head:
                 assert (head.status, head.content_type) == (whole.status, whole.content_type), path
-                assert await head.read() == b"", path
+            assert await body_after_head(agent.client.make_url(path)) == b"", path
 
 
 @in_loop

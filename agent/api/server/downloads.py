@@ -1,0 +1,75 @@
+"""Responses of a known size that are streamed, and that a client can resume with `Range` (RFC 9110, section 14)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from aiohttp import web
+
+from agent.api.server import problems
+from agent.errors import Refusal
+
+
+@dataclass(frozen=True, slots=True)
+class Content:
+    """The body of a download.
+
+    Attributes:
+        version: changes whenever the bytes do, and is the same on every agent.
+        read: yields the pieces of the part with a given offset and size. Raises Refusal.
+    """
+
+    size: int
+    version: str
+    read: Callable[[int, int], AsyncIterator[bytes]]
+
+
+async def send(request: web.Request, content: Content, headers: Mapping[str, str]) -> web.StreamResponse:
+    """Send the content, or the range of it that the request asks for. Raises Refusal if it cannot be read at all."""
+    tag = f'"{content.version}"'
+    response = web.StreamResponse(headers={**headers, "Accept-Ranges": "bytes", "ETag": tag})
+    part = _requested_part(request, content.size, tag)
+    if part is None:
+        part = range(content.size)
+    elif part:
+        response.set_status(HTTPStatus.PARTIAL_CONTENT)
+        response.headers["Content-Range"] = f"bytes {part[0]}-{part[-1]}/{content.size}"
+    else:
+        return _unsatisfiable(content.size)
+    response.content_length = len(part)
+    pieces = content.read(part.start, len(part))
+    first = await anext(pieces, b"")  # before the status is sent, so that a failure gets an error response
+    await response.prepare(request)
+    if request.method == "HEAD":
+        return response
+    await response.write(first)
+    try:
+        async for piece in pieces:
+            await response.write(piece)
+    except Refusal:  # the client notices the missing bytes, and gets the cause with its next try
+        response.force_close()
+    return response
+
+
+def _requested_part(request: web.Request, size: int, tag: str) -> range | None:
+    """Return the offsets that a request asks for, or None if it gets the whole content."""
+    if request.method != "GET" or "Range" not in request.headers or not size:
+        return None
+    if request.headers.get("If-Range", tag) != tag:  # the client has a part of another version
+        return None
+    try:
+        return range(size)[request.http_range]
+    except ValueError:  # several ranges or another unit, which a server may ignore
+        return None
+
+
+def _unsatisfiable(size: int) -> web.Response:
+    refusal = Refusal(
+        "range_not_satisfiable",
+        f"the requested range starts after the last of the {size} bytes",
+        HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE,
+        hint="omit the Range header to download everything",
+    )
+    return problems.response(refusal, {"Content-Range": f"bytes */{size}"})
