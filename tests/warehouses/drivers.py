@@ -13,6 +13,7 @@ import pytest
 
 from agent.jobspec.template import render
 from prime._contract import RUNS_ONCE
+from tests.framework import certificates
 from tests.plugins.attempts import finish
 from tests.plugins.real_packages import online, online_host, outputs_of
 from tests.plugins.sql_texts import HARD_TEXTS
@@ -79,15 +80,17 @@ def test_a_failure_on_snowflake_leaves_only_what_a_procedure_has_committed_once(
     assert (place in log.splitlines()[-1].partition(":")[0], committed) == (True, stays), log
 
 
-def on_bigquery(sql, server, query, **config):
-    """The key is made up, and its token comes from the mock."""
-    with serving(server) as port:
+def on_bigquery(sql, server, query, checks=None, tunnel=None, **config):
+    """The key is made up, and its token comes from the mock. Without a tunnel, the driver's emulator mode is used."""
+    with serving(server, tunnel=tunnel) as port:
         url = f"http://127.0.0.1:{port}"
         key = {"type": "service_account", "project_id": "shop", "client_email": "etl@example.com"}
         files = {"key.json": json.dumps(key | {"private_key": new_key(), "token_uri": f"{url}/token"})}
-        config |= {"URL": "bigquery://shop?credentials_path=key.json", "PACKAGES": "sqlalchemy-bigquery"}
+        config = {"URL": "bigquery://shop?credentials_path=key.json", "PACKAGES": "sqlalchemy-bigquery"} | config
         config |= dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), f"127.0.0.1:{port}")
-        return sql(query, port, files, BIGQUERY_EMULATOR_HOST=url, **config)
+        if tunnel is None:
+            config["BIGQUERY_EMULATOR_HOST"] = url
+        return sql(query, port, files | (checks or {}), **config)
 
 
 ONE_COLUMN = {"schema": {"fields": [{"name": "a", "type": "STRING"}]}, "totalRows": "0"}
@@ -135,6 +138,22 @@ def test_bigquery_reports_the_columns_of_a_table_in_a_hyphenated_project(sql):
     on_bigquery(sql, server, "INSERT", TABLE="my-shop.d.t", JOB_DESTINATION="sql://p/my-shop.d.t")
     assert server.applied == ["INSERT", "SELECT * FROM `my-shop.d.t` WHERE 1 = 0"]
     assert outputs_of(sql.host)["tables"]["sql://p/my-shop.d.t"]["columns"] == [{"name": "a", "type": ""}]
+
+
+def test_a_bigquery_check_does_not_use_the_storage_api_even_if_its_client_is_installed(sql, tmp_path):
+    """The emulator mode would disable that client, so the mock answers for the real host name, as the task's proxy."""
+    certificate, key = certificates.make(tmp_path, host="bigquery.googleapis.com")
+    (tls := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(certificate, key)
+    addresses = set()
+
+    def tunnel(address):
+        addresses.add(address)
+        return tls if address == "bigquery.googleapis.com:443" else None
+
+    checks = {"checks/ids.sql": "SELECT a FROM d.t WHERE a IS NULL"}
+    config = {"PACKAGES": "sqlalchemy-bigquery[bqstorage]", "REQUESTS_CA_BUNDLE": str(certificate)}
+    assert on_bigquery(sql, BigQuery(result=ONE_COLUMN), "INSERT", checks, tunnel, **config) == 500
+    assert addresses == {"bigquery.googleapis.com:443"}
 
 
 @pytest.fixture(scope="module")

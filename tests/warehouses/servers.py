@@ -10,10 +10,11 @@ from urllib.parse import parse_qsl, urlsplit
 
 
 @contextmanager
-def serving(respond, tls=None):
+def serving(respond, tls=None, tunnel=None):
     """Yield the port of a server. respond(request, body) returns a status, bytes or JSON, and further headers.
 
-    With the status None, the connection closes without a response.
+    With the status None, the connection closes without a response. With `tunnel`, the server also poses as a proxy,
+    but forwards nothing: tunnel(address) returns the TLS context with which it answers for that address, or None.
     """
 
     class Handler(BaseHTTPRequestHandler):
@@ -31,6 +32,16 @@ def serving(respond, tls=None):
 
         def do_GET(self):
             self.do_POST()
+
+        def do_CONNECT(self):
+            context = tunnel and tunnel(self.path)
+            if not context:
+                self.send_error(403)
+                return
+            self.send_response(200)
+            self.end_headers()
+            with context.wrap_socket(self.connection, server_side=True) as inner:
+                Handler(inner, self.client_address, self.server)
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         if tls is not None:
@@ -171,6 +182,8 @@ class BigQuery:
             return self._error(403, fault)
         self.jobs[name] = job
         job["jobReference"]["location"] = self.LOCATION
+        if "schema" in self.result:
+            job["configuration"]["query"]["destinationTable"] = {"projectId": "shop", "datasetId": "_", "tableId": name}
         job["status"] = {"state": "RUNNING"} if self.on_poll else self._execute(job, fault)
         return None if fault == "lost" else 200, job | {"status": {"state": "RUNNING"}}, {}
 

@@ -40,6 +40,15 @@ class BigQuery(DoubledPercent):
         super().connect()
         self._client = self._connection._client  # noqa: SLF001 - as its dialect does
         self._client.query_and_wait = self._query_and_wait
+        self._disable_storage_api()
+
+    def _disable_storage_api(self) -> None:
+        """Fetch rows through the REST API, because the Job User role does not allow the Storage Read API.
+
+        If its package is installed, the driver would use that API for every result of `_query_and_wait`.
+        """
+        self._connection._bqstorage_client = None  # noqa: SLF001 - the dialect has no option for it
+        self._connection._owns_bqstorage_client = False  # noqa: SLF001 - or `close` would use the client
 
     def cancel(self) -> None:
         from google.api_core.exceptions import NotFound
