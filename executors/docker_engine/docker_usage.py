@@ -22,14 +22,15 @@ async def with_usage(end: Awaitable[Outcome], stats: Callable[[], Awaitable[dict
     async def sample_forever() -> None:
         nonlocal usage
         begun_s = time.monotonic()
-        peak_bytes = 0
+        peak_bytes: int | None = None
         while True:
             await asyncio.sleep(sample_pause_s(time.monotonic() - begun_s))
             with suppress(ExecutorError, KeyError):  # the engine is away or lacks counters, or the container has exited
                 sample = await stats()
-                peak_bytes = max(peak_bytes, held_bytes(sample["memory_stats"]["stats"]))
+                if (memory_bytes := _memory_bytes(sample)) is not None:
+                    peak_bytes = max(peak_bytes or 0, memory_bytes)
                 if cpu_ns := sample["cpu_stats"]["cpu_usage"]["total_usage"]:
-                    usage = Usage(cpu_ns // 10**6, "sampled", peak_bytes, "sampled")
+                    usage = Usage(cpu_ns // 10**6, "sampled", peak_bytes, None if peak_bytes is None else "sampled")
 
     sampling = asyncio.create_task(sample_forever())
     try:
@@ -37,3 +38,11 @@ async def with_usage(end: Awaitable[Outcome], stats: Callable[[], Awaitable[dict
     finally:
         sampling.cancel()
         await asyncio.wait({sampling})
+
+
+def _memory_bytes(sample: dict[str, Any]) -> int | None:
+    """Return the memory that a container holds. None: unknown, as with Podman, whose only total includes the cache."""
+    try:
+        return held_bytes(sample["memory_stats"].get("stats") or {})
+    except KeyError:
+        return None
