@@ -25,6 +25,7 @@ from agent.store.history.history import UNMIRRORED_MAX_BYTES
 from agent.store.log_tombstones import LogTombstones, Tombstone
 from agent.store.logs import LogRef, LogStore, Usage
 from agent.store.run_records import run_of
+from agent.util.allocator import release_freed_memory
 from agent.util.clock import loop_time
 from agent.util.pacing import in_batches
 from agent.worker.worker import Worker
@@ -155,6 +156,7 @@ class Housekeeper:
                 blobs = await self._sweep_copies(now_ms)
             else:
                 more, blobs = await self._sweep_blobs(now_ms, prune, self._fetch)
+        await asyncio.to_thread(release_freed_memory)
         log.info("swept", extra={"logs": logs or 0, "history": pruned + more, "blobs": blobs})
 
     async def fetch_all(self) -> None:

@@ -23,7 +23,7 @@ import msgspec
 
 from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobError
-from agent.store.history.file import transaction
+from agent.store.history.file import checkpoint, transaction
 from agent.store.history.history import START, History, HistoryRow, Position
 from agent.store.packs.pack_file import Row, is_damage, marks
 
@@ -155,6 +155,7 @@ class FinishedBlobs:
         progress = _Progress(complete, pruned, last, self._run_at(last))
         with self._errors():
             self._sql.execute("UPDATE state SET progress = ?", (msgspec.msgpack.encode(progress),))
+            checkpoint(self._sql)
 
     def _read_unread(self, last: Position, resolve: Resolve, unsettled_max: int) -> list[tuple[Position, Position]]:
         """Read the unread runs up to `last`, as far as the bounds allow. Returns the ranges that are left."""

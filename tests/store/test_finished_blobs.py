@@ -202,3 +202,13 @@ def test_p12_the_limit_of_the_history_counts_the_blobs_that_only_it_keeps() -> N
         assert set(names.expired()) == set(digests[1:5])  # the command at 5 may have ended more runs
         names.forget(names.expired())
         assert names.expired() == []
+
+
+def test_p12_the_write_ahead_log_does_not_grow_with_each_sweep() -> None:
+    with histories() as (folder, history, _other):
+        names, sizes = opened(history, folder), []
+        for index in range(1, 31):
+            history.append([ended(index)])
+            names.read(Blobs().look)
+            sizes.append((folder / "blobs" / "named.db-wal").stat().st_size)
+        assert sizes[-1] <= 2 * sizes[0]

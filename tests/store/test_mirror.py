@@ -76,11 +76,28 @@ def test_a_finished_run_lands_with_its_instances_and_attempts(mirror: Mirror, hi
     assert mirror.status().behind == 0
 
 
+DOCUMENT = Path(__file__).parents[2] / "docs" / "reference" / "storage.md"
+
+
+def test_the_documented_pruning_deletes_only_old_runs_and_the_mirror_continues(
+    mirror: Mirror, history: History, url: str
+) -> None:
+    history.append([ended(1), ended(2, finished_at_ms=1_790_000_000_000)])
+    step_all(mirror, history)
+    (statements,) = re.findall(r"```sql\n(.*?)```", DOCUMENT.read_text().partition("### Pruning")[2], re.DOTALL)
+    for statement in statements.splitlines():
+        query(url, statement)
+    history.append([ended(3)])
+    step_all(mirror, history)
+    for table in ("prime_runs", "prime_instances", "prime_attempts"):
+        assert query(url, f"SELECT DISTINCT run_id FROM {table} ORDER BY run_id") == [("RUN2-0",), ("RUN3-0",)]
+    assert query(url, "SELECT * FROM prime_gaps") == []
+
+
 def test_the_document_names_every_table_and_column_and_its_questions_are_answered(
     mirror: Mirror, history: History, url: str
 ) -> None:
-    document = (Path(__file__).parents[2] / "docs" / "reference" / "storage.md").read_text()
-    document = document.partition("## The database")[2]
+    document = DOCUMENT.read_text().partition("## The database")[2].partition("### Pruning")[0]
     rows = re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", document, re.MULTILINE)
     told = {table: re.findall(r"`(\w+)`", columns) for table, columns in rows}
     history.append([ended(1, tries=3, state="failed", reason="exit_code", finished_at_ms=1_790_000_000_000)])

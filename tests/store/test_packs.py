@@ -286,3 +286,20 @@ def test_p12_removed_logs_give_their_space_back_on_a_disk_that_counts_as_full(
         logs.remove([("RUN", "task", attempt) for attempt in range(1, 17)])
         asyncio.run(logs.tidy(0))
         assert logs.room()[0].bytes > 14_000_000
+
+
+def test_p12_the_write_ahead_log_of_a_quiet_pack_stops_growing_between_sweeps(blobs: BlobStore) -> None:
+    sizes = []
+    for data in noise(30):
+        blobs.put(data)
+        blobs.sweep((), 0)
+        sizes.append((blobs.root / "pack.db-wal").stat().st_size)
+    assert sizes[-1] <= 2 * sizes[0]
+
+
+def test_a_sweep_succeeds_on_a_disk_that_is_too_full_for_a_checkpoint(tmp_path: Path) -> None:
+    with small_disk(tmp_path / "disk", 4) as disk, closing(BlobStore(disk, packs=lambda: True)) as store:
+        digests = store.put_all(noise(200))
+        fill(disk)
+        assert store.sweep(digests, 0).count == 0
+        assert [store.get(digest) for digest in digests] == noise(200)

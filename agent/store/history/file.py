@@ -102,6 +102,18 @@ def transaction(sql: sqlite3.Connection) -> Iterator[None]:
         raise
 
 
+def checkpoint(sql: sqlite3.Connection) -> None:
+    """Copy the write-ahead log into the database, so that the next write reuses the log from its start.
+
+    SQLite waits until the log has 4 MiB, so the log of a seldom written file would otherwise grow for days.
+    """
+    try:
+        sql.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+    except sqlite3.Error as error:
+        if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_FULL:  # on a full disk, the pages stay safely in the log
+            raise
+
+
 def pruned(sql: sqlite3.Connection) -> Position:
     """Return the latest pruned position."""
     index, ordinal = sql.execute("SELECT pruned_index, pruned_ordinal FROM mark").fetchone()

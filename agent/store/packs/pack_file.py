@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
-from agent.store.history.file import transaction, used_bytes
+from agent.store.history.file import checkpoint, transaction, used_bytes
 from agent.util.files import sync_directory
 
 log = logging.getLogger(__name__)
@@ -100,7 +100,7 @@ class PackFile:
             return used_bytes(self._open[1]) if self._connect(create=False) else 0
 
     def shrink(self) -> None:
-        """Return free pages to the file system, in short transactions."""
+        """Return free pages to the file system in short transactions, and keep the write-ahead log from growing."""
         free = self.read("PRAGMA freelist_count")
         free_pages = free[0][0] if free else 0
         for _ in range(_SPARE_PAGES, free_pages, _SHRINK_PAGES):
@@ -108,6 +108,9 @@ class PackFile:
                 self._connect(create=True)
                 # The file shrinks at a checkpoint, and on a full disk no other write causes one.
                 self._open[0].executescript(f"PRAGMA incremental_vacuum({_SHRINK_PAGES}); PRAGMA wal_checkpoint")
+        with self._writing, self._errors():
+            if not self.damaged and self._connect(create=False):
+                checkpoint(self._open[0])
 
     def rebuild(self) -> None:
         """Replace a damaged file by one with all rows that can be read. Reads continue meanwhile.
