@@ -20,6 +20,7 @@ from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
+from agent.runtable.rows.compaction import Compactor
 from agent.runtable.rows.model import TableImage
 
 PIECE_BYTES: Final = 64 * 1024
@@ -70,9 +71,8 @@ class _Field:
                 for piece in _pieces(rows):
                     yield _encoder.encode({key: piece})
 
-    def take(self, rows: TableImage, body: bytes) -> None:
-        """Add the content of a record to `rows`. Raises msgspec.DecodeError."""
-        value = self.decoder.decode(body)
+    def take(self, rows: TableImage, value: Any) -> None:
+        """Add the decoded content of a record to `rows`."""
         if not self.is_map:
             setattr(rows, self.name, value)
         elif not self.nested:
@@ -142,6 +142,8 @@ class ImageReader:
         self._rows = TableImage()
         self._buffer = bytearray()
         self._ended = False
+        self._compactor = Compactor()
+        self._run_ids: dict[str, str] = {}  # the keys of `finished`, which later fields repeat
 
     def feed(self, data: bytes) -> None:
         """Read the next bytes of the stream. Raises msgspec.DecodeError on bytes that no `Image` has produced."""
@@ -162,12 +164,32 @@ class ImageReader:
         if kind == _END:
             self._ended = True
         elif kind < len(_FIELDS):
-            _FIELDS[kind].take(self._rows, body)
+            field = _FIELDS[kind]
+            field.take(self._rows, self._compacted(field.name, field.decoder.decode(body)))
         else:
             raise msgspec.DecodeError(f"record kind {kind} is unknown to this release")
+
+    def _compacted(self, field: str, value: Any) -> Any:
+        """Return the compact form of a record's content.
+
+        The next record reuses the memory that this frees. Compacting the whole table afterwards would leave holes that
+        Python cannot return to the system.
+        """
+        run_ids = self._run_ids
+        if field == "finished":
+            run_ids.update((run_id, run_id) for run_id in value)
+            return {run_id: self._compactor.finished(row) for run_id, row in value.items()}
+        if field == "ticks":
+            return {tick: run_ids.get(run_id, run_id) for tick, run_id in value.items()}
+        if field == "spared":
+            return {run_ids.get(run_id, run_id): index for run_id, index in value.items()}
+        if field == "replays":
+            return {replay_id: self._compactor.replay(replay) for replay_id, replay in value.items()}
+        return value
 
     def finish(self) -> TableImage:
         """Return all rows. Raises msgspec.DecodeError if the stream is incomplete."""
         if not self._ended or self._buffer:
             raise msgspec.DecodeError("the run table snapshot is truncated")
+        self._run_ids.clear()
         return self._rows

@@ -32,6 +32,7 @@ from agent.runtable.rows.access_rows import Access, scope_of
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.base_row import Row
 from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.compaction import Compactor
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import (
     EARLIER_MAX,
@@ -104,6 +105,7 @@ class Table:
 
     def __init__(self, image: TableImage | None = None) -> None:
         self.rows = image if image is not None else first_image()
+        self._compactor = Compactor()
         self.rebuild()
 
     @classmethod
@@ -410,7 +412,10 @@ class Table:
 
     def put_replay(self, replay: Replay) -> None:
         """Add or replace a replay."""
-        self.rows.replays[replay.id] = replay
+        self.rows.replays[replay.id] = replay = self._compactor.replay(replay)
+        self._index_replay(replay)
+
+    def _index_replay(self, replay: Replay) -> None:
         self.size(f"replay/{replay.id}", replay)
         self.run_changes.add(replay.id)
         self.replaying.index(replay)
@@ -426,7 +431,7 @@ class Table:
 
     def add_finished(self, run_id: str, row: FinishedRow) -> None:
         """Add the small row of a finished run."""
-        self.rows.finished[run_id] = row
+        self.rows.finished[run_id] = row = self._compactor.finished(row)
         self.run_changes.add(run_id)
         self.deadlines.add_finished(run_id, row)
         self._index_family(run_id, row)
@@ -658,7 +663,7 @@ class Table:
         for path, keys in rows.partition_sets.items():
             self.size(f"partitions/{path}", keys)
         for replay in rows.replays.values():
-            self.put_replay(replay)
+            self._index_replay(replay)
         self._rebuild_events()
 
     def reindex_times(self) -> None:

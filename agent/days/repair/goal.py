@@ -15,7 +15,6 @@ from agent.lineage.job_keys import path_of, schedule_of
 from agent.lineage.times import Tick
 from agent.runtable import codec
 from agent.runtable.commands import CreateRepair
-from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import (
     JOBS_BYTES_MAX,
     JOBS_MAX,
@@ -28,7 +27,7 @@ from agent.runtable.rows.replay_rows import (
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, new_id, refuse_large
-from agent.service.replays.plans import replay_job
+from agent.service.replays.plans import replay_job, run_template
 from agent.service.submit.selections import check_refresh
 from agent.util import ids
 from agent.util.pacing import in_slices
@@ -91,8 +90,7 @@ class GoalWriter:
         prepared = job.prepared
         assert prepared is not None
         ticks = [tick for tick in job.ticks.values() if tick.in_goal]
-        # The leader completes this command for each tick.
-        run = prepared.command(self._context, self._caller, Origin.REPLAY, overlap=prepared.overlap_of_operator)
+        run = run_template(self._context, self._caller, prepared, prepared.plans)
         one_by_one = job.must_run_in_order or run.depends_on_past
         periods = tuple(stretches(prepared.bundle.timeline, ticks))
         return replace(

@@ -22,6 +22,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context, RunRequest, naming_job
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import Scope, with_config
+from agent.service.replays.plans import run_template
 from agent.service.run_specs import differ
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.overrides import require_user
@@ -92,9 +93,7 @@ class LatestJobs:
                 prepared = await self._prepared(each, scope, caller)
                 _check_same_plan(each, prepared.bundle)
             plans = prepared.plans if plan.gated else without_sensors(prepared.plans)
-            run = prepared.command(
-                context, caller, Origin.REPLAY, instances=plans, overlap=prepared.overlap_of_operator
-            )
+            run = run_template(context, caller, prepared, plans)
             in_order = run.depends_on_past or (plan.repair is not None and each.position in plan.repair.ordered)
             at_once = 1 if in_order else prepared.max_active
             job = replace(job, batch_size=min(job.batch_size, prepared.bundle.job.behavior.batch_size or 1))

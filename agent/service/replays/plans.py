@@ -26,10 +26,11 @@ from agent.leader.schedules.timelines import previous_ms
 from agent.lineage import job_links, partitions
 from agent.lineage.readers import upstream_keys
 from agent.lineage.times import Stretch, merge_overlapping
+from agent.runtable.commands import SubmitRun
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import RUN_SUCCESSFUL, Origin
+from agent.runtable.rows.model import RUN_SUCCESSFUL, InstancePlan, Origin
 from agent.runtable.rows.replay_rows import (
     JOBS_MAX,
     PARALLEL_MAX,
@@ -44,6 +45,7 @@ from agent.runtable.runs.past import tick_before
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import decide_new_tick, own_ticks
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
+from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach, stopped_at
 from agent.service.auth.rights import Rights
 from agent.service.context import Context, RunRequest, naming_job
@@ -279,6 +281,15 @@ def replay_job(bundle: Bundle, stretches: Stretches) -> ReplayJob:
     added = (tick.tick_ms for first_ms, last_ms in stretches for tick in timeline.added_within(first_ms - 1, last_ms))
     job = ReplayJob(bundle.project, bundle.job.name, b"", "", *schedule, stretches, timetables=timetables)
     return replace(job, added=tuple(added))
+
+
+def run_template(context: Context, caller: Caller, prepared: Prepared, plans: tuple[InstancePlan, ...]) -> SubmitRun:
+    """Return the command that the leader completes for each tick of a replay's job.
+
+    It has no time, so the replays of an unchanged job get equal templates, which `rows/compaction.py` stores once.
+    """
+    overlap = prepared.overlap_of_operator
+    return prepared.command(context, caller, Origin.REPLAY, time_ms=0, instances=plans, overlap=overlap)
 
 
 def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tuple[ReplayJob, tuple[str, ...]]:

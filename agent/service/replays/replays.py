@@ -19,7 +19,6 @@ from agent.runtable.apply import REFUSALS
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import JOBS_BYTES_MAX, Replay, ReplayJob, ReplayPlan, ReplayState
 from agent.runtable.runs.replays import find_conflict, parts_of
 from agent.service.auth.caller import Caller
@@ -31,7 +30,7 @@ from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.replays.latest import LatestJobs
 from agent.service.replays.overridden_days import override_notes
 from agent.service.replays.parts import ReplayParts
-from agent.service.replays.plans import DryRun, ReplayDraft, ReplayPlans, in_replay
+from agent.service.replays.plans import DryRun, ReplayDraft, ReplayPlans, in_replay, run_template
 from agent.service.replays.request import ReplayRequest
 from agent.service.submit.gates import ticks_gates
 from agent.service.submit.instance_plans import without_sensors
@@ -300,4 +299,4 @@ def _conflict_text(code: str, name: str) -> str:
 def _template(context: Context, caller: Caller, draft: ReplayDraft, prepared: Prepared) -> c.SubmitRun:
     """Return the template for runs of a replay. They run no commands if they wait for no dependencies."""
     plans = prepared.plans if draft.plan.gated else without_sensors(prepared.plans)
-    return prepared.command(context, caller, Origin.REPLAY, instances=plans, overlap=prepared.overlap_of_operator)
+    return run_template(context, caller, prepared, plans)

@@ -67,6 +67,16 @@ async def test_each_tick_has_its_run_one_after_the_other(tmp_path: Path) -> None
 
 
 @in_loop
+async def test_finished_replays_of_an_unchanged_job_share_one_run_template(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        for day in ("2024-01-01", "2024-01-02"):
+            await ended(agent, (await create(agent, asked(day, day)))["id"])
+        first, second = agent.replica.table.rows.replays.values()
+        assert first.plan.jobs[0].run is second.plan.jobs[0].run
+
+
+@in_loop
 async def test_the_config_and_params_of_a_replay_are_those_of_its_runs(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, more="params: {LEVEL: {type: integer}}\n", A="old", B="{{ .params.LEVEL }}")
