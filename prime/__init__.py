@@ -189,6 +189,7 @@ if TYPE_CHECKING:
         pool: str | None = ...,
         memory: str | None = ...,
         assets: Mapping[str, Any] = ...,
+        workdir: str = ...,
         env: Mapping[str, Any] = ...,
         secrets: Sequence[str] = ...,
         # The other top-level keys of a job.yaml. `**keys` would hide a misspelt keyword from type checkers.
@@ -252,6 +253,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         memory: the memory that each attempt reserves on its agent or requests for its pod, such as "4Gi".
         env: environment variables for all steps and hooks. Values are templates.
         secrets: the names of secrets to pass as environment variables of the same name.
+        workdir: "shared" starts all steps and hooks in one folder that holds the job's `files`, on one agent.
         keys: any top-level key of a job.yaml.
     """
 

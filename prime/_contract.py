@@ -45,6 +45,7 @@ BATCH: Final = "PRIME_BATCH_TICKS"  # the number of ticks in the window, if the 
 BATCH_SIZE_MAX: Final = 400
 ONLY_COMPARES: Final = "PRIME_ONLY_COMPARE"  # a `with.batch` test asks the `sql` task for the rows of COMPARE
 RUNS_ONCE: Final = "PRIME_RUNS_ONCE"  # an `sql` task has no ticks or retries, so it may not be idempotent
+WORKDIR: Final = "PRIME_WORKDIR"  # the job has `workdir: shared`, so the task starts in $WORKSPACE
 COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its task reports a hash
 
 # -- files -------------------------------------------------------------------------------------------------------------

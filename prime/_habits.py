@@ -31,6 +31,7 @@ _HABITS: Final = {
         "tags": 'write labels={"team": "data"}',
         "partitions_def": 'write cron and window="1d" for days, or partitions=[...] for keys',
         "config op_kwargs": 'pass args={"schema": "{{ .proj.schema }}"}, or env={...} for environment variables',
+        "cwd working_dir working_directory": 'write workdir="shared" to start all steps in one folder',
         "env_vars environment": 'write env={"NAME": "value"}',
     },
     "template": {

@@ -20,11 +20,14 @@ class LeftFiles:
     def __init__(self) -> None:
         self._root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
         self._process = os.getpid()
-        self._before = dict(_walk(self._root))
+        self._is_shared = "PRIME_WORKDIR" in os.environ  # `_contract.WORKDIR`; scripts load this file on its own
+        self._before = {} if self._is_shared else dict(_walk(self._root))
 
     def warn(self, cure: str, returned: Collection[str] = ()) -> None:
         """Name the files that have been written since, or the new folders with them. returned: real paths."""
         if os.getpid() != self._process:  # a child of the task ends
+            return
+        if self._is_shared:  # the files are meant for later steps
             return
         changed = (path for path, state in _walk(self._root) if state and self._before.get(path) != state)
         names = sorted({self._name(path) for path in changed if path not in returned})

@@ -586,6 +586,8 @@ class JobSpec:
     )
     env: dict[str, str] | UnsetType = UNSET  # see `environment.py`, also for `secrets`
     secrets: tuple[str, ...] | UnsetType = UNSET
+    workdir: str | UnsetType = UNSET  # see `workdir.py`
+    inherits_workdir: bool | UnsetType = field(default=UNSET, compare=False)  # True if a `this.yaml` sets `workdir`
     revision: int | UnsetType = UNSET  # UNSET stands for 1. Another one outdates the ticks from `revision_since` on
     revision_since: str | UnsetType = UNSET
     trigger: TriggerSpec | UnsetType = UNSET

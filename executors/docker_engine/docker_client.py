@@ -227,6 +227,7 @@ class DockerClient:
                     user=None if user is None else f"{user.uid}:{user.gid}",
                     environment={**home, **spec.environment},
                     labels=labels,
+                    working_dir=spec.working_directory or None,
                     host_config=host_config,
                     stop_timeout=int(spec.stop_grace_s),
                     use_config_proxy=False,  # the environment is exactly the compiled one, without this host's proxies

@@ -40,6 +40,7 @@ def code_of(made: Bundle, step: str) -> list[str]:
         ({"env": {"REGION": "eu"}}, {}, {"shell", "image"}),
         ({}, {"env": {"REGION": "eu"}}, {"shell"}),
         ({"secrets": ["TOKEN"]}, {"secrets": ["DB"]}, set()),
+        ({"workdir": "shared"}, {}, {"shell", "image"}),
     ],
 )
 def test_a_key_changes_the_steps_that_it_applies_to(

@@ -13,7 +13,7 @@ import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Final
@@ -26,14 +26,16 @@ from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.declared_tables import is_written_by
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
 from agent.jobspec.secret_search import SecretSearch, sought
+from agent.jobspec.workdir import has_workdir, has_workspace
 from agent.util.kept_names import KEEP, folder_name, terms_of
 from agent.worker.results.output_collector import FILES, VALUE, CollectedOutputs, collect, read_value
 from agent.worker.start.attempt_folder import AttemptFolder
+from agent.worker.start.deployed_files import Workdir
 from executors.container_paths import DATA_DIRECTORY, KEEP_DIRECTORY, WORKSPACE_DIRECTORY, XCOM_DIRECTORY
 from executors.errors import ExecutorError
 from executors.local import cloud_identity
 from executors.local.python_tools import PythonCache
-from prime._contract import COMMAND, KEPT, OUTPUTS_BYTES_MAX
+from prime._contract import COMMAND, KEPT, OUTPUTS_BYTES_MAX, WORKDIR
 
 PROCESS: Final = "process"
 # as in a shell
@@ -91,7 +93,7 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
         if execution.command and knows_command:
             variables[COMMAND] = shlex.join(execution.command)
         elif execution.command:
-            start = Launch(image=start.image, entrypoint=tuple(execution.command), argv=())
+            start = replace(start, entrypoint=tuple(execution.command), argv=())
         if execution.in_container:
             code = _run(*_docker_run(start, variables, folder.directory, keep), folder.directory)
         else:
@@ -100,7 +102,8 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
                 for note in cloud_identity.notes(os.environ, variables):
                     formatting.note(note)
                 variables |= cloud_identity.chosen(os.environ, variables)
-            code = _run([*(start.entrypoint or ()), *start.argv], variables, folder.directory)
+            place = variables["WORKSPACE"] if WORKDIR in variables else str(folder.directory)
+            code = _run([*(start.entrypoint or ()), *start.argv], variables, Path(place))
         secrets = tuple(sought(compiled.secret_values, compiled.secrets))
         search = SecretSearch(secrets, is_written_by(execution.bundle, execution.scheduled_at))
         return code, _outputs(folder.directory, search)
@@ -126,12 +129,15 @@ def _variables(execution: Execution, config: Mapping[str, str], directory: Path)
         "PRIME_RUN_ID": str(uuid.uuid4()),
         "PRIME_ATTEMPT": "1",
     }
-    if bundle.job.behavior.workspace is True and not isinstance(spec_of(bundle.job, name), SensorSpec):
+    if has_workspace(bundle) and not isinstance(spec_of(bundle.job, name), SensorSpec):
         workspace = directory / "workspace"
         workspace.mkdir()
         workspace.chmod(0o777)
         variables["WORKSPACE"] = WORKSPACE_DIRECTORY if execution.in_container else str(workspace)
         variables["WORKSPACE_LOST"] = "false"
+        if has_workdir(bundle):
+            workdir = Workdir(workspace, any_user=execution.in_container)
+            workdir.deploy({entry: entry for entry in execution.archives}, lambda entry: [execution.archives[entry]])
     return variables
 
 
@@ -164,6 +170,7 @@ def _docker_run(
     """Return the command that runs a container, and its environment. Every user can read arguments, but not that."""
     words = ["docker", "run", "--rm", "--init", "--interactive"]
     words += ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
+    words += [f"--workdir={WORKSPACE_DIRECTORY}"] if start.in_workspace else []
     mounts = {
         DATA_DIRECTORY: directory,
         XCOM_DIRECTORY: directory / "out",

@@ -17,6 +17,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.checks.sql_warnings import sql_warnings
+from agent.jobspec.checks.workdir_checks import workdir_problems
 from agent.jobspec.environment import environment_of
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
 from agent.jobspec.instances import condition_of, has_items, plugin_key
@@ -83,6 +84,8 @@ def try_bundle(
     problems = _workspace_problems(bundle, planned)
     missing: list[Problem] = []
     warnings: list[Problem] = []
+    for problem in workdir_problems(bundle):
+        (problems if problem.severity is Severity.ERROR else warnings).append(problem)
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []
     budget = Budget(STEPS_MAX)

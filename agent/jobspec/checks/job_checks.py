@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.checks.config_names import miswritten_names
 from agent.jobspec.checks.environment_checks import environment_problems
+from agent.jobspec.checks.workdir_checks import outdated_plugins
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
 from agent.jobspec.file_archive import Listing, files_problems
 from agent.jobspec.files.asset_parsers import IN_FOLDER
@@ -91,7 +92,8 @@ def check_job(
         report("hooks", f"found {len(job.hooks)} hooks, but a job can have at most {HOOKS_MAX}")
     for path, instance in written_instances(job):
         _check_instance(instance, path, known, assets, report)
-    problems.extend([relocate(problem, file, positions or {}) for problem in environment_problems(job, known)])
+    unplaced = (*environment_problems(job, known), *outdated_plugins(job, known))
+    problems.extend(relocate(problem, file, positions or {}) for problem in unplaced)
     seen = set(tasks_of(job))
     for index, hook in enumerate(job.hooks):
         name = instance_name(job, hook)

@@ -35,6 +35,7 @@ INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")
 """The names of tasks, hooks and plugins. They become parts of paths and of container names."""
 INSTANCE_EXPECTED: Final = f"a plugin name of 1 to 100 {CHARACTERS}"
 _CONFIG_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
+OF_JOB: Final = ("workdir",)  # top-level keys that users may put on a task or a step
 EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 
 
@@ -42,7 +43,7 @@ def read_task(reader: Reader, version: int) -> TaskSpec:
     """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
     task = TaskSpec(**task_keys(reader, "name"), window=task_window(reader, version))
     reject_when(reader)
-    reader.close(dict.fromkeys(("reads", "writes"), "the top level of the job"))
+    reader.close(dict.fromkeys(("reads", "writes", *OF_JOB), "the top level of the job"))
     return task
 
 

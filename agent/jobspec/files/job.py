@@ -35,6 +35,7 @@ from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_
 from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.trigger import with_trigger
+from agent.jobspec.files.workdir import with_workdir
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
     DEPENDENCY_TIMEOUT_S,
@@ -252,7 +253,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     if not reader.has("steps") and reader.find("window") is not None:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
-    job = with_partitions(job, reader)
+    job = with_workdir(with_partitions(job, reader), reader)
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)

@@ -10,12 +10,13 @@ from typing import Final
 from msgspec import UNSET
 
 from agent.jobspec.files.conditions import read_when
-from agent.jobspec.files.instance import INSTANCE_NAME, read_tables, read_task, task_keys, task_window
+from agent.jobspec.files.instance import INSTANCE_NAME, OF_JOB, read_tables, read_task, task_keys, task_window
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
 from agent.jobspec.jobspec import STEPS_MAX, StepSpec, TaskSpec, TriggerRule
 from agent.jobspec.yaml_document import nearest
 
+_PLUGIN_KEY: Final = "`task`, which names the plugin"
 _OF_ITEM: Final = re.compile(r"(.+)\.[0-9]+")
 
 
@@ -56,7 +57,7 @@ def _step(name: str, reader: Reader) -> StepSpec:
     )
     if step.trigger_rule is not None and not step.after:
         reader.problem("trigger_rule", "requires upstream steps; list them in `after`")
-    reader.close({"window": "the top level of the job", "name": "`task`, which names the plugin"})
+    reader.close({**dict.fromkeys(("window", *OF_JOB), "the top level of the job"), "name": _PLUGIN_KEY})
     return step
 
 

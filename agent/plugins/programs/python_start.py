@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from prime._contract import CALL, COMMAND, FORK_SERVER, TASK_MODULE
+from prime._contract import CALL, COMMAND, FORK_SERVER, TASK_MODULE, WORKDIR
 
 from . import LIBRARY, environment, python_folder
 
@@ -42,7 +42,8 @@ def command(*, for_server: bool = False) -> tuple[Path, Sequence[str]]:
     inputs = environment.enter_inputs()
     named = os.environ.get("FILE") or "main.py"
     module = _module(named)
-    script = None if module else _script(Path(named))
+    workdir = Path(os.environ["WORKSPACE"]) if WORKDIR in os.environ else None
+    script = None if module else _script(Path(named), workdir)
     code = script.read_text(errors="replace") if script else ""
     if script and re.search(r"(?m)^from \.[\w.]* import ", code):
         name = ".".join(script.with_suffix("").parts).rpartition("src.")[2]
@@ -51,11 +52,17 @@ def command(*, for_server: bool = False) -> tuple[Path, Sequence[str]]:
     python = environment.prepare(environment.words("PACKAGES"), script=script, may_build=not for_server)
     sources = [os.path.relpath(one, inputs) for one in _sources(inputs, script)]
     inputs = python_folder.enter(inputs, python, for_server=for_server)
+    if workdir is not None:
+        os.chdir(workdir)
+    home = Path.cwd()  # it has the job's `files`. With `workdir`, the assets are only in `inputs`
     os.environ[environment.SOURCES] = os.pathsep.join(dict.fromkeys(map(os.path.abspath, sources)))
     # A function gets the package `prime`, and finds its modules where the apply has found them.
-    own = (LIBRARY, inputs, inputs / "src") if for_server or CALL in os.environ else (*_at_start(), inputs)
+    paths = (LIBRARY, home, home / "src") if for_server or CALL in os.environ else (*_at_start(), home)
+    own = dict.fromkeys((*paths, inputs))
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (*map(str, own), os.environ.get("PYTHONPATH"))))
-    return python, (*((str(inputs / script),) if script else ("-m", module)), *arguments)
+    if script is None:
+        return python, ("-m", module, *arguments)
+    return python, (str(home / script if script.is_file() else inputs / script), *arguments)
 
 
 def _at_start() -> tuple[Path, ...]:
@@ -73,8 +80,10 @@ def _module(named: str) -> str:
     return names[0]
 
 
-def _script(script: Path) -> Path:
-    """Return the path of the script, if it exists."""
+def _script(script: Path, workdir: Path | None) -> Path:
+    """Return the path of the script, if it exists. An earlier step may have written it to the shared `workdir`."""
+    if workdir is not None and not script.is_file() and (workdir / script).is_file():
+        return workdir / script
     if not script.is_file():
         scripts = sorted(str(path) for path in Path().rglob("*.py") if not str(path).startswith("."))
         found = f"the job has {', '.join(scripts[:10])}" if scripts else "the job has no Python file"

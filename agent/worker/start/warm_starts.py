@@ -30,11 +30,13 @@ _OWN_FILES: Final = (".env", ".secret")
 
 
 def warm_start(
-    project: str, namespace: str, compiled: Compiled, variables: Iterable[str], command: Collection[str] = ()
+    project: str, namespace: str, compiled: Compiled, variables: Collection[str], command: Collection[str] = ()
 ) -> WarmStart | None:
     """Return the terms of an attempt's warm start; None = it starts cold. variables: the names of all that it gets."""
     config = {**compiled.environment, **compiled.secrets}
     if config.get(names.WARM_START, "").strip().lower() not in ("", "true"):
+        return None
+    if names.WORKDIR in variables:  # a server can only move its paths from one attempt's directory to another's
         return None
     if DAG_SERVER in compiled.programs:
         files = sorted({*_OWN_FILES, *compiled.files} - {DAG_FILE})  # the only asset that a server reads

@@ -24,6 +24,7 @@ from agent.jobspec.environment import written_config
 from agent.jobspec.instances import condition_of, tasks_of, written_instances
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
+from agent.jobspec.workdir import has_workspace
 from agent.lineage.changes import repeats_skips
 from agent.lineage.job_keys import job_of, present_path
 from agent.runtable.commands import KeptInstance, SubmitRun
@@ -256,7 +257,7 @@ class EarlierRuns:
 
     def _finds_workspace(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> bool:
         """Return whether a new run can use the workspace of an earlier one, or neither of them has a workspace."""
-        needs_workspace = bundle.job.behavior.workspace is True
+        needs_workspace = has_workspace(bundle)
         if run.workspace is None:
             return not needs_workspace
         if not needs_workspace or lacks_workspace(self._context, run):

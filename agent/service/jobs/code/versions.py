@@ -15,6 +15,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, HookType, JobSpec, TaskSpec
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.template.reads import paths_read
+from agent.jobspec.workdir import supports_workdir
 from agent.service.jobs.code import prints
 from agent.util.kept_names import KEEP
 from prime._contract import DAG_INDEX, DAG_ROLE, IMPORTS, MOUNTS, STORE, VALUES, WARM_START
@@ -57,7 +58,7 @@ class Version:
     def as_written(self) -> tuple[object, ...]:
         """The fields that contain all its code, apart from its variables."""
         job = self.job
-        return job.task, job.steps, job.hooks, job.params, job.env, job.secrets, self.assets, self.files
+        return job.task, job.steps, job.hooks, job.params, job.env, job.secrets, job.workdir, self.assets, self.files
 
     def plugin(self, spec: TaskSpec | HookSpec) -> Plugin:
         """Return the plugin of an instance. A plan can precede `plugin apply`, so an unknown one is empty."""
@@ -99,6 +100,8 @@ class Version:
                 yield f"config {key}", text
         for name, text in self.env(spec).items():
             yield f"env {name}", text
+        if self.job.workdir and supports_workdir(plugin):
+            yield "workdir", self.job.workdir
         if isinstance(spec, TaskSpec) and spec.for_each:
             yield "for_each", "\n".join(spec.for_each.values)
         if condition := condition_of(spec):

@@ -19,6 +19,7 @@ from agent.jobspec.environment import env_of
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import AlertSpec, StepSpec, TaskSpec
 from agent.jobspec.render.launch import TASK_IMAGE
+from agent.jobspec.workdir import starts_in_workdir
 from agent.plugins import shipped
 from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import Imports, PythonFiles
@@ -67,6 +68,7 @@ def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
     return (
         _without_operating_keys(task),
         env_of(bundle.job, task),
+        starts_in_workdir(bundle, task),
         bundle.job.version,
         bundle.plugins.get(task.name),
         variables,

@@ -1,0 +1,172 @@
+"""Scripts that expect environment variables and a shared working directory, run on a real agent from the CLI."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cli.terminal import Answer, prime
+from tests.e2e.agents import AgentProcess
+from tests.project.trees import write
+
+TOKEN = "correct-horse"
+FILES = {
+    "optimus.yaml": "project: {name: NAME}\nnamespaces: [{name: etl, job: {path: jobs}}]\n",
+    "jobs/this.yaml": "owner: tests\nworkdir: shared\nenv: {REGION: eu}\n",
+    "jobs/orders/job.yaml": """
+version: 3
+name: orders
+files: [scripts, data]
+steps:
+  fetch: {task: shell, secrets: [API_TOKEN], config: {SCRIPT: scripts/fetch.sh}}
+  report: {task: python, after: [fetch], config: {FILE: scripts/report.py}}
+hooks:
+  - {name: shell, instance: alert, hooktype: fail, config: {SCRIPT: cat data/rows.csv}}
+""",
+    "scripts/fetch.sh": '#!/bin/sh\necho "token $API_TOKEN"\necho "$REGION ${#API_TOKEN}" >> data/rows.csv\n',
+    "scripts/report.py": """
+from pathlib import Path
+from words import TITLE
+rows = (Path(__file__).parents[1] / "data/rows.csv").read_text()
+Path("report.txt").write_text(rows)
+print(TITLE, rows.splitlines())
+""",
+    "scripts/words.py": 'TITLE = "rows:"\n',
+    "data/rows.csv": "header\n",
+}
+FUNCTIONS = """
+import os
+from pathlib import Path
+
+import prime
+
+
+@prime.step(secrets=["API_TOKEN"])
+def countries():
+    Path("length.txt").write_text(str(len(os.environ["API_TOKEN"])))
+    return ["de", "fr"]
+
+
+@prime.step(for_each={"values": countries, "at_once": 1})
+def fetch(item):
+    (Path(__file__).parents[1] / f"{item}.csv").write_text(os.environ["REGION"])
+
+
+@prime.job(steps=[countries, fetch], workdir="shared", env={"REGION": "us"})
+def build():
+    print(*(Path(name).read_text() for name in ("length.txt", "de.csv", "fr.csv")), "API_TOKEN" in os.environ)
+"""
+REPORT = b"rows: ['header', 'eu 13']\n"
+
+
+@pytest.fixture(scope="module")
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
+    one = AgentProcess(tmp_path_factory.mktemp("agent") / "data", "--executors", "process", "--tests")
+    one.start()
+    yield one
+    one.leave()
+
+
+class Project:
+    """A project folder with a name of its own, and the commands that its author runs there."""
+
+    def __init__(self, agent: AgentProcess, folder: Path) -> None:
+        self.agent = agent
+        self.folder = folder
+        write(folder, FILES | {"optimus.yaml": FILES["optimus.yaml"].replace("NAME", folder.name)})
+        (folder / "scripts/fetch.sh").chmod(0o755)
+        self.prime("secret", "set", "API_TOKEN", stdin=TOKEN)
+
+    def prime(self, *words: str, **how: Any) -> Answer:
+        done = prime(*words, "--host", self.agent.url, folder=self.folder, **how)
+        assert done.code == 0, done.err + done.out
+        return done
+
+    def apply(self, files: dict[str, str]) -> None:
+        write(self.folder, files)
+        self.prime("job", "apply")
+
+    def run(self, *words: str) -> dict[str, Any]:
+        return self.agent.wait_final(self.prime(*words, "-o", "json").json()["run"]["id"])
+
+
+@pytest.fixture
+def project(agent: AgentProcess, tmp_path: Path) -> Project:
+    return Project(agent, tmp_path)
+
+
+def test_scripts_share_their_folder_and_get_their_variables(agent: AgentProcess, project: Project) -> None:
+    project.apply({})
+    run = project.run("job", "run", "orders")
+    assert run["state"] == "success"
+    assert (agent.output(run["id"], "fetch"), agent.output(run["id"], "report")) == (b"token ***\n", REPORT)
+
+
+def test_functions_and_their_items_do_the_same(agent: AgentProcess, project: Project) -> None:
+    project.apply({"jobs/build_jobs.py": FUNCTIONS})
+    run = project.run("job", "run", "build")
+    assert (run["state"], agent.output(run["id"], "build")) == ("success", b"13 us us False\n")
+
+
+def test_a_rerun_gets_the_fixed_code_and_keeps_the_edits_of_earlier_steps(
+    agent: AgentProcess, project: Project
+) -> None:
+    project.apply({"scripts/words.py": "TITLE = missing\n"})
+    failed = project.run("job", "run", "orders")
+    assert (failed["state"], agent.output(failed["id"], "alert")) == ("failed", b"header\neu 13\n")
+    project.apply({"scripts/words.py": FILES["scripts/words.py"]})
+    fixed = project.run("run", "clear", failed["id"], "--instance", "report", "--latest")
+    assert (fixed["state"], agent.output(fixed["id"], "report")) == ("success", REPORT)
+    assert fixed["instances"][0]["attempts"] == []
+
+
+def test_a_new_version_of_a_file_that_a_step_edited_needs_a_fresh_start(agent: AgentProcess, project: Project) -> None:
+    project.apply({"scripts/words.py": "TITLE = missing\n"})
+    failed = project.run("job", "run", "orders")
+    project.apply({"scripts/words.py": FILES["scripts/words.py"], "data/rows.csv": "v2\n"})
+    lost = project.run("run", "clear", failed["id"], "--instance", "report", "--latest")
+    assert (lost["reason"], agent.output(lost["id"], "alert")) == ("workspace_lost", b"v2\n")
+    again = project.run("run", "retry", lost["id"])
+    assert (again["state"], agent.output(again["id"], "report")) == ("success", REPORT.replace(b"header", b"v2"))
+
+
+def test_a_fail_hook_runs_without_a_variable_that_the_failed_step_would_have_given(
+    agent: AgentProcess, project: Project
+) -> None:
+    job = """
+version: 3
+name: load
+env: {TABLE: "{{ .tasks.create.outputs.table }}"}
+task: {name: shell, config: {SCRIPT: "true"}}
+hooks:
+  - {name: shell, instance: create, hooktype: pre, env: {TABLE: ""}, config: {SCRIPT: "false"}}
+  - {name: shell, instance: alert, hooktype: fail, config: {SCRIPT: 'echo $REGION ${TABLE-unset}'}}
+"""
+    project.apply({"jobs/load/job.yaml": job})
+    run = project.run("job", "run", "load")
+    assert agent.output(run["id"], "alert") == b"eu unset\n"
+    assert "TABLE" in run["instances"][-1]["attempts"][0]["message"]
+
+
+def test_a_pipeline_test_runs_the_scripts_in_the_same_way(project: Project) -> None:
+    test = f"""
+version: 1
+tests:
+  - name: the report has the fetched rows
+    with: {{secrets: {{API_TOKEN: {TOKEN}}}}}
+    at: 2026-03-02T02:00:00Z
+    given: {{/fetch: real, /report: real}}
+    expect: {{/report: {{output: {{has: eu 13}}}}}}
+"""
+    environments = f"test: {{host: '{project.agent.url}', tests: allowed}}\n"
+    write(project.folder, {"jobs/orders/job.test.yaml": test, "environments.yaml": environments})
+    done = prime("test", "-o", "json", folder=project.folder)
+    assert [test["state"] for test in done.json()["tests"]] == ["passed"], done.out
+
+
+def test_job_exec_starts_in_a_folder_with_the_files(project: Project, capfd: pytest.CaptureFixture[str]) -> None:
+    done = prime("job", "exec", "orders", "--instance", "alert", folder=project.folder)
+    assert (done.code, capfd.readouterr().out) == (0, "header\n"), done.err
