@@ -36,7 +36,9 @@ def put(table: Table, cmd: c.PutScheduledJobs, family_name: str, key: str, membe
         former_windows.reapplied(table, path)
     elif (defined_as := old.family or name) in cmd.windows:  # an adopted job had its own definition
         former_windows.ended(table, path, cmd.windows[defined_as])
-    if cmd.codes is not None and family_name in cmd.codes:
+    if old is None and path in table.rows.records:  # it was deleted with its family
+        codes.rejoined(table, path, f"{project}/{family_name}")
+    elif cmd.codes is not None and family_name in cmd.codes:
         codes.jobs_applied(table, project, {name: old}, {name: cmd.codes[family_name]})
 
     before = table.rows.schedules.get(path)

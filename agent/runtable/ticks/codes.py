@@ -62,6 +62,19 @@ def variables_applied(table: Table, project: str, changes: Mapping[str, CodeChan
             _apply(table, f"{project}/{name}", change, job.spec)
 
 
+def rejoined(table: Table, member: str, family: str) -> None:
+    """Give a returning member its family's code, which may have changed while the member was deleted."""
+    record = table.rows.records[member]
+    own = Codes.unpacked(record.codes)
+    of_family = Codes.unpacked(table.rows.records.get(family, TickRecord()).codes).known
+    last = own.known[-1]
+    if of_family[-1].applied_ms <= last.applied_ms:
+        return
+    # A code gets its hash only when it is replaced, which the member has missed.
+    before = last.digest or next((code.digest for code in of_family if code.number == last.number), b"")
+    _apply(table, member, CodeChange("", before, of_family[-1].digest), "")
+
+
 def _apply(table: Table, key: str, change: CodeChange, replaced_spec: str) -> None:
     """Store the code that a command gives a job in place of the job with the hash `replaced_spec`."""
     record = table.rows.records.get(key)

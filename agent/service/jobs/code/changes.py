@@ -23,7 +23,7 @@ from agent.jobspec.render.launch import TASK_IMAGE
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage import job_links, partitions
 from agent.lineage.changes import needs_older
-from agent.lineage.job_keys import has_record, path_of, record_of
+from agent.lineage.job_keys import applied_job, has_record, path_of, record_of
 from agent.lineage.times import Stretch, Tick
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, reached
@@ -35,7 +35,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.code.comparison import CodeComparison, Difference
 from agent.service.jobs.code.days import WrittenDays, days_of, has_own_days, kind_of, old_ticks
-from agent.service.jobs.code.old_bundles import bundle_of_code
+from agent.service.jobs.code.old_bundles import bundle_of_code, former_members
 from agent.service.jobs.code.versions import DBT, Version
 from agent.store.errors import BlobError
 from agent.util.text import keeping_their_code, listed, printable
@@ -45,6 +45,7 @@ log: Final = logging.getLogger(__name__)
 
 PARTS_MAX: Final = 20  # in one view (P12)
 NOTED_JOBS_MAX: Final = 20  # in the notes of one request; an edit of a shared helper can change thousands (P12)
+_MEMBERS_SEARCHED: Final = 5  # for a run of a deleted family's code (P12)
 _PARTS_IN_LINE: Final = 3
 _READERS_IN_LINE: Final = 10
 
@@ -128,9 +129,7 @@ class CodeChanges:
         """
         key = self._project, new.job.name
         if old is None and has_record(self._table, key):  # it has ticks, so its last runs may show its code
-            present = Codes.unpacked(record_of(self._table, key).codes).present
-            bundle = await bundle_of_code(self._context, key, present)
-            old = None if bundle is None else Version.of_bundle(bundle)
+            old = await self._last_run_version(key)
         is_recorded = self._is_recorded(key, old, new)
         if old is None and not (is_recorded and self._has_written(key)):
             return Edit(new.job, None, None)
@@ -140,6 +139,14 @@ class CodeChanges:
         is_revised = old is not None and (old.job.revision or 1) != (new.job.revision or 1)
         has_new_files = row is not None and old is not None and old.files != new.files
         return Edit(new.job, difference, change if is_recorded else None, is_revised, has_new_files)
+
+    async def _last_run_version(self, key: JobKey) -> Version | None:
+        """Return a job's last code, if one of its runs still shows it. A family's runs belong to its members."""
+        for job in former_members(self._table, key)[:_MEMBERS_SEARCHED] or [key]:
+            present = Codes.unpacked(record_of(self._table, job).codes).present
+            if bundle := await bundle_of_code(self._context, job, present):
+                return Version.of_bundle(bundle)
+        return None
 
     def _change(self, key: JobKey, spec: str, difference: Difference) -> CodeChange:
         """Return a difference for the run table. Reverting to a code that 0.26.0 recorded restores its number."""
@@ -222,7 +229,7 @@ class CodeChanges:
 
     def _has_written(self, key: JobKey) -> bool:
         record = record_of(self._table, key)
-        return bool(record.codes) or not record.states.is_empty
+        return bool(record.codes or former_members(self._table, key)) or not record.states.is_empty
 
     # -- reporting -----------------------------------------------------------------------------------------------------
 
@@ -230,6 +237,8 @@ class CodeChanges:
         """Return what an edit means for the ticks of a job. changes: the commands that are still to come for it."""
         job = edit.job
         key = self._project, families.sample(self._table.rows, self._project, job.name)
+        if applied_job(self._table, key) is None:  # a deleted family is represented by a former member
+            key = next(iter(former_members(self._table, key)), key)
         parts = [printable(part.label) for part in edit.difference.parts] if edit.difference else []
         words = [part.replace(f"config {CALL}", "the function's name or arguments") for part in parts]
         what = f": {listed(words, _PARTS_IN_LINE)}" if parts else ""

@@ -9,11 +9,13 @@ from typing import Final
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.lineage.job_keys import path_of, present_path, record_of
+from agent.lineage.job_keys import applied_job, job_of, path_of, present_path, record_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.code_rows import Codes
 from agent.runtable.rows.model import Run
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.table import Table
 from agent.service.context import Context
 from agent.store.errors import BlobError
 from agent.store.history.history import History
@@ -40,6 +42,26 @@ async def bundle_of_code(context: Context, key: JobKey, number: int) -> Bundle |
             if not bundle.overrides and not bundle.own_assets:  # else it is not the job as it was applied
                 return bundle
     return None
+
+
+def former_members(table: Table, family: JobKey) -> list[JobKey]:
+    """Return the members of a deleted family that have had a success, and had its last code when it was deleted."""
+    path = path_of(family)
+    schedule = table.rows.schedules.get(path)
+    if schedule is None or not schedule.terms.of_family:
+        return []
+    changed_ms = _changed_ms(table.rows.records[path])
+    found = []
+    for member, record in table.rows.records.items():
+        if not member.startswith(f"{path}.") or applied_job(table, job_of(member)) is not None:
+            continue
+        if TickState.SUCCESS in record.states.states and _changed_ms(record) >= changed_ms:
+            found.append(job_of(member))
+    return found
+
+
+def _changed_ms(record: TickRecord) -> int:
+    return Codes.unpacked(record.codes).known[-1].applied_ms
 
 
 def _filters(context: Context, key: JobKey, number: int) -> Iterator[RunFilter]:
