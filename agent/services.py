@@ -127,7 +127,7 @@ class Service:
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
         self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = Dismissing(
-            self.problems, self.dismissals, self.stale, self.failed_events, self.failed_callbacks
+            self.catalog, self.problems, self.dismissals, self.stale, self.failed_events, self.failed_callbacks
         )
         self.board = JobBoard(context, self.problems)
         self.replay_grids = ReplayGrids(context, self.replays)

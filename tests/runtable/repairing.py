@@ -70,6 +70,14 @@ class Source:
 
         return inputs_at
 
+    async def corrects_models(self, key) -> bool:
+        """See `TickSource`."""
+        return False
+
+    async def reads_outdated_model(self, key, reader, tick_ms, build) -> bool:
+        """See `TickSource`."""
+        return False
+
     async def batches(self, job: ReplayJob, ticks):
         """See `TickSource`."""
         if job.interval != "0 * * * *":  # The property tests have no windows.

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator
 
+from agent.days.alerts import day_sets
 from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.queued_ticks import is_of_backfill
 from agent.days.problems.tick_ranges import Ticks
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of, record_of
-from agent.lineage.partitions import fans_in
+from agent.lineage.partitions import family_key, fans_in
 from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
-from agent.util.time_sets import Periods, overlaps
+from agent.util.time_sets import Periods, common, overlaps
 
 
 def inputs_of(table: Table, job: str) -> Iterator[str]:
@@ -25,7 +26,18 @@ def inputs_of(table: Table, job: str) -> Iterator[str]:
 def lacks_input(finder: OpenTickFinder, job: str, days: Periods, stale_builds: Container[str] = ()) -> bool:
     """Return whether a repair would leave out some days, because an input is missing or a rebuild is behind."""
     is_behind = (one in stale_builds or _is_unbuilt(finder, one) for one in inputs_of(finder.table, job))
-    return any(is_behind) or reads_any(finder, job, days, _missing_ticks)
+    return any(is_behind) or reads_any(finder, job, days, _missing_ticks) or _awaits_stuck_key(finder, job, days)
+
+
+def _awaits_stuck_key(finder: OpenTickFinder, job: str, days: Periods) -> bool:
+    """Return whether a fan-in reads a key's stale days that lack their own input, until it is loaded or dismissed."""
+    for upstream in inputs_of(finder.table, job):
+        stale = finder.stale_ticks(upstream)
+        if stale and family_key(finder.table, job_of(upstream)) != job_of(upstream):
+            stale_days = common(days, day_sets.of_ticks(finder.timelines, stale))
+            if stale_days and lacks_input(finder, upstream, stale_days):
+                return True
+    return False
 
 
 def _is_unbuilt(finder: OpenTickFinder, job: str) -> bool:

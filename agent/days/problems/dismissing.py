@@ -19,6 +19,7 @@ from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvents
 from agent.days.problems.problem_views import JobTicksView, ticks_view
 from agent.days.problems.problems import Problems
+from agent.days.problems.removed_keys import with_given_up_readers
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.survey import Census, Survey, total
 from agent.days.problems.tick_ranges import LAST_MS, UNFINISHED, Ticks, one_tick
@@ -35,6 +36,7 @@ from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach, place_of
 from agent.service.data_days import DaySpan
 from agent.service.job_groups import JobGroup, job_groups
+from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices, paced
 from agent.util.time_sets import Periods, union
 
@@ -120,12 +122,14 @@ class Dismissing:
 
     def __init__(
         self,
+        catalog: Catalog,
         problems: Problems,
         dismissals: Dismissals,
         stale: StaleTicks,
         events: FailedEvents,
         callbacks: FailedCallbacks,
     ) -> None:
+        self._catalog = catalog
         self._problems = problems
         self._dismissals = dismissals
         self._stale = stale
@@ -158,6 +162,10 @@ class Dismissing:
         else:
             survey = await self._problems.survey(await self._problems.newest_index(), reach=readable)
             by_root = await self._of_jobs(survey.census, request)
+        if NOT_STALE in by_root:
+            named = [(request.project or "", name) for name in request.jobs]
+            read_job = self._catalog.readers().of_job
+            by_root[NOT_STALE] = await with_given_up_readers(survey.census, read_job, by_root[NOT_STALE], named)
         by_root = _allowed(survey.census.finder.table, by_root, caller)
 
         index = survey.census.index

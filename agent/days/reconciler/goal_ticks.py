@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from enum import Enum, auto
+from functools import partial
 from typing import NamedTuple, Protocol
 
 from agent.jobspec.reads import Read, Reader
@@ -14,6 +15,8 @@ from agent.leader.schedules.timelines import previous_ms
 from agent.lineage.builds import lacks_build
 from agent.lineage.changes import repeats_skips
 from agent.lineage.compared_jobs import JobsBelowCompared
+from agent.lineage.ledger_sources import can_have_ledger
+from agent.lineage.times import Tick
 from agent.runtable import codec
 from agent.runtable.commands import Inheritance, StartRepairTick
 from agent.runtable.indexes.dependencies import JobKey
@@ -21,11 +24,13 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import past
+from agent.runtable.runs.gates import skipping_gate
 from agent.runtable.runs.repair_ticks import is_overtaken, is_wanted, may_be_forgotten, may_repeat, terms_of
 from agent.runtable.runs.tick_waits import missing_past
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.replay_ticks import has_had_run
 from agent.runtable.ticks.tick_data import awaited, is_stale
 from agent.runtable.ticks.tick_record import state_of
 from prime._dbt_contract import DAYS, REFRESH
@@ -38,12 +43,14 @@ class TickInputs(NamedTuple):
         gates: what its run waits for.
         reads: the ticks that it reads.
         needs: the gates that must be met before it gets a run.
+        given_up: the ticks among `reads` that it accepts even if they are stale (`lineage/given_up.py`).
     """
 
     gates: tuple[GatePlan, ...]
     reads: Sequence[Read]
     needs: tuple[GatePlan, ...]
     reader: Reader
+    given_up: frozenset[Tick] = frozenset()
 
     def ticks(self) -> Iterator[tuple[str, str, int]]:
         """Yield the upstream ticks whose staleness would pass on to this tick, as (project, job, tick), newest first.
@@ -56,6 +63,10 @@ class TickInputs(NamedTuple):
             project, job = read.job
             for tick_ms in reversed(read.ticks):
                 yield project, job, tick_ms
+
+    def ticks_needed_fresh(self) -> Iterator[tuple[str, str, int]]:
+        """Yield `ticks` without those that were given up."""
+        return (tick for tick in self.ticks() if tick not in self.given_up)
 
     def are_settled(self, above_ms: int) -> bool:
         """Return whether all of them are before `above_ms`, the earliest upstream tick that may still change."""
@@ -81,6 +92,12 @@ class TickSource(Protocol):
 
     async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
         """Return the successful work that a new run of a tick keeps from its last run, instead of repeating it."""
+
+    async def corrects_models(self, key: JobKey) -> bool:
+        """Return whether a plain run of a job would correct some of its out-of-date dbt models."""
+
+    async def reads_outdated_model(self, key: JobKey, reader: Reader, tick_ms: int, build: JobKey) -> bool:
+        """Return whether a tick of the job `key` would read an out-of-date model of the dbt job `build`."""
 
     async def batches(self, job: ReplayJob, ticks: Iterable[int]) -> Iterator[list[int]]:
         """Cut the planned ticks of a job into batches."""
@@ -114,6 +131,9 @@ async def judge(
     job = replay.plan.jobs[position]
     before_ms = previous_ms(table, job.project, job.job, tick_ms)
     if _lacks_input(table, job, tick_ms, before_ms, above):
+        return NoStart.BLOCKED
+    would_skip_refresh = await _would_skip_refresh(table, job, above, source)
+    if would_skip_refresh or await _lacks_refresh(table, replay, job, tick_ms, above, source):
         return NoStart.BLOCKED
 
     terms = terms_of(replay)
@@ -159,8 +179,7 @@ def _runs_if_fresh(table: Table, replay: Replay, position: int, above: TickInput
     A dbt job does if the plan has given it models to refresh or days to load. Otherwise only a backfill does that: with
     `--again`, or for a job that needs only its latest tick and has got new input.
     """
-    added_config = above.reader.own.bundle.overrides
-    if REFRESH in added_config or DAYS in added_config:
+    if _has_model_orders(above):
         return True
     terms = terms_of(replay)
     if terms.backfill is None:
@@ -173,6 +192,41 @@ def _runs_if_fresh(table: Table, replay: Replay, position: int, above: TickInput
     upstreams = source.upstreams((job.project, job.job))
     # `seen_index` is the log index at which the backfill was planned.
     return any(table.changed.get(key, 0) > terms.seen_index for key in upstreams)
+
+
+def _has_model_orders(above: TickInputs) -> bool:
+    """Return whether the plan has given a dbt job models to refresh or days to load."""
+    added_config = above.reader.own.bundle.overrides
+    return REFRESH in added_config or DAYS in added_config
+
+
+async def _would_skip_refresh(table: Table, job: ReplayJob, above: TickInputs, source: TickSource) -> bool:
+    """Return whether a dbt run should correct models, but its gates would skip it. That must not count as a success."""
+    key = (job.project, job.job)
+    if not can_have_ledger(table, key) or skipping_gate(above.gates, partial(awaited_tick_states, table)) is None:
+        return False
+    return _has_model_orders(above) or await source.corrects_models(key)
+
+
+async def _lacks_refresh(
+    table: Table, replay: Replay, job: ReplayJob, tick_ms: int, above: TickInputs, source: TickSource
+) -> bool:
+    """Return whether a tick would read an out-of-date model, because the repair could not start its dbt job."""
+    for build in above.reader.builds:
+        is_unbuilt = can_have_ledger(table, build) and _is_blocked_in(table, replay, build)
+        if is_unbuilt and await source.reads_outdated_model((job.project, job.job), above.reader, tick_ms, build):
+            return True
+    return False
+
+
+def _is_blocked_in(table: Table, replay: Replay, build: JobKey) -> bool:
+    """Return whether a repair planned to run a build, and its last planned tick has had no run."""
+    for part in filter(None, map(table.rows.replays.get, replay.parts)):
+        position = part.plan.position(*build)
+        if position is not None:
+            _first_ms, last_ms = part.plan.jobs[position].stretches[-1]
+            return not has_had_run(table, part, position, last_ms)
+    return False
 
 
 def _lacks_input(table: Table, job: ReplayJob, tick_ms: int, before_ms: int | None, above: TickInputs) -> bool:
@@ -191,5 +245,5 @@ def _lacks_input(table: Table, job: ReplayJob, tick_ms: int, before_ms: int | No
 def _has_stale_input(table: Table, job: ReplayJob, before_ms: int | None, above: TickInputs) -> bool:
     """Return whether a tick would read a stale tick: upstream, or with `depends_on_past` its own at `before_ms`."""
     own_past = past.as_input(table, job.project, job.job, before_ms)
-    inputs = (*above.ticks(), *awaited(own_past))
+    inputs = (*above.ticks_needed_fresh(), *awaited(own_past))
     return any(is_stale(table, *tick) for tick in inputs)

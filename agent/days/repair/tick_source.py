@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
 
 from agent.days.reconciler.goal_ticks import InputsAt, TickInputs
+from agent.days.repair.planning.dbt_jobs import wrong_days
+from agent.days.repair.planning.model_work import corrected_tables
 from agent.days.repair.reuse.inheritance import EarlierRuns, alarms_of
 from agent.days.repair.reuse.kept_work import ONCE_SUCCESSFUL, repeats_task
 from agent.days.repair.reuse.new_input import has_new_input
 from agent.days.repair.reuse.partial_builds import NewRun, PartialBuilds
 from agent.days.repair.reuse.tick_inputs import inputs_at
+from agent.days.tables.ledgers import Ledgers
 from agent.jobspec.batches import batch_bundle, cut
 from agent.jobspec.bundle import encode
 from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.reads import Reader
+from agent.jobspec.tables.dbt_models import Incremental
 from agent.lineage import job_links
 from agent.runtable import codec
 from agent.runtable.commands import Inheritance, KeptInstance
@@ -43,7 +48,24 @@ class RepairTickSource:
     async def inputs_of(self, job: ReplayJob, *, backfill: bool) -> InputsAt:
         """Return a function that gives the inputs of any tick of a repair's job."""
         upstreams = await upstreams_of(self._catalog, await self._earlier.bundle(job.bundle))
-        return lambda tick_ms: inputs_at(self._context.replica.table, upstreams, tick_ms, backfill=backfill)
+
+        def inputs(tick_ms: int) -> Awaitable[TickInputs]:
+            table = self._context.replica.table
+            return inputs_at(table, self._catalog.readers(), upstreams, tick_ms, backfill=backfill)
+
+        return inputs
+
+    async def corrects_models(self, key: JobKey) -> bool:
+        """Return whether a plain run of a job would correct some of its out-of-date dbt models."""
+        standing = await Ledgers(self._context, self._catalog).of_job(key)
+        return standing is not None and bool(corrected_tables(standing, full_refresh=False))
+
+    async def reads_outdated_model(self, key: JobKey, reader: Reader, tick_ms: int, build: JobKey) -> bool:
+        """Return whether a tick of the job `key` would read an out-of-date model of the dbt job `build`."""
+        standing = await Ledgers(self._context, self._catalog).of_job(build)
+        if standing is None or standing.mode is Incremental.SHOW:  # with `show`, models hold back no reader
+            return False
+        return any(wrong.affect(key, reader, tick_ms) for wrong in wrong_days(standing, standing.binding))
 
     async def batches(self, job: ReplayJob, ticks: Iterable[int]) -> Iterator[list[int]]:
         """Cut the planned ticks of a job into batches."""

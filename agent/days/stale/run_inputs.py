@@ -11,6 +11,7 @@ from agent.jobspec.revisions import kept_through_ms
 from agent.lineage import job_links, partitions
 from agent.lineage.builds import changed_inputs
 from agent.lineage.changes import depends_on_past, is_undated, may_have_forgotten
+from agent.lineage.given_up import GivenUpTicks
 from agent.lineage.job_keys import record_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import FOR_EVER, StaleCause, TickResult, TickState
@@ -58,7 +59,7 @@ class RunInputs:
         if in_doubt or self._has_suspect_upstream():
             job = await self._links.job(self._key)
             if job is not None:
-                inputs += self._upstream_ticks(job, of_all_jobs=in_doubt)
+                inputs += await self._upstream_ticks(job, of_all_jobs=in_doubt)
                 changed += changed_inputs(table, job, result.tick_ms, *reading)
 
         if own_ticks := await self._own_previous_tick():  # with `depends_on_past`
@@ -115,10 +116,11 @@ class RunInputs:
                 return True
         return False
 
-    def _upstream_ticks(self, job: Reader, *, of_all_jobs: bool) -> list[_Input]:
+    async def _upstream_ticks(self, job: Reader, *, of_all_jobs: bool) -> list[_Input]:
         """Return the ticks that the run has read of the upstream jobs with stale ticks, or of all upstream jobs.
 
         Builds are left out. A stale build concerns a run only if the sources of the run's own day have changed.
+        So are the ticks that were given up for a key. If one of them runs after all, that change outdates this run.
         """
         upstreams = {*job.links, *job.behind_builds}  # read directly, and through builds
         if not of_all_jobs:
@@ -126,7 +128,8 @@ class RunInputs:
         if not upstreams:
             return []
         found = reads(job, self._result.tick_ms, TICKS_MAX, upstreams - job.builds.keys())
-        return [(read.job, read.with_late) for read in found]
+        given_up = await GivenUpTicks(self._table, self._links.job).among_inputs(self._key, found)
+        return [(read.job, [at for at in read.with_late if (*read.job, at) not in given_up]) for read in found]
 
     async def _own_previous_tick(self) -> tuple[int, ...]:
         """Return the tick of its own job that the run builds on with `depends_on_past`, or an empty tuple."""

@@ -6,7 +6,7 @@ is pure like everything that `apply.py` calls.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -244,11 +244,26 @@ def would_open(table: Table, plans: Sequence[GatePlan]) -> bool:
 def _gate_without_keys(table: Table, gates: Sequence[Gate]) -> int | None:
     """Return the position of a fan-in's first gate if it omits every key, or else None."""
     direct = {number: gate for number, gate in enumerate(gates) if gate.plan.fan_in and not gate.plan.on_source}
-    for gate in direct.values():
-        states = set(awaited_states(table, gate))
-        if states - RUN_UNSUCCESSFUL if gate.plan.rule is TriggerRule.ALL_DONE else states:
-            return None
+    if any(_includes_key(gate.plan, awaited_states(table, gate)) for gate in direct.values()):
+        return None
     return min(direct, default=None)
+
+
+def _includes_key(plan: GatePlan, states: Sequence[str]) -> bool:
+    """Return whether a fan-in gets data from a member whose awaited ticks have these states."""
+    return bool(set(states) - RUN_UNSUCCESSFUL if plan.rule is TriggerRule.ALL_DONE else states)
+
+
+def skipping_gate(plans: Sequence[GatePlan], states_of: Callable[[GatePlan], Sequence[str]]) -> GatePlan | None:
+    """Return a gate that would skip a new run, or None. `states_of` gives the states of a gate's ticks."""
+    on_jobs = [plan for plan in plans if plan.kind is GateKind.TICKS]
+    for plan in on_jobs:
+        if decide(plan.rule, states_of(plan)) is Decision.SKIPPED:
+            return plan
+    direct = [plan for plan in on_jobs if plan.fan_in and not plan.on_source]
+    if any(_includes_key(plan, states_of(plan)) for plan in direct):
+        return None
+    return next(iter(direct), None)
 
 
 def set_gate_state(table: Table, run: Run, number: int, state: GateState) -> None:

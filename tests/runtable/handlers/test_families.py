@@ -10,6 +10,7 @@ from agent.runtable import commands as c
 from agent.runtable.indexes import families
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, JobResources, TableRead
+from agent.runtable.rows.code_rows import CodeChange, Codes
 from agent.runtable.rows.gate_rows import TriggerRule, WhenDisabled
 from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.rows.partition_rows import FamilyChange, KeyDates, Member, PartitionChanges
@@ -210,6 +211,32 @@ def test_a_fan_in_that_omits_every_key_is_skipped(shop):
     shop.total(1, "ac", rule=TriggerRule.ALL_DONE)
     assert (shop.state("total", 1), shop.record("total").lacked_keys) == (TickState.SKIPPED, True)
     assert shop.table.rows.results[shop.table.rows.results_count].had_no_key
+
+
+def test_a_planner_can_tell_which_gate_would_skip_a_run(shop):
+    plain, first, second = on("rates", 1), *(on(f"load.{key}", 1) for key in "ab")
+    keyed = [replace(plan, fan_in=True, rule=TriggerRule.ALL_DONE) for plan in (first, second)]
+
+    def skipping(*states):
+        plans = [plain, *keyed]
+        return gates.skipping_gate(plans, lambda plan: [states[plans.index(plan)]])
+
+    assert skipping(RunState.SKIPPED, RunState.SUCCESS, RunState.SUCCESS) is plain
+    assert skipping(RunState.SUCCESS, RunState.FAILED, RunState.FAILED) is keyed[0]
+    assert skipping(RunState.SUCCESS, RunState.FAILED, RunState.SUCCESS) is None
+
+
+def test_a_member_that_returns_to_a_recreated_family_gets_the_code_that_it_missed(shop):
+    shop.ran("load.a", 1)
+    assert shop.say(c.DeleteJob(shop.now_ms, "p", "n", "load")).ok
+    shop.define("load", "", codes={"load": CodeChange("", b"old", b"new")})
+    shop.change(a=ACTIVE)
+    codes = Codes.unpacked(shop.record("load.a").codes)
+    assert (codes.at(at(1)), codes.present) == (1, 2)
+
+    assert shop.say(c.DeleteJob(shop.now_ms, "p", "n", "load")).ok
+    shop.define("load", "a")
+    assert Codes.unpacked(shop.record("load.a").codes) == codes
 
 
 def test_a_forgotten_key_leaves_nothing_but_outdated_fan_ins(shop):

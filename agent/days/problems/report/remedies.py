@@ -10,6 +10,7 @@ from typing import Final
 from agent.days.problems.census.open_kinds import ONLY_NAMED
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.waits import ended_without_success
+from agent.days.problems.removed_keys import dismissal_advice
 from agent.days.problems.report.closed_remedies import add_lost_inputs, is_abandoned, remedy_of_closed
 from agent.days.problems.report.repair_options import (
     Remedy,
@@ -116,6 +117,7 @@ def remedy_of(
         selected = selection(finder.table, group.id, scope, starts, windows, whole=has_all_roots)
         remedy.command = SuggestedCommand(Verb.REPAIR, selected.arguments)
         remedy.project = selected.project
+        remedy.advice += dismissal_advice(finder.table, (one.key for one in starts if one.state is TickState.FAILED))
         remedy.add_options(remedy.options)
         if work.has_failed_batch:
             remedy.add_arguments([Argument("batch-size", "1")])

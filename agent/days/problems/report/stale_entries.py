@@ -8,17 +8,18 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.deployments import shared_id
 from agent.days.problems.problem_views import StaleGroupView, ticks_view
+from agent.days.problems.removed_keys import dismissal_advice
 from agent.days.problems.report.closed_remedies import add_dismissed_inputs
 from agent.days.problems.report.lost_inputs import dismissed_inputs
 from agent.days.problems.report.repair_options import stale_remedy
 from agent.days.problems.scopes import JOBS_MAX, Scope, selection
 from agent.days.problems.survey.survey import Survey, stale_id, total
-from agent.days.problems.tick_ranges import FIRST_MS, LAST_MS, ByJob
+from agent.days.problems.tick_ranges import FIRST_MS, LAST_MS, ByJob, Ticks
 from agent.jobspec.coverage.gaps import data_days
 from agent.jobspec.data_windows import DataDays
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of
-from agent.lineage.partitions import family_key
+from agent.lineage.partitions import family_key, removed_key
 from agent.runtable.rows.schedule_rows import OnStale
 from agent.runtable.rows.tick_rows import StaleCause, TickState
 from agent.runtable.table import Table
@@ -65,8 +66,10 @@ async def stale_entry(
     selected = selection(table, group_id, scope, starts, windows, whole=repairs_all)
     remedy = await paced(stale_remedy(census.finder, selected.arguments, starts))
     dismissed = {tick async for ticks in in_slices(starts) for tick in dismissed_inputs(survey.graph, ticks)}
-    if dismissed:
-        add_dismissed_inputs(remedy, survey.graph, dismissed, windows)
+    visible = (tick.key for tick in dismissed if not survey.graph.is_hidden_from_caller(tick.path))
+    remedy.advice += dismissal_advice(table, visible)
+    if to_name := _dismissed_to_name(table, dismissed, starts):
+        add_dismissed_inputs(remedy, survey.graph, to_name, windows)
     automatic = [job_of(path) for path in shown if _is_repaired_automatically(table, path)]
     cause = census.cause_of(root)
     is_revised = cause is StaleCause.REVISION
@@ -103,6 +106,16 @@ async def stale_entry(
         forgotten_key=cause is StaleCause.FORGOTTEN_KEY,
         data=await _stale_days(census.finder, by_job, days),
     )
+
+
+def _dismissed_to_name(table: Table, dismissed: Collection[Ticks], stale: Sequence[Ticks]) -> list[Ticks]:
+    """Return the dismissed inputs that the repair of some stale ticks should rerun.
+
+    A removed key's inputs would probably fail again and block the other keys, so they wait until nothing else is left.
+    """
+    if all(removed_key(table, ticks.key) for ticks in stale):
+        return list(dismissed)
+    return [tick for tick in dismissed if not removed_key(table, tick.key)]
 
 
 def _is_repaired_automatically(table: Table, path: str) -> bool:

@@ -19,6 +19,7 @@ from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks.awaited_ticks import missed_range
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.views.explain import explain
@@ -72,6 +73,8 @@ def cause_of(graph: WaitGraph, number: int, day_of: TickName = by_time) -> Endin
     node = graph.nodes[number]
     table = graph.finder.table
     general = general_cause(graph, number, day_of)
+    if general.cause is Cause.INVALID:
+        return _with_invalid_reason(table, node.ticks, general)
     run = table.rows.runs.get(node.run_id)
     if run is None or node.ticks.state not in UNFINISHED:
         return general
@@ -90,6 +93,14 @@ def jobs_in_causes(graph: WaitGraph, roots: Iterable[int]) -> Iterator[str]:
         if node.ending is not None:
             for path, _first_ms, _last_ms in (*node.ending.awaited, *node.ending.inputs):
                 yield path
+
+
+def _with_invalid_reason(table: Table, ticks: Ticks, general: Ending) -> Ending:
+    """Add to a cause why the schedule could not create a run, if it still knows."""
+    missed = missed_range(table.rows.schedules[ticks.path].missed, ticks.last_ms)
+    if missed is None or not missed.message:
+        return general
+    return general.worded(Cause.WITH_DETAIL.fill(cause=general.sentence, detail=missed.message))
 
 
 def _with_current_instance(table: Table, run: Run, general: Ending) -> Ending:

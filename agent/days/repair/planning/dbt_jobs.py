@@ -38,6 +38,10 @@ class WrongDays(NamedTuple):
         """Return whether a job reads these models, directly or through a further build."""
         return key in self.readers or not self.readers.isdisjoint(reader.builds)
 
+    def affect(self, key: JobKey, reader: Reader, tick_ms: int) -> bool:
+        """Return whether one tick of a job reads these models for a day that they lack."""
+        return self.are_read_by(key, reader) and has_days(reader.own, tick_ms, self.days)
+
 
 @dataclass(slots=True)
 class PlannedDbtJob:
@@ -131,6 +135,13 @@ class DbtJobs:
                 "add that job to this command"
             )
 
+    def corrects_models(self, key: JobKey) -> bool:
+        """Return whether a planned run of a job would refresh models or add missing batches."""
+        dbt_job = self._dbt_jobs.get(key)
+        if dbt_job is None:  # it has no incremental models
+            return False
+        return bool(dbt_job.config or corrected_tables(dbt_job.standing, full_refresh=False))
+
     def note_corrected_models(self, job: PlannedJob) -> None:
         """Note which models of a dbt job will be right, now that the plan has decided whether the job runs."""
         dbt_job = self._dbt_jobs.get(job.key)
@@ -141,9 +152,9 @@ class DbtJobs:
         corrected = corrected_tables(standing, full_refresh=is_refreshed) if job.writing_ticks else {}
         if corrected:
             dbt_job.corrections = corrections_by_refresh(standing, is_asked=is_refreshed)
-        dbt_job.corrected = _wrong_days(standing, corrected)
+        dbt_job.corrected = wrong_days(standing, corrected)
         remaining = {table: outdated for table, outdated in standing.binding.items() if table not in corrected}
-        dbt_job.remaining = _wrong_days(standing, remaining)
+        dbt_job.remaining = wrong_days(standing, remaining)
 
     def add_models_to_plan(self) -> None:
         """Enter the models of the caller's dbt jobs into the finished plan, with notes.
@@ -244,7 +255,7 @@ class DbtJobs:
                 self._dbt_jobs[key] = None
             else:
                 # It does not run, so all its out-of-date models stay so.
-                self._dbt_jobs[key] = PlannedDbtJob(standing, remaining=_wrong_days(standing, standing.binding))
+                self._dbt_jobs[key] = PlannedDbtJob(standing, remaining=wrong_days(standing, standing.binding))
 
     def corrected_periods(self, key: JobKey, reader: Reader) -> list[Stretch]:
         """Return the periods of a job's ticks that have read what the plan corrects.
@@ -272,7 +283,7 @@ class DbtJobs:
             if dbt_job.standing.mode is Incremental.SHOW:
                 continue
             for wrong in dbt_job.remaining:
-                if wrong.are_read_by(key, reader) and has_days(reader.own, tick_ms, wrong.days):
+                if wrong.affect(key, reader, tick_ms):
                     return wrong
         return None
 
@@ -300,7 +311,7 @@ class DbtJobs:
                 yield dbt_job
 
 
-def _wrong_days(standing: Standing, tables: Mapping[str, Outdated]) -> list[WrongDays]:
+def wrong_days(standing: Standing, tables: Mapping[str, Outdated]) -> list[WrongDays]:
     """Group some out-of-date models by the days that they lack, and find the readers of each group.
 
     Models that prime must not refresh form groups of their own, which come first.

@@ -27,6 +27,7 @@ from agent.days.repair.planning.planning import Candidate, Planning
 from agent.days.repair.selection.cursors import needs_first_load
 from agent.jobspec.state import why_not_repeated
 from agent.lineage.job_keys import key_meant, path_of
+from agent.lineage.partitions import family_key
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
@@ -94,7 +95,7 @@ class Exclusions:
             return reason
         if missing is not None:
             return below_input(self._planning, tick, missing, "it needs")
-        return self._would_read_stale_data(tick)
+        return self._would_skip_refresh(case) or self._would_read_stale_data(tick)
 
     # -- the reasons ---------------------------------------------------------------------------------------------------
 
@@ -195,12 +196,39 @@ class Exclusions:
         if not wrong.refreshable:
             obstacle = "prime never refreshes a model that has `full_refresh: false`, or that several steps build"
             return Exclusion(reason, f"{cause}; {obstacle}", f"see `prime problems --job {path}`")
+        if obstacle_of_refresh := self._input_lacked_by(wrong.job):
+            cause = f"{cause}, whose run is left out: {obstacle_of_refresh.cause}"
+            return Exclusion(reason, cause, obstacle_of_refresh.advice)
         if not self._dbt.would_refresh(wrong.job):  # adding `--full-refresh` to this request would not help
             return Exclusion(reason, cause, f"first run `prime repair {path} --full-refresh --stale`")
         risks = self._dangers.risks(case)
         flags = " ".join(["--full-refresh", *(risk.option for risk in risks)])
         options = (Including.FULL_REFRESH, *(INCLUDED_BY[risk.reason] for risk in risks))
         return Exclusion(reason, cause, f"add {flags} to run it", options)
+
+    def _input_lacked_by(self, build: JobKey) -> Exclusion | None:
+        """Return why the plan leaves out a dbt run that would correct models, if the reason is one of its inputs."""
+        job = self._plan.jobs.get(build)
+        if job is None or not job.ticks or not self._dbt.corrects_models(build):
+            return None
+        newest = job.ticks[max(job.ticks)]
+        return newest.exclusion if newest.why_left_out is LeftOut.BELOW else None
+
+    def _would_skip_refresh(self, case: Candidate) -> Exclusion | None:
+        """Return a reason if a dbt run should correct models, but a dependency would skip it.
+
+        If last night's load failed for every key, a fan-in is skipped even with `all_done`. Its readers would then be
+        rerun on the old models.
+        """
+        gate = self._inputs.gate_that_skips(case) if self._dbt.corrects_models(case.job.key) else None
+        if gate is None:
+            return None
+        if gate.ticks_ms:
+            missing = self._inputs.tick_to_blame(gate)
+            return below_input(self._planning, case.tick, missing, "it would be skipped without")
+        family = relative_name(case.tick.project, family_key(self._table, (gate.project, gate.job)))
+        cause = f"it would be skipped, because no key of {family} has its latest day"
+        return Exclusion(LeftOut.BELOW, cause, "repair again once an active key has been loaded")
 
     def _too_risky(self, case: Candidate) -> Exclusion | None:
         """Return a reason if a run could damage data. It names all options that the operator must add to run anyway."""

@@ -14,6 +14,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import NEVER, RunState
 from agent.runtable.runs import past
+from agent.runtable.runs.gates import skipping_gate
 from agent.runtable.runs.tick_waits import missing_past
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states, supersedes
@@ -40,6 +41,10 @@ class MissingInputs:
                 return missing
         return self._missing_build(case) or self._missing_past(case.tick)
 
+    def gate_that_skips(self, case: Candidate) -> GatePlan | None:
+        """Return a gate that would skip a new run, even if all planned and unfinished work succeeds."""
+        return skipping_gate(case.upstream.gates, self._expected_states)
+
     def first_stale(self, case: Candidate) -> Tick | None:
         """Return an input of a tick that will still be stale after the repair, or None."""
         for upstream in case.inputs:
@@ -58,18 +63,26 @@ class MissingInputs:
         return is_stale(self._table, *tick) and not self._other_work.will_run(tick)
 
     def _missing_at_gate(self, gate: GatePlan) -> Tick | None:
-        """Return an awaited tick that keeps a gate shut, or None. Ticks that will run count as successes."""
+        """Return an awaited tick that keeps a gate shut, or None."""
+        if decide(gate.rule, self._expected_states(gate)) in {Decision.RUN, Decision.SKIPPED}:
+            return None  # the gate would open, or skip the run
+        return self.tick_to_blame(gate)
+
+    def _expected_states(self, gate: GatePlan) -> list[str]:
+        """Return the states of a gate's ticks. Those that will run count as successes."""
         unchanged = self._ticks_without_new_result(gate)
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=unchanged))
         if len(unchanged) < len(gate.ticks_ms):
             states.append(RunState.SUCCESS)
-        if decide(gate.rule, states) in {Decision.RUN, Decision.SKIPPED}:  # the gate would open, or skip the run
-            return None
-        for tick_ms in unchanged:
+        return states
+
+    def tick_to_blame(self, gate: GatePlan) -> Tick:
+        """Return the awaited tick that best explains why a gate does not open. The gate must have ticks."""
+        for tick_ms in self._ticks_without_new_result(gate):
             of_tick = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
             if any(state is not RunState.SUCCESS for state in of_tick):
                 return Tick(gate.project, gate.job, tick_ms)
-        return Tick(gate.project, gate.job, gate.ticks_ms[0])  # the gate's rule asks for a failure
+        return Tick(gate.project, gate.job, gate.ticks_ms[0])  # it is omitted, or the rule asks for a failure
 
     def _ticks_without_new_result(self, gate: GatePlan) -> tuple[int, ...]:
         """Return the awaited ticks of a gate that nothing will run, and that no later run will stand for."""

@@ -75,7 +75,7 @@ class Planner:
         self._dbt = DbtJobs(self._planning, self._ledgers)
         self._search = TickSearch(self._planning, self._dbt)
         self._ticks = TickPlanner(
-            self._planning, self._dbt, EarlierRuns(context, catalog), PartialBuilds(context, catalog)
+            self._planning, self._readers, self._dbt, EarlierRuns(context, catalog), PartialBuilds(context, catalog)
         )
 
     async def plan(self) -> RepairPlan:

@@ -41,7 +41,7 @@ class Candidate:
     @property
     def inputs(self) -> Sequence[Tick]:
         """The ticks whose data it reads. If one of them is stale, its own result is stale too."""
-        return [Tick(*tick) for tick in (*self.upstream.ticks(), *awaited(self.own_past))]
+        return [Tick(*tick) for tick in (*self.upstream.ticks_needed_fresh(), *awaited(self.own_past))]
 
     @property
     def unfinished_run(self) -> Run | None:

@@ -25,6 +25,7 @@ from agent.jobspec.bundle import Bundle, encode
 from agent.lineage import partitions
 from agent.lineage.changes import can_be_stale, has_data, ignores_changes
 from agent.lineage.job_keys import record_of
+from agent.lineage.readers import Readers
 from agent.lineage.stale_causes import causes_at
 from agent.lineage.times import Tick
 from agent.runtable.commands import KeptInstance
@@ -70,8 +71,11 @@ _WHY_ITS_JOB_OUTDATES_IT: Final = {
 class TickPlanner:
     """Adds ticks to one plan. A job must come after the jobs that it reads."""
 
-    def __init__(self, planning: Planning, dbt: DbtJobs, earlier: EarlierRuns, builds: PartialBuilds) -> None:
+    def __init__(
+        self, planning: Planning, readers: Readers, dbt: DbtJobs, earlier: EarlierRuns, builds: PartialBuilds
+    ) -> None:
         self._planning = planning
+        self._readers = readers
         self._table = planning.table
         self._rules = planning.rules
         self._plan = planning.plan
@@ -113,7 +117,7 @@ class TickPlanner:
         self, job: PlannedJob, upstreams: Upstreams, tick_ms: int, runs: Mapping[str, Run]
     ) -> Candidate:
         """Return a tick with its state, its last run, and the ticks that it reads."""
-        above = await inputs_at(self._table, upstreams, tick_ms, backfill=self._rules.is_backfill)
+        above = await inputs_at(self._table, self._readers, upstreams, tick_ms, backfill=self._rules.is_backfill)
         own_past = self._own_past(job, tick_ms)
         # A job that rebuilds all its data reads all earlier upstream ticks, but only its current data matters.
         reads_all = above.reader.reads_all_earlier and self._planning.has_no_later_success(job, tick_ms)

@@ -12,6 +12,9 @@ from agent.days.reconciler.goal_ticks import TickInputs
 from agent.days.repair.selection.cursors import gates_on_first_loads
 from agent.jobspec.reads import Read, Reader, reads
 from agent.lineage.builds import newest_tick
+from agent.lineage.given_up import GivenUpTicks
+from agent.lineage.job_keys import record_of
+from agent.lineage.readers import Readers
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX
@@ -31,10 +34,12 @@ _TRIED: Final = WROTE | {
 """The states of ticks whose runs have ended, and may have written."""
 
 
-async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfill: bool) -> TickInputs:
+async def inputs_at(
+    table: Table, readers: Readers, upstreams: Upstreams, tick_ms: int, *, backfill: bool
+) -> TickInputs:
     """Return what a tick waits for, what it reads, and what must be there before it gets a run.
 
-    Raises Refusal, ValueError.
+    Raises BlobError, Refusal, ValueError.
     """
     reader = upstreams.reader
     gates = await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
@@ -49,10 +54,13 @@ async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfil
     required_gates += _gates_on_builds(table, reader, job_gates, backfill=backfill)
     if backfill:
         required_gates += _gates_on_loads(table, upstreams, ticks_read, job_gates)
-    state = state_of(table, upstreams.bundle.project, upstreams.bundle.job.name, tick_ms)
+    key = (upstreams.bundle.project, upstreams.bundle.job.name)
+    state = state_of(table, *key, tick_ms)
     if backfill or state is TickState.BLOCKED:  # a repair completes a backfill whose first load has failed
         required_gates += gates_on_first_loads(table, reader)  # an upstream job with state must have run once
-    return TickInputs(gates, ticks_read, tuple(required_gates), reader)
+    of_stale_jobs = [read for read in ticks_read if not record_of(table, read.job).stale.is_empty]
+    given_up = await GivenUpTicks(table, readers.of_job).among_inputs(key, of_stale_jobs)
+    return TickInputs(gates, ticks_read, tuple(required_gates), reader, given_up)
 
 
 def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *, backfill: bool) -> Iterator[GatePlan]:
