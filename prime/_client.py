@@ -140,7 +140,7 @@ class Client:
     ) -> list[str]:
         """Add keys to a partition set, and return those that were added. Repeating a call changes nothing.
 
-        If some keys are invalid, this adds the valid ones and then raises RequestFailed.
+        If some keys or dates are invalid, this adds the valid ones and then raises RequestFailed.
 
         Args:
             keys: strings, integers or UUIDs, or a dict that maps each to its first day of data.
@@ -149,12 +149,15 @@ class Client:
         """
         if isinstance(keys, str | bytes):
             raise TypeError(f"keys: expected a list or a dict, got a string; write [{keys!r}]")
+        _warn_about_table(keys)
         days = keys.items() if isinstance(keys, Mapping) else ((key, None) for key in keys)
         add = [{"key": _partition_key(key), "from": _day(day)} for key, day in days]
         return list(self._change_partitions(name, namespace, {"add": add, "reactivate": reactivate})["added"])
 
     def remove_partitions(self, name: str, keys: Mapping[Any, str | date], *, namespace: str = "") -> list[str]:
-        """Stop running keys after their last day, and return those that changed. Raises RequestFailed.
+        """Stop running keys after their last day, and return those that changed.
+
+        If some dates are invalid or a key is misspelled, this removes the other keys and then raises RequestFailed.
 
         Args:
             keys: maps each key to its last day of data, inclusive.
@@ -330,8 +333,22 @@ def _partition_key(key: object) -> str:
     return str(key) if is_supported else f"<{key!r}>"
 
 
-def _day(value: object) -> object:
-    return _plain(value.date() if isinstance(value, datetime) else value)
+def _day(value: object) -> str | None:
+    """Return a key's date as a string. If it is not a date, such as NaN or NaT, the agent rejects only that key."""
+    if isinstance(value, datetime):
+        return value.isoformat()[: len("YYYY-MM-DD")]  # pandas.NaT has no `date()`
+    return None if value is None else str(value)
+
+
+def _warn_about_table(keys: object) -> None:
+    """Warn about a DataFrame or an indexed Series, because iterating over them rarely gives the keys."""
+    if hasattr(keys, "columns"):
+        problem = "a DataFrame, so its column names are used as keys; pass one column, such as df['id']"
+    elif getattr(getattr(keys, "index", None), "name", None) is not None:
+        problem = "a Series with a named index, but its values are used as keys; for keys with dates, pass .to_dict()"
+    else:
+        return
+    sys.stderr.write(f"warning: add_partitions got {problem}\n")
 
 
 def _refusal(error: HTTPError) -> RequestFailed:

@@ -644,6 +644,7 @@ class FailedJobView(TypedDict, closed=True):
     dismissed: bool
     data: DataDays | None
     exception: str
+    why_text: str
 
 class FamilyStateView(TypedDict, closed=True):
     project: str
@@ -754,6 +755,7 @@ class GridRunView(TypedDict, closed=True):
     cells: list[str | None]
     attempts: list[int]
     data: DataDays | None
+    why_text: str
 
 class HandOverView(TypedDict, closed=True):
     waits: list[str]
@@ -2364,6 +2366,7 @@ class TroubleView(TypedDict, closed=True):
     open_ticks: int
     data: DataDays | None
     exception: str
+    why_text: str
 
 class UnchangedBody(TypedDict):
     digests: Sequence[str]

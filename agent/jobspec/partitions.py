@@ -19,6 +19,8 @@ KEYS_MAX: Final = 1000  # active keys in a set or a fixed list (P12)
 KEY_CHARACTERS_MAX: Final = 64
 SET_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 SAMPLE_KEY: Final = "sample_key"
+NARROW_FAN_IN: Final = "add a partitioned job in between that combines each key's data"  # a hint
+_EXPORT_EXTENSIONS: Final = (".csv", ".tsv", ".txt", ".json", ".xls", ".xlsx", ".parquet")
 _KEY: Final = re.compile(r"[A-Za-z0-9]+([_.-][A-Za-z0-9]+)*")
 
 
@@ -30,9 +32,27 @@ def key_problem(key: str) -> str | None:
     return f"{shorten(key)} is not a valid partition key; use an ID of {rule}, such as 42 or new-york"
 
 
+def has_file_extension(key: str) -> bool:
+    """Return whether a key ends like the name of an exported file."""
+    return key.lower().endswith(_EXPORT_EXTENSIONS)
+
+
+def file_name_warning(set_name: str, key: str) -> str:
+    """Return the warning for a key that was probably meant as a file of keys."""
+    return (
+        f"warning: {key} looks like a file name, but was added as a key; to add the keys in that file instead, run "
+        f"`prime partition remove {set_name} {key} --forget` and `prime partition add {set_name} --file {key}`"
+    )
+
+
 def folded(key: str) -> str:
     """Return a key as it appears in secret names, such as ACME_COM. Two keys of a set never share this form."""
     return key.upper().replace("-", "_").replace(".", "_")
+
+
+def loosely_folded(text: str) -> str:
+    """Return `folded` for a key that may be mistyped, with any separators and surrounding whitespace."""
+    return re.sub(r"[\W_]+", "_", text).strip("_").upper()
 
 
 def secret_suffix(key: str) -> str:

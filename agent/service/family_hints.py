@@ -49,4 +49,8 @@ def refuse_member(rows: TableImage, project: str, name: str) -> None:
             f"the name {name} is reserved for a key of partitioned job {family}, so it cannot be applied, renamed "
             f"or deleted on its own; change {family}, or manage its keys with `prime partition`"
         )
+        row = rows.families[f"{project}/{family}"]
+        key = name.removeprefix(f"{family}.")
+        if not row.set_name and key in row.keys and key not in row.listed:
+            text += f", as in `prime partition remove {family} {key} --forget`"
         raise Refusal("partition_member", text, 422)

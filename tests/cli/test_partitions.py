@@ -78,6 +78,15 @@ def test_functions_run_for_any_key_without_an_agent(local):
         local(f"job compile {wrong} --day 2024-01-05", code=2)
 
 
+def test_each_key_reads_its_own_variable(local):
+    lookup = '{{ index .proj (printf "url_%s" .partition) }}'
+    function = "def fetch(partition): return os.environ['URL']"
+    source = f"import os, prime\n@prime.job(partitions='c', env={{'URL': {lookup!r}}})\n{function}\n"
+    project = "project: {name: p, variables: {url_acme: a.example, url_globex: g.example}}\n"
+    write(local.root, {"jobs/jobs.py": source, "optimus.yaml": project + "namespaces: [{name: n, job: {path: jobs}}]"})
+    assert '"g.example"' in local("job exec fetch --partition globex").out
+
+
 def test_validation_compares_families_without_an_agent(local):
     local.job("load", partitions=["eu"], schedule=PAST)
     local.job("load.old", partitions=["eu"])
@@ -131,6 +140,34 @@ def test_keys_are_added_selected_and_removed(project, agent):
     keys = json.loads(Tools(AgentClient([agent.url]), project.name).partition_list())["keys"]
     assert [(key["key"], key["to"], key["active"]) for key in keys] == [("globex", "2024-01-09", False)]
     assert project("partition add customers globex --reactivate -o json").json()["added"] == ["globex"]
+
+
+def test_keys_come_from_files_and_file_names_get_a_warning(project, agent, capsys):
+    export = "id;From;To\r\nacme;2024/01/05;\r\nglobex;;2024-01-09\r\n".encode("utf-16")
+    project.job("load", partitions="customers", schedule=PAST)
+    project("job apply")
+    (project.root / "all.csv").write_bytes(export)
+    write(project.root, {"leavers": "acme\n"})
+    assert "--column" in project("partition add customers --file all.csv", code=2).err
+    project("partition add customers --file all.csv --column id --from 2024-01-02")
+    project("partition remove customers --file all.csv --column id")
+    keys = project("partition list customers -o json").json()["keys"]
+    assert [(key["from"], key["to"]) for key in keys] == [("2024-01-05", None), ("2024-01-02", "2024-01-09")]
+    for wrong in ("add customers", "add customers a --file leavers", "remove customers --file leavers"):
+        project(f"partition {wrong}", code=2)
+    piped = prime(
+        *project.host,
+        *["partition", "remove", "customers", "--file", "-", "--forget"],
+        folder=project.root,
+        stdin="acme\n",
+    )
+    assert (piped.code, project.names("partition list customers")) == (0, ["globex"])
+
+    for name in ("all.csv", "leavers"):
+        assert project(f"partition add customers {name}").err.count(f"--file {name}") == 1
+    frame = type("DataFrame", (list,), {"columns": ["id"]})(["id"])
+    assert Client(project.name, agent.url).add_partitions("customers", frame) == ["id"]
+    assert "DataFrame" in capsys.readouterr().err
 
 
 def test_prune_ends_unlisted_keys_and_deletes_whole_families(project):

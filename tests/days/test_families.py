@@ -194,8 +194,6 @@ def test_a_request_stores_its_valid_keys_and_repeating_it_writes_nothing(monkeyp
     [
         (sets, "KEYS_MAX", 2, "invalid_partitions"),
         (checks, "MEMBERS_MAX", 5, "invalid_partitions"),
-        (checks, "FAN_IN_GATES_MAX", 2, "too_many_gates"),
-        (checks, "FAN_IN_TICKS_MAX", 2, "too_many_gates"),
     ],
 )
 def test_a_key_beyond_a_limit_is_rejected(monkeypatch, module, limit, value, code):

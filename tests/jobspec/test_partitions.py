@@ -16,8 +16,12 @@ from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.partitions import (
     dependency_problem,
     family_of,
+    file_name_warning,
+    folded,
+    has_file_extension,
     inputs_of,
     key_problem,
+    loosely_folded,
     member_spec,
     split_member,
     with_members,
@@ -179,3 +183,13 @@ def test_sql_that_touches_the_rows_of_other_keys_gets_a_warning(statement, warns
 def test_members_supply_the_input_of_their_family():
     total = job(text_of(partitions=None, inputs=["raw", "rates", "rates.eu"]))
     assert inputs_of(total, ["raw.acme.com", "rates.eu", "other"]) == {"raw", "rates.eu", "other"}
+
+
+@pytest.mark.parametrize("typed", ["New-York", "new.york", "new  york", "\ufeffnew_york\r\n"])
+def test_a_mistyped_key_folds_like_the_real_one(typed):
+    assert loosely_folded(typed) == folded("new-york")
+
+
+def test_only_the_usual_extensions_of_exports_mark_a_file_name():
+    assert [has_file_extension(key) for key in ("customers.CSV", "acme.com")] == [True, False]
+    assert "--file customers.csv" in file_name_warning("customers", "customers.csv")

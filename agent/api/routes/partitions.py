@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import date
 from typing import Annotated, Final
 
 import msgspec
@@ -25,23 +24,26 @@ ROUTES: Final = Routes()
 
 
 class AddedKeyBody(s.Request, frozen=True):
-    """A key to add. `from` is its first day of data, and defaults to each job's start."""
+    """A key to add. `from` is its first day of data, such as `2026-03-01`, and defaults to each job's start."""
 
     key: str
-    first: date | None = msgspec.field(default=None, name="from")
+    first: str | None = msgspec.field(default=None, name="from")
 
 
 class RemovedKeyBody(s.Request, frozen=True):
-    """A key to remove, with its last day of data."""
+    """A key to remove, with its last day of data, such as `2026-03-31`."""
 
     key: str
-    last: date = msgspec.field(name="to")
+    last: str = msgspec.field(name="to")
 
 
 class PartitionsBody(s.Request, frozen=True):
-    """Changes to a set. If some keys are invalid, the others are stored and the error is `invalid_partitions`.
+    """Changes to a set.
 
-    - `forget`: keys to delete together with their history. This requires the `user` role.
+    If some keys or dates are invalid, the others are stored, and the error is `invalid_partitions`.
+
+    - `forget`: keys to delete together with their history. This requires the `user` role. To forget a key that was
+      deleted from a fixed list, name its job in place of the set.
     - `reactivate`: whether `add` also brings back removed keys.
     """
 

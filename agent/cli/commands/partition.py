@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Collection
-from typing import Final
+from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
+from typing import IO, Any, Final, TypeVar
 
 import click
 
-from agent.cli import api
+from agent.cli import api, key_files
 from agent.cli.commands.days import option_of_a_day, zones_of_choice
 from agent.cli.common import (
     REFUSED,
@@ -24,15 +25,59 @@ from agent.cli.common import (
     show_applied,
 )
 from agent.cli.families import applied_families
+from agent.cli.key_files import KeyRow
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import Day, resolved
 from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
 from agent.project.requests import APPLY_S
 
+F = TypeVar("F", bound=Callable[..., Any])
+
 _set_argument = click.argument("name", metavar="SET")
-_keys_argument = click.argument("keys", nargs=-1, required=True, metavar="KEY...")
 _namespace_option = click.option("--namespace", help="The set's namespace. Default: looked up by name.")
+
+
+def _key_options(command: F) -> F:
+    """Add the arguments and options that give the keys. The command passes them to `_read_keys`."""
+    no_header = "The first line of --file is a key, even if it looks like a header."
+    column = "The column of --file that contains the keys. Default: key."
+    file = "Read the keys from a list or a CSV file, or from standard input with -."
+    command = click.option("--no-header", is_flag=True, help=no_header)(command)
+    command = click.option("--column", metavar="NAME", help=column)(command)
+    command = click.option("--file", type=click.File("rb"), metavar="FILE", help=file)(command)
+    return click.argument("keys", nargs=-1, metavar="[KEY...]")(command)
+
+
+def _read_keys(
+    day_column: str, *, keys: tuple[str, ...], file: IO[bytes] | None, column: str | None, no_header: bool
+) -> list[KeyRow]:
+    """Return the keys in the arguments or in the file. Exits with code 2 if they are missing or unclear."""
+    if bool(keys) == (file is not None):
+        fail("expected either KEY arguments or --file FILE", USAGE)
+    if file is None:
+        if column or no_header:
+            fail("--column and --no-header require --file FILE", USAGE)
+        return [KeyRow(key) for key in keys]
+    if column and no_header:
+        fail("expected either --column NAME or --no-header", USAGE)
+    try:
+        data = file.read(key_files.BYTES_MAX + 1)
+        rows = key_files.read_keys(data, day_column, column=column, has_header=not no_header)
+    except key_files.KeyFileError as error:
+        fail(f"{getattr(file, 'name', '<stdin>')}: {error.reason}", USAGE, hint=error.hint)
+    if not rows:
+        formatting.note("warning: the file contains no keys")
+    return rows
+
+
+def _warn_about_files(set_name: str, keys: Iterable[str]) -> None:
+    """Warn about new keys that name a local file. The agent already warns about those with a usual extension."""
+    from agent.jobspec.partitions import file_name_warning, has_file_extension
+
+    for key in keys:
+        if Path(key).is_file() and not has_file_extension(key):
+            formatting.note(file_name_warning(set_name, key))
 
 
 @click.group(cls=LazyGroup)
@@ -42,7 +87,7 @@ def partition() -> None:
 
 @partition.command()
 @_set_argument
-@_keys_argument
+@_key_options
 @option_of_a_day("--from", "first", text="The keys' first day of data. Default: each job's start.")
 @click.option("--reactivate", is_flag=True, help="Restore removed keys. The days since their removal become missing.")
 @_namespace_option
@@ -52,26 +97,30 @@ def partition() -> None:
 def add(
     client: api.Client,
     name: str,
-    keys: tuple[str, ...],
     *,
     first: Day | None,
     reactivate: bool,
     namespace: str | None,
     project: str | None,
+    **given: Any,
 ) -> None:
     """Add keys to a set. Existing keys are unchanged, unless --from is earlier than their first day.
 
-    If some keys are invalid, the valid ones are added before the command fails.
+    A CSV file can give each key its own first day, in a column named `from`. If some keys or dates are invalid, the
+    valid ones are added before the command fails.
     """
+    rows = _read_keys("from", **given)
     target = _Set(client, project_name(project), namespace, name)
     day = target.day(first) if first else None
-    response = target.change({"add": [{"key": key, "from": day} for key in keys], "reactivate": reactivate})
+    added: list[api.AddedKeyBody] = [{"key": row.key, "from": row.day or day} for row in rows]
+    response = target.change({"add": added, "reactivate": reactivate})
+    _warn_about_files(name, (key for key in given["keys"] if key in response["added"]))
     formatting.output(response, _summary("added", response["added"]))
 
 
 @partition.command()
 @_set_argument
-@_keys_argument
+@_key_options
 @option_of_a_day("--to", "last", text="The keys' last day of data, inclusive. Their history is kept.")
 @click.option("--forget", is_flag=True, help="Delete the keys and their jobs instead. Your data is not deleted.")
 @_namespace_option
@@ -81,24 +130,33 @@ def add(
 def remove(
     client: api.Client,
     name: str,
-    keys: tuple[str, ...],
     *,
     last: Day | None,
     forget: bool,
     namespace: str | None,
     project: str | None,
+    **given: Any,
 ) -> None:
-    """Stop running keys after their last day, and cancel their later runs."""
-    if forget == (last is not None):
+    """Stop running keys after their last day, and cancel their later runs.
+
+    A CSV file can give each key its own last day, in a column named `to`. To forget a key that you deleted from a
+    job's fixed list, give the job's name as SET.
+    """
+    rows = _read_keys("to", **given)
+    lacks_days = last is None and any(row.day is None for row in rows)
+    if (forget and last is not None) or (lacks_days and not forget):
         fail("expected either --to DAY with the last day of data, or --forget to delete the keys' history", USAGE)
     target = _Set(client, project_name(project), namespace, name)
-    if last is None:
-        response = target.change({"forget": keys})
+    if forget:
+        response = target.change({"forget": [row.key for row in rows]})
         formatting.output(response, _summary("forgot", response["forgotten"]))
-    else:
-        day = target.day(last)
-        response = target.change({"remove": [{"key": key, "to": day} for key in keys]})
-        formatting.output(response, _summary("removed", response["removed"]))
+        return
+    day = target.day(last) if last else ""
+    removed: list[api.RemovedKeyBody] = [{"key": row.key, "to": row.day or day} for row in rows]
+    if undated := [one["key"] for one in removed if not one["to"]]:
+        formatting.note(f"note: {listed(undated)}: not removed, because the file gives no last day")
+    response = target.change({"remove": [one for one in removed if one["to"]]})
+    formatting.output(response, _summary("removed", response["removed"]))
 
 
 @partition.command("list")
@@ -130,8 +188,10 @@ class _Set:
         self.url: Final = ("projects", project, "namespaces", self._namespace, "partitions", name)
 
     def _find_namespace(self) -> str:
-        sets = self._client.get(("projects", self._project, "partitions"), consistent=True)["sets"]
-        found = [one["namespace"] for one in sets if one["name"] == self._name]
+        known = self._client.get(("projects", self._project, "partitions"), consistent=True)
+        with_lists = [one for one in known["families"] if one["set"] is None]
+        found = [one["namespace"] for one in known["sets"] if one["name"] == self._name]
+        found = found or [one["namespace"] for one in with_lists if one["name"] == self._name]
         found = found or list(self._client.get(("projects", self._project))["namespaces"])
         if len(found) != 1:
             fail(f"cannot tell which namespace contains set {self._name}; add --namespace ({listed(found)})", REFUSED)

@@ -18,6 +18,7 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
 from agent.jobspec.jobspec import DependencySpec
+from agent.jobspec.partitions import NARROW_FAN_IN
 from agent.jobspec.reads import Link, Reader, direct_read, sources, value_ticks
 from agent.jobspec.timeline import Part
 from agent.lineage import partitions
@@ -27,13 +28,14 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan, TriggerRule, WhenDisabled
 from agent.runtable.rows.replay_rows import ReplayJob
-from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX, limits
+from agent.runtable.runs.gates import FAN_IN_TICKS_MAX, GATES_MAX, TICKS_MAX, limits
 from agent.runtable.table import Table
 from agent.service.jobs.catalog import Catalog
 from agent.util.timestamps import milliseconds
 
 POKE_MS_MIN: Final = 1000  # each response is an entry in the log
 INLINE_TICKS_MAX: Final = 1000  # awaited ticks that are computed without a thread: milliseconds, if none is remembered
+_TOO_WIDE: Final = f"it reads too many partition keys, because a run can wait for at most {FAN_IN_TICKS_MAX} ticks"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +112,8 @@ class Upstreams:
             try:
                 ticks_ms = self._awaited(key, job, at_ms, max(0, ticks_left))
             except ValueError as error:
+                if key in self.fan_in and not strict:  # the run must not go ahead with only some of its keys
+                    raise Refusal("too_many_gates", _TOO_WIDE, 422, hint=NARROW_FAN_IN) from error
                 if strict:
                     raise Refusal("invalid", f"dependency {dependency.job}: {error}", 422) from error
                 ticks_ms = (at_ms,)

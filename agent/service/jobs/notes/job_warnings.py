@@ -26,6 +26,7 @@ from agent.service.jobs.late_rows import LateRows, follower_window_problems
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.build_changes import former_build_warnings
 from agent.service.jobs.notes.deployment import Deployment
+from agent.service.jobs.notes.fan_in_capacity import capacity_warnings
 from agent.service.jobs.notes.followed_jobs import follower_warnings
 from agent.service.jobs.notes.repeated_values import repeated_value_warnings
 from agent.service.jobs.notes.schedule_notes import revision_warnings
@@ -162,6 +163,7 @@ CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
     _missed_late_rows,
     follower_warnings,
     _follower_windows,
+    capacity_warnings,
 )
 EDIT_CHECKS: Final[tuple[Check, ...]] = (
     _lost_writers,

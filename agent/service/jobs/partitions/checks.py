@@ -9,15 +9,12 @@ from agent.errors import Refusal
 from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.partitions import dependency_problem, folded
-from agent.jobspec.reads import reads
 from agent.jobspec.render.compile import spec_file
-from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import job_named, record_of
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.tick_rows import WITHOUT_RUN
-from agent.runtable.runs.gates import FAN_IN_GATES_MAX, FAN_IN_TICKS_MAX
 from agent.runtable.table import Table
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import invalid, placed
@@ -93,29 +90,6 @@ def _refuse_unmatched(rows: TableImage, project: str, namespace: str, blob: JobB
         if text := dependency_problem(blob.job, dependency.job, keys):
             is_followed = dependency.job == blob.job.schedule.after
             raise _at(blob, "schedule.after" if is_followed else f"dependencies[{number}].job", text)
-
-
-async def refuse_wide_fan_ins(catalog: Catalog, changed: Collection[JobKey]) -> None:
-    """Reject a change after which a fan-in, among these jobs or downstream of them, could not get its next run."""
-    table = catalog.table
-    below = (key for job in changed for key in job_links.across_builds(table, job, job_links.downstreams))
-    one_per_family = {partitions.family_key(table, key): key async for key in in_slices([*changed, *below])}
-    async for (_project, name), key in in_slices(one_per_family.items()):
-        upstreams = job_links.across_builds(table, key, job_links.upstreams)
-        is_fan_in = any(partitions.fans_in(table, key, upstream) for upstream in upstreams)
-        reader = await catalog.readers().of_job(key) if is_fan_in else None
-        tick_ms = None if reader is None else reader.own.timeline.next_ms(table.rows.time_ms)
-        if reader is None or tick_ms is None:
-            continue
-        gates = ticks = 0
-        async for upstream in in_slices(upstreams):
-            awaited = {at_ms for read in reads(reader, tick_ms, FAN_IN_TICKS_MAX, {upstream}) for at_ms in read.awaited}
-            gates += bool(awaited)
-            ticks += len(awaited)
-            if gates > FAN_IN_GATES_MAX or ticks > FAN_IN_TICKS_MAX:
-                limit = f"{FAN_IN_GATES_MAX} jobs" if gates > FAN_IN_GATES_MAX else f"{FAN_IN_TICKS_MAX} ticks"
-                cure = "add a partitioned job in between that combines each key's data"
-                raise Refusal("too_many_gates", f"each run of {name} would wait for more than {limit}; {cure}", 422)
 
 
 def _at(blob: JobBlob, key: str, text: str) -> Refusal:

@@ -31,7 +31,8 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME
 from agent.service.jobs.job_policy import claim_warnings
 from agent.service.jobs.job_validation import Scope, scope_of
-from agent.service.jobs.partitions import checks, key_ticks
+from agent.service.jobs.partitions import checks, fixed_lists, key_ticks
+from agent.service.jobs.partitions.wide_fan_ins import check_width
 from agent.service.jobs.rehearsal import rehearse
 from agent.util.pacing import in_slices
 from agent.util.text import listed
@@ -86,6 +87,8 @@ class Expansion:
             change = FamilyChange(listed=wanted or ())
             keys = ({} if old is None or old.set_name else old.keys) | dict.fromkeys(change.listed, KeyDates())
             checks.refuse_respelled(blob, keys)
+            if old and (warning := fixed_lists.rename_warning(self._table, self._project, name, change.listed)):
+                self.notes.append(warning)
         for key, dates in keys.items():
             is_known = old is not None and old.keys.get(key) == dates
             change.members[key] = Member(dates, self._stored(name, key).limits if is_known else ALL_TICKS)
@@ -130,13 +133,17 @@ class Expansion:
             members = self._members(name)
             async for key, dates in in_slices(keys.items()):
                 if dates is None:
-                    members[key] = None
-                    await self._outdate_fan_ins((self._project, f"{name}.{key}"))
+                    await self.forget(name, key)
                 elif key in family.keys:
                     members[key] = replace(self._stored(name, key), dates=dates)
                 else:
                     members[key] = Member(dates)
                     self._new_keys.setdefault(name, []).append(key)
+
+    async def forget(self, name: str, key: str) -> None:
+        """Delete a family's member with its history, and make its fan-ins stale."""
+        self._members(name)[key] = None
+        await self._outdate_fan_ins((self._project, f"{name}.{key}"))
 
     async def _outdate_fan_ins(self, member: JobKey) -> None:
         table = self._table
@@ -184,12 +191,13 @@ class Expansion:
             raise Refusal("too_many_partitions", checks.TOO_MANY_MEMBERS, 422)
         table = await rehearse(self._table, replace(self._command, partitions=self._changes), settings)
         after = self._catalog.assuming(table, unstored)
-        await checks.refuse_unmatched_keys(after, {(project, name) for name in (*self._command.jobs, *changes)})
-        grown = [(project, name) for name in self._command.jobs]
+        if not self._changes.sets:  # a set's keys never decide whether two families match
+            await checks.refuse_unmatched_keys(after, {(project, name) for name in (*self._command.jobs, *changes)})
+        grown = []
         for name, change in changes.items():
             active = [key for key, member in change.members.items() if member and member.dates.is_active]
             grown += [(project, f"{name}.{key}") for key in active[:1]]
-        await checks.refuse_wide_fan_ins(after, grown)
+        self.notes += await check_width(after, {(project, name) for name in self._command.jobs}, grown)
         return after
 
     async def _find_tables(self, name: str, keys: list[str]) -> None:

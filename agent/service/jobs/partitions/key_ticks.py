@@ -38,6 +38,15 @@ async def last_needed_day(catalog: Catalog, member: JobKey) -> str:
     return windows.days(tick_ms)[0].isoformat()
 
 
+async def last_loaded_day(catalog: Catalog, member: JobKey) -> str:
+    """Return the first day of the newest window that a member has loaded, or "" if there is none.
+
+    A job without a window loads no particular day, so last night's full copy does not count for today.
+    """
+    windows = await catalog.windows(*member)
+    return await last_needed_day(catalog, member) if windows is not None and windows.has_length else ""
+
+
 async def _by_dates(catalog: Catalog, member: JobKey, dates: KeyDates) -> TickLimits:
     windows = await _family_windows(catalog, member)
     if windows is None:

@@ -5,39 +5,52 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import date
+from datetime import date, datetime
 from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.partitions import KEYS_MAX, SET_NAME, folded, key_problem
+from agent.jobspec.partitions import (
+    KEYS_MAX,
+    SET_NAME,
+    file_name_warning,
+    folded,
+    has_file_extension,
+    key_problem,
+    loosely_folded,
+)
 from agent.jobspec.yaml_document import shorten
 from agent.runtable import commands as c
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.partition_rows import KeyDates, PartitionSet
 from agent.service.auth.caller import Caller
-from agent.service.context import Context, retry_on
+from agent.service.context import Context, not_found, retry_on
 from agent.service.jobs.catalog import Catalog, check_name
-from agent.service.jobs.partitions import checks
+from agent.service.jobs.partitions import checks, fixed_lists
 from agent.service.jobs.partitions.expansion import Expansion
-from agent.service.jobs.partitions.key_ticks import last_needed_day
+from agent.service.jobs.partitions.key_ticks import last_loaded_day
+from agent.util import dates as date_forms
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
 MEMBERS_AT_A_TIME: Final = 600  # in one command, which blocks every agent's event loop while it is applied
 REASONS_MAX: Final = 20  # in one error
+_NOT_THERE: Final = "not in {}, so there is nothing to remove"
 _YEARS: Final = range(1970, 9000)
 
 
 @dataclass(frozen=True, slots=True)
 class KeyRequest:
-    """Keys to add with their first days, to remove with their last days, and to forget, in that order."""
+    """Keys to add with their first days, to remove with their last days, and to forget, in that order.
 
-    add: Mapping[str, date | None]
-    remove: Mapping[str, date]
+    The days are still unparsed, so that a bad one rejects only its own key.
+    """
+
+    add: Mapping[str, str | None]
+    remove: Mapping[str, str]
     forget: Sequence[str]
     reactivate: bool
 
@@ -69,14 +82,15 @@ class PartitionSets:
             raise Refusal("invalid_name", f"invalid set name {name!r}: use up to 64 letters, digits, _, - and .", 422)
         if request.forget:
             caller.rights.require(Role.USER, project, namespace)
+        if request.forget and fixed_lists.family_with_list(self._catalog.table, project, namespace, name):
+            async with self._turn:
+                result = await retry_on("stale", lambda: self._forget_unlisted(project, name, request.forget, caller))
+            return _checked(name, result, result.rejected)
         results: list[KeyResult] = []
 
         async def store_batch() -> bool:
             """Store the next keys, each in all its families. Return whether more are left."""
-            holders = caller.rights.namespaces(Role.OPERATOR, project)
-            by = caller.by(self._context.agent)
-            command = c.PutScheduledJobs(self._context.now_ms(), project, {}, {}, {}, by=by, holders=holders)
-            expansion = Expansion(self._context, self._catalog, command)
+            expansion = self._expansion(project, caller)
             edit = _SetEdit(self._catalog, project, namespace, name)
             results.append(await edit.follow(request))
             changes = edit.changes()
@@ -84,17 +98,52 @@ class PartitionSets:
             if batch:
                 await expansion.change_keys(namespace, name, batch)
                 await self._context.propose(await expansion.command())
-                results[0].notes += expansion.notes
+                results[0].notes += [note for note in expansion.notes if note not in results[0].notes]
             return len(changes) > len(batch)
 
         has_more = True
         while has_more:
             async with self._turn:
                 has_more = await retry_on("stale", store_batch)
-        if rejected := results[-1].rejected:
-            stored = f"{len(results[0].added)} added, {len(results[0].removed)} removed and {len(rejected)} rejected"
-            raise Refusal("invalid_partitions", f"keys of {name}: {stored}: {'. '.join(rejected[:REASONS_MAX])}", 422)
-        return results[0]
+        return _checked(name, results[0], results[-1].rejected)
+
+    def _expansion(self, project: str, caller: Caller) -> Expansion:
+        holders = caller.rights.namespaces(Role.OPERATOR, project)
+        by = caller.by(self._context.agent)
+        command = c.PutScheduledJobs(self._context.now_ms(), project, {}, {}, {}, by=by, holders=holders)
+        return Expansion(self._context, self._catalog, command)
+
+    async def _forget_unlisted(self, project: str, name: str, keys: Sequence[str], caller: Caller) -> KeyResult:
+        """Forget keys that were deleted from the fixed list of the family `name`."""
+        table = self._catalog.table
+        family = table.rows.families.get(f"{project}/{name}")
+        if family is None:  # it was deleted meanwhile
+            raise not_found("unknown_job", "job", name, (), project)
+        expansion = self._expansion(project, caller)
+        result = KeyResult()
+        for key in dict.fromkeys(keys):
+            if key not in family.keys:
+                result.notes.append(_not_forgotten(name, key, family.keys))
+                continue
+            holders = fixed_lists.families_with_key(table, project, name, key)
+            if listing := [holder for holder, row in holders.items() if key in row.listed]:
+                result.rejected.append(f"{key} is still in the `partitions` of {listed(listing)}; delete it and apply")
+                continue
+            for holder in holders:
+                await expansion.forget(holder, key)
+            result.forgotten.append(key)
+        if result.forgotten:
+            await self._context.propose(await expansion.command())
+        return result
+
+
+def _checked(name: str, result: KeyResult, rejected: Sequence[str]) -> KeyResult:
+    """Return the result of a request, or raise Refusal if any of its keys were rejected."""
+    if not rejected:
+        return result
+    removed = len(result.removed) + len(result.forgotten)
+    stored = f"{len(result.added)} added, {removed} removed and {len(rejected)} rejected"
+    raise Refusal("invalid_partitions", f"keys of {name}: {stored}: {'. '.join(rejected[:REASONS_MAX])}", 422)
 
 
 class _SetEdit:
@@ -125,24 +174,41 @@ class _SetEdit:
         result = self._result
         async for key, first in in_slices(request.add.items()):
             self._add(key, first, reactivate=request.reactivate)
-        for key in (*request.remove, *request.forget):
-            if key not in self._keys:
-                self._note(f"not in {self._name}, so there is nothing to remove", key)
         async for key in in_slices(sorted(request.remove.keys() & self._keys.keys())):
             await self._remove(key, request.remove[key])
+        unknown = [key for key in dict.fromkeys((*request.remove, *request.forget)) if key not in self._keys]
         result.forgotten = [key for key in request.forget if self._keys.pop(key, None)]
-        result.notes = [f"{listed(keys)}: {text}" for text, keys in self._noted.items()]
+        warnings = self._report_unknown(unknown, request)
+        result.notes = [f"{listed(keys)}: {text}" for text, keys in self._noted.items()] + warnings
+        result.notes += [file_name_warning(self._name, key) for key in result.added if has_file_extension(key)][:1]
         if request.add and not self.families:
             result.notes.append(f"warning: no applied job in this namespace has `partitions: {self._name}`")
         return result
 
-    def _add(self, key: str, first: date | None, *, reactivate: bool) -> None:
+    def _report_unknown(self, keys: Sequence[str], request: KeyRequest) -> list[str]:
+        """Reject the removals that misspell a key which stays active, and note the rest. Return any warnings."""
+        active = _active_spellings(self._keys)
+        warnings = []
+        for key in keys:
+            twin = active.get(loosely_folded(key))
+            if twin is None:
+                self._note(_NOT_THERE.format(self._name), key)
+            elif key in request.remove:
+                self._result.rejected.append(_misspelled(key, twin))
+            else:
+                warnings.append(f"warning: {_misspelled(key, twin)}")
+        return warnings[:REASONS_MAX]
+
+    def _add(self, key: str, first: str | None, *, reactivate: bool) -> None:
         old = self._keys.get(key)
         activates = old is None or (reactivate and not old.is_active)
-        if problem := _day_problem(key, first) or (activates and self._why_not_active(key)):
+        first_day = "" if first is None else self._parsed_day(key, first)
+        if first_day is None:
+            return
+        if problem := activates and self._why_not_active(key):
             self._result.rejected.append(problem)
             return
-        new = KeyDates(first.isoformat() if first else "")
+        new = KeyDates(first_day)
         if old is not None:
             new = KeyDates(min(old.first, new.first or old.first), "" if reactivate else old.last)
         if not new.is_active:
@@ -165,27 +231,49 @@ class _SetEdit:
             return f"cannot add {key}, because {checks.TOO_MANY_MEMBERS}"
         return None
 
-    async def _remove(self, key: str, last: date) -> None:
-        if problem := _day_problem(key, last):
-            self._result.rejected.append(problem)
-            return
+    async def _remove(self, key: str, last: str) -> None:
         old = self._keys[key]
-        day = last.isoformat()
-        if day == old.last:
+        asked = self._parsed_day(key, last)
+        if asked is None or asked == old.last:
             return
+        day = asked
         for family in self.families:
-            day = max(day, await last_needed_day(self._catalog, (self._project, f"{family}.{key}")))
-        if day != last.isoformat():
+            day = max(day, await last_loaded_day(self._catalog, (self._project, f"{family}.{key}")))
+        if day != asked:
             self._note(f"the last day is {day} instead, because that day has already been loaded", key)
         if day != old.last:
             self._keys[key] = replace(old, last=day)
             self._result.removed.append(key)
 
+    def _parsed_day(self, key: str, text: str) -> str | None:
+        """Return a key's date as `YYYY-MM-DD`, ignoring any time of day. Reject the key if the date is invalid."""
+        try:
+            return _day_of(text).isoformat()
+        except ValueError as error:
+            self._result.rejected.append(f"{shorten(key)} has the invalid date {shorten(text)}: {error}")
+            return None
+
     def _note(self, text: str, key: str) -> None:
         self._noted.setdefault(text, []).append(key)
 
 
-def _day_problem(key: str, day: date | None) -> str | None:
-    if day is None or day.year in _YEARS:
-        return None
-    return f"the date {day} for {shorten(key)} is out of range; use a year from {_YEARS[0]} to {_YEARS[-1]}"
+def _day_of(text: str) -> date:
+    parsed = date_forms.parse(text.strip())
+    if parsed.year not in _YEARS:
+        raise ValueError(f"it is out of range; use a year from {_YEARS[0]} to {_YEARS[-1]}")
+    return parsed.date() if isinstance(parsed, datetime) else parsed
+
+
+def _active_spellings(keys: Mapping[str, KeyDates]) -> dict[str, str]:
+    return {folded(key): key for key, dates in keys.items() if dates.is_active}
+
+
+def _misspelled(key: str, twin: str) -> str:
+    return f"{shorten(key)} is not a key, so {twin} is still active; to remove that key, spell it {twin}"
+
+
+def _not_forgotten(name: str, key: str, keys: Mapping[str, KeyDates]) -> str:
+    """Return the note about a key that a family with a fixed list does not have."""
+    if twin := _active_spellings(keys).get(loosely_folded(key)):
+        return f"warning: {_misspelled(key, twin)}"
+    return f"{key}: {_NOT_THERE.format(name)}"
