@@ -13,7 +13,7 @@ from tests.chaos.mutants import patched
 from tests.days.search.keys.mutants import KEY_PATCHES
 from tests.days.search.keys.stories import BLOCKED, WRONG_KEYS, WRONG_RUN, KeyAction, KeyJob, KeyStory
 from tests.days.search.seeds import outcome_of, played
-from tests.days.search.stories import FALSE_GREEN
+from tests.days.search.stories import ADVICE, FALSE_GREEN
 from tests.framework.effort import effort
 
 pytestmark = pytest.mark.system
@@ -32,7 +32,30 @@ def total(upstream="load", **keys):
     return KeyJob("total", "report", 5, (upstream,), shared=True, **keys)
 
 
+WITH_MODEL = (
+    LOAD,
+    KeyJob("total", "build", 5, ("load",), shared=True, all_done=True, incremental=True),
+    KeyJob("share", "report", 6, ("load", "total")),
+)
+OUTAGE = (
+    KeyAction(68, "late_rows", "k0"),
+    KeyAction(68, "reload", "k0", "load", day=0, how="--downstream"),
+    KeyAction(72, "fail", job="load", hours=12, how="new"),
+)
+CLOSURE = KeyStory(
+    (LOAD, REPORT, total("report")), (KeyAction(55, "close", "k0", day=1), KeyAction(56, "revise", job="load"))
+)
+
 FOUND = {
+    "a refresh and its readers stay out if the repaired loads fail again": KeyStory(
+        WITH_MODEL, (*OUTAGE, KeyAction(81, "refresh", how="--all")), nights=2
+    ),
+    "a total's alert is followed up once a closed customer is dismissed": replace(
+        CLOSURE, actions=(KeyAction(54, "reload", "k1", "load", day=0), *CLOSURE.actions), on_call=True
+    ),
+    "a key is renamed in a fixed list": KeyStory(
+        CLOSURE.jobs, (KeyAction(55, "rename", "k0", how="new"),), listed=True
+    ),
     "a backfill runs every day of a fan-in over rebuilds": KeyStory((LOAD, BUILD, total("build")), (), begin=2),
     "a fan-in that was skipped before the first rebuild is stale": KeyStory(
         (LOAD, BUILD, total("build")), (), keys=1, begin=2, listed=True, catches_up=True
@@ -121,6 +144,19 @@ OF_MUTANTS = {
         KeyStory((LOAD, replace(REPORT, period=3)), (KeyAction(65, "remove", "k0", day=1),), begin=2),
     ),
     "a removal can end before the last success": (WRONG_KEYS, KeyStory(TOTAL, (KeyAction(55, "remove", "k0", day=0),))),
+    "a full copy moves the last day forward": (
+        WRONG_KEYS,
+        KeyStory((LOAD, KeyJob("copy", "build", 2)), (KeyAction(55, "remove", "k0", day=1),)),
+    ),
+    "a closed customer blocks a fix for the others": (ADVICE, CLOSURE),
+    "a repair counts on a refresh that is skipped": (
+        WRONG_RUN,
+        KeyStory(WITH_MODEL, (*OUTAGE, KeyAction(81, "refresh")), nights=2),
+    ),
+    "a recreated family forgets its old code": (
+        FALSE_GREEN,
+        KeyStory(TOTAL, (KeyAction(42, "recreate", how="edited"),)),
+    ),
     "a new key misses nothing": (FALSE_GREEN, SIGNUP),
     "a fan-in waits for a new key's history": (BLOCKED, SIGNUP),
     "a fan-in omits failed keys": (WRONG_RUN, KeyStory(TOTAL, (KeyAction(48, "fail", "k0", "load", hours=7),))),

@@ -29,7 +29,8 @@ class OnCall(Simulation):
         return super().running(alerts=True)
 
     def apply(self, files, **options):
-        super().apply({namespace: list(map(self._subscribed, specs)) for namespace, specs in files.items()}, **options)
+        subscribed = {namespace: list(map(self._subscribed, specs)) for namespace, specs in files.items()}
+        return super().apply(subscribed, **options)
 
     def _subscribed(self, file):
         spec = json.loads(file["yaml"])

@@ -15,6 +15,7 @@ from agent.worker.attempt import Intent, LocalAttempt
 from agent.worker.results.output_collector import CollectedOutputs
 from agent.worker.start.preparation import Preparer
 from executors.base import AttemptSpec, Outcome
+from prime._dbt_contract import ORDERS
 from tests.chaos.endpoints import Response
 from tests.chaos.engine import Engine, Site, Work, World
 from tests.days.warehouse.model import Wrong
@@ -66,8 +67,9 @@ class Rendering(Preparer):
         intent = Intent(run.id, attempt.instance, attempt.number, attempt.epoch, attempt.executor, "", "")
         environment: Any = spec.environment
         environment["INTENT"] = msgspec.json.encode(intent).decode()
-        if inputs is not None:
-            environment["INPUTS"] = inputs.files[".inputs.json"].decode()
+        for variable, name in (("INPUTS", ".inputs.json"), ("ORDERS", ORDERS)):
+            if inputs is not None and name in inputs.files:
+                environment[variable] = inputs.files[name].decode()
         if attempt.instance == COMMAND:  # which has a script, and no config
             environment["WORK"] = environment["SCRIPT"]
         try:

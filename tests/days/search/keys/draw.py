@@ -14,7 +14,10 @@ MANY_KEYS: Final = (22, 24)  # a tick record merges its stale roots beyond 20
 WEIGHTS: Final = {
     "signup": 6,
     "offboarding": 5,
+    "closure": 3,
     "mistake": 3,
+    "renaming": 2,
+    "recreation": 2,
     "slow_total": 2,
     "failure": 5,
     "slow_task": 2,
@@ -29,11 +32,15 @@ WEIGHTS: Final = {
 
 
 def key_story_of(seed: int) -> KeyStory:
-    """Return a seed's story. Odd seeds have the on-call user, and every eleventh has more than 20 keys."""
+    """Return a seed's story. Odd seeds have the on-call user, and every eleventh has more than 20 keys.
+
+    Every seventh feeds an incremental dbt model.
+    """
     random = Random(f"keys {seed}")
     is_large = seed % 11 == 10
+    has_model = seed % 7 == 3 and not is_large
     story = KeyStory(
-        jobs=_large_project(random) if is_large else _project(random),
+        jobs=_large_project(random) if is_large else _dbt_project(random) if has_model else _project(random),
         actions=(),
         keys=random.randint(*MANY_KEYS) if is_large else random.choice((1, 2, 2, 3)),
         begin=1 if is_large else random.randint(1, 2),
@@ -46,7 +53,7 @@ def key_story_of(seed: int) -> KeyStory:
     )
     plot = _Plot(random, story)
     episodes = random.choices(list(WEIGHTS), list(WEIGHTS.values()), k=random.randint(3, 7))
-    for episode in ["late_rows"] * is_large + episodes:
+    for episode in ["late_rows"] * is_large + ["outage"] * has_model + episodes:
         getattr(plot, episode)()
     end = (story.begin + story.nights + 1) * DAY - 2
     actions = sorted((action for action in plot.actions if action.at < end), key=lambda action: action.at)
@@ -73,7 +80,17 @@ def _project(random: Random) -> tuple[KeyJob, ...]:
     if random.random() < 0.25:
         is_follower = random.random() < 0.5
         jobs.append(KeyJob("mail", "mail", 2 if is_follower else 6, ("load",), after=is_follower))
+    if random.random() < 0.25:
+        jobs.append(KeyJob("copy", "build", 2))
     return tuple(jobs)
+
+
+def _dbt_project(random: Random) -> tuple[KeyJob, ...]:
+    return (
+        KeyJob("load", "load", 2),
+        KeyJob("total", "build", 5, ("load",), shared=True, all_done=random.random() < 0.8, incremental=True),
+        KeyJob("share", "report", 6, ("load", "total")),
+    )
 
 
 def _large_project(random: Random) -> tuple[KeyJob, ...]:
@@ -167,6 +184,31 @@ class _Plot:
             self._add(self._after(at), "add", key, how="--reactivate")
         elif self._chance(0.3):
             self._add(self._after(at), "remove", key, day=max(0, last + self._random.choice((-1, 1))))
+
+    def closure(self) -> None:
+        """Close a customer whose source disappears, and then fix a bug for all of them."""
+        at = self._time()
+        self._add(at, "close", self._key(), day=self._past_day(at))
+        for _fix in range(self._random.choice((1, 1, 2))):
+            at = self._after(at)
+            self._add(at, "revise", job="load" if self._chance(0.6) else self._job())
+
+    def renaming(self) -> None:
+        old, new = self._key(), f"new{len(self._keys)}"
+        self._keys.append(new)
+        self._add(self._night() * DAY + self._random.choice((-3, 10, 15)) + 0.4, "rename", old, how=new)
+
+    def recreation(self) -> None:
+        at = self._random.choice(self._nights) * DAY + self._random.choice((-6, -6, 11))
+        self._add(at, "recreate", how=self._random.choice(("", "edited", "edited")))
+
+    def outage(self) -> None:
+        """Restate an old day, lose the next night's loads, and refresh the model before they are repaired."""
+        at, key = self._night() * DAY, self._key()
+        self._add(at - 4, "late_rows", key)
+        self._add(at - 4, "reload", key, job="load", day=0, how="--downstream" if self._chance(0.7) else "")
+        self._add(at, "fail", "" if self._chance(0.7) else key, job="load", hours=12, how="new")
+        self._add(at + 9, "refresh", how=self._random.choice(("", "--all")))
 
     def mistake(self, at: float | None = None, key: str = "") -> None:
         at, key = at or self._time(), key or self._key()

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
+from agent.days.problems import dismissing
+from agent.days.reconciler import goal_ticks
+from agent.days.repair.planning.missing_inputs import MissingInputs
 from agent.days.stale.inherited_marks import InheritedMarks
 from agent.days.stale.run_inputs import RunInputs
+from agent.lineage.given_up import GivenUpTicks
 from agent.runtable.handlers import members
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks import awaited_ticks, fan_in, key_history, stale_ticks
+from agent.service.jobs.code import changes
 from agent.service.jobs.partitions import key_ticks, sets
 from tests.chaos.mutants import Patch
 
@@ -23,6 +28,10 @@ def _do_nothing(*_arguments):
 
 async def _empty(*_arguments):
     return ""
+
+
+async def _only_chosen(_census, _read_job, chosen, _named):
+    return chosen
 
 
 def _without_partial_windows(windows, dates):
@@ -44,7 +53,8 @@ async def _roots_unless_fan_in(inputs, **options):
 KEY_PATCHES: Final[dict[str, list[Patch]]] = {
     # a key's dates
     "a key's last partial window has no tick": [(key_ticks, "_overlapping", _without_partial_windows)],
-    "a removal can end before the last success": [(sets, "last_needed_day", _empty)],
+    "a removal can end before the last success": [(sets, "last_loaded_day", _empty)],
+    "a full copy moves the last day forward": [(sets, "last_loaded_day", key_ticks.last_needed_day)],
     # history
     "a new key misses nothing": [(key_history, "gain", _do_nothing)],
     # fan-ins
@@ -59,6 +69,17 @@ KEY_PATCHES: Final[dict[str, list[Patch]]] = {
     # removal
     "a removal cancels no run": [(members, "_cancel_runs", _do_nothing)],
     "a forgotten key stays in the totals": [(stale_ticks, "input_deleted", _do_nothing)],
+    "a closed customer blocks a fix for the others": [
+        (GivenUpTicks, "has", _empty),
+        (dismissing, "with_given_up_readers", _only_chosen),
+    ],
+    # dbt
+    "a repair counts on a refresh that is skipped": [
+        (MissingInputs, "gate_that_skips", _do_nothing),
+        (goal_ticks, "skipping_gate", _do_nothing),
+    ],
+    # code
+    "a recreated family forgets its old code": [(changes, "former_members", lambda *_arguments: [])],
     # discovery
     "discovery reactivates a removed key": [(sets._SetEdit, "_add", _add_and_reactivate)],
 }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Iterator
 from datetime import date
 from math import inf
@@ -13,7 +15,7 @@ from tests.days.search.history import Message
 from tests.days.search.keys.key_dates import Dates
 from tests.days.search.keys.run_oracle import RunOracle, Tick
 from tests.days.search.keys.specs import files_of
-from tests.days.search.keys.stories import SET, WRONG_KEYS, KeyAction, KeyStory
+from tests.days.search.keys.stories import NO_KEY, SET, WRONG_KEYS, KeyAction, KeyStory
 from tests.days.search.keys.tasks import KeyTasks
 from tests.days.search.keys.warehouse import KeyWarehouse
 from tests.days.search.on_call import OnCall
@@ -23,6 +25,8 @@ from tests.days.search.stories import ADVICE, FALSE_ALARM, MINUTE, NO_NEWS, NOON
 from tests.days.warehouse.timetables import HOUR
 
 _HARMLESS: Final = frozenset({"look", "discover", "late_rows"})  # these actions must not cause a problem
+_DISMISSAL: Final = re.compile(r"removed\..*`(prime problems dismiss (.*) --reason TEXT)`")
+_FORGETTING: Final = re.compile(r"`(prime partition remove .* --forget.*)`")
 
 
 class KeyPlayer:
@@ -39,6 +43,7 @@ class KeyPlayer:
         self._tasks.simulation = self.simulation
         self._well_at = -inf  # when prime last listed nothing
         self._disturbed_at = 0.0
+        self._edits: Counter[str] = Counter()  # code changes without a revision, by job
 
     def play(self) -> None:
         """Play the story, end all faults, and follow prime's advice. Raises Broken."""
@@ -82,9 +87,25 @@ class KeyPlayer:
                 raise Broken(ADVICE, f"problems or unfinished runs are left after {rounds} rounds of commands")
             rounds += 1
             self._disturbed_at = simulation.now
+            self._dismiss_gone_keys()
             simulation.follow_advice(repairs_all=self._story.repairs_all)
             self._until_rest_by_day()
+            self._dismiss_gone_keys()
         simulation.inbox.check_empty()
+
+    def _dismiss_gone_keys(self) -> None:
+        """Run the dismissals that `prime problems` suggests for the keys whose source is gone."""
+        if not self._warehouse.gone:
+            return
+        found = self.simulation.problems()
+        advice = [text for entry in (*found["problems"], *found["stale"]) for text in entry["advice"]]
+        for command, paths in dict.fromkeys(_DISMISSAL.findall("\n".join(advice))):
+            members = {tuple(path.removeprefix("shop/").split(".")) for path in paths.split()}
+            if self._warehouse.gone.isdisjoint(key for _job, key in members):
+                continue
+            missing = self._listed_days(found | {"stale": []})
+            self._warehouse.dismissed.update(place for place in missing if place[:2] in members)
+            self.simulation.follow(command)
 
     def _until_rest_by_day(self) -> None:
         simulation = self.simulation
@@ -155,21 +176,28 @@ class KeyPlayer:
         """Yield the jobs, keys and days within the ranges that prime lists as missing or stale."""
         missing = [entry for problem in found["problems"] for entry in (*problem["roots"], *problem["blocks"])]
         stale = [entry for group in found["stale"] for entry in group["ticks"]]
+        for model in found.get("outdated_models", ()):
+            yield from ((model["job"], NO_KEY, day) for day in range(int(self.simulation.now // DAY)))
         for entry in missing + stale:
             name, _dot, key = entry["job"].partition(".")
             job = self._warehouse.jobs[name]
             first = 0 if job.kind == "build" else job.days_of(hours(entry["first"])).start
             yield from ((name, key, day) for day in range(first, job.days_of(hours(entry["last"])).stop))
 
-    def _apply(self, keys: list[str]) -> None:
-        self.simulation.apply(files_of(self._story, keys, self._warehouse.revisions), prune_partitions=True)
+    def _apply(self, keys: list[str]) -> list[str]:
+        """Apply the project with `--prune`, and return the notes."""
+        files = files_of(self._story, keys, self._warehouse.revisions, self._edits)
+        return self.simulation.apply(files, prune_partitions=True)
 
     def _partition(self, verb: str, arguments: str) -> bool:
-        """Run `prime partition`, and return whether it succeeded."""
-        code, output = self.simulation.type(f"prime partition {verb} {SET} {arguments.strip()} -p shop")
+        """Run `prime partition` on the set, and return whether it succeeded."""
+        return self._change_keys(f"prime partition {verb} {SET} {arguments.strip()} -p shop")
+
+    def _change_keys(self, command: str) -> bool:
+        code, output = self.simulation.type(command)
         is_in_use = output.rstrip().endswith(("(job_in_replay)", "(partition_in_use)")) and self.simulation.has_runs
         if code and not is_in_use:
-            raise Broken(WRONG_KEYS, f"`prime partition {verb}` fails: {output}")
+            raise Broken(WRONG_KEYS, f"`{command}` fails: {output}")
         return not code
 
     def _listed_dates(self) -> dict[str, dict[str, Dates]]:
@@ -200,6 +228,8 @@ class KeyPlayer:
 
     def add(self, action: KeyAction) -> None:
         """The user adds a key, optionally from a day or with `--reactivate`."""
+        if self._story.listed or action.how:
+            self._warehouse.gone.discard(action.key)
         if self._story.listed:
             self.simulation.note(f"{action.key} is added to the list")
             self._keys.add(action.key, None, self.simulation.now, reactivates=True)
@@ -218,11 +248,79 @@ class KeyPlayer:
 
     def remove(self, action: KeyAction) -> None:
         """The user ends a key on a day, or prunes it from the fixed list."""
+        if self._is_last_key_of_model(action.key):
+            return
         if self._story.listed:
             self._prune(action.key)
         else:
             self._remove_from_set(action.key, action.day)
         self._check_keys()
+
+    def _is_last_key_of_model(self, key: str) -> bool:
+        """Return whether removing a key would leave a dbt job that is always skipped, and so cannot be refreshed."""
+        return self._keys.active == [key] and any(job.incremental for job in self._story.jobs)
+
+    def close(self, action: KeyAction) -> None:
+        """The user removes a key, and its source is shut down for good."""
+        self.remove(action)
+        if action.key in self._keys.known and action.key not in self._keys.active:
+            self.simulation.note(f"the source of {action.key} is gone")
+            self._warehouse.gone.add(action.key)
+
+    def rename(self, action: KeyAction) -> None:
+        """The user replaces a key with the one in `how`, and forgets the old one."""
+        if action.key not in self._keys.active or self.simulation.has_runs:
+            return
+        if not self._story.listed:
+            self.add(KeyAction(action.at, "add", action.how))
+            self.forget(action)
+            return
+        self.simulation.note(f"{action.key} is renamed to {action.how} in the list")
+        self._keys.add(action.how, None, self.simulation.now, reactivates=False)
+        notes = self._apply([key for key in self._keys.active if key != action.key])
+        for job in self._keys.jobs:
+            self._keys.end(job, action.key, self._runs.last_successful_day(job, action.key), self.simulation.now)
+        self.simulation.until_rest()
+        commands = _FORGETTING.findall("\n".join(notes))
+        if not commands and any(tick.key == action.key for tick in self._runs.succeeded):
+            raise Broken(ADVICE, f"the apply does not say how to forget {action.key}")
+        for command in commands:
+            self._change_keys(f"{command} -p shop")
+        self._forget_unlisted(action.key)
+
+    def _forget_unlisted(self, key: str) -> None:
+        if key not in self._listed_dates()["load"]:
+            self._warehouse.forget(key)
+            self._runs.forget(key)
+        self._check_keys()
+
+    def recreate(self, action: KeyAction) -> None:
+        """The user deletes the load and applies it again. With `how`, its code has changed, and they restate it."""
+        simulation = self.simulation
+        if not self._is_calm() or (self._story.listed and self._keys.active != self._keys.known):
+            return  # a deleted family's fixed list forgets its pruned keys
+        simulation.type("prime job delete load -p shop")
+        if action.how:
+            simulation.note("load gets new code without a revision")
+            self._warehouse.revisions["load"] += 1
+            self._edits["load"] += 1
+        self._apply(self._keys.active)
+        self._check_keys()
+        if action.how:
+            simulation.follow("prime repair shop/load --old-code")
+
+    def _is_calm(self) -> bool:
+        """Return whether all data is loaded, and no fault can affect the next runs."""
+        has_faults = any(self.simulation.now < one.at + one.hours for one in self._tasks.failures)
+        has_lost_days = self._warehouse.gone or self._warehouse.empty or self._warehouse.dismissed
+        return not (has_faults or has_lost_days or self._tasks.delays) and self._is_well()
+
+    def refresh(self, action: KeyAction) -> None:
+        """The user refreshes the out-of-date model, and waits for the repair. With `how`, it has all other jobs too."""
+        since, succeeded = self.simulation.now, set(self._runs.succeeded)
+        if not self.simulation.cluster.world.running:
+            self.simulation.follow(f"prime repair {action.how or 'shop/total --stale'} --full-refresh")
+            self._runs.check_refreshed(since, succeeded)
 
     def _prune(self, key: str) -> None:
         others = [other for other in self._keys.active if other != key]
@@ -242,6 +340,8 @@ class KeyPlayer:
 
     def forget(self, action: KeyAction) -> None:
         """The user forgets a key and deletes its rows, unless prime says that the key is in use."""
+        if self._is_last_key_of_model(action.key):
+            return
         if not self._story.listed and self._partition("remove", f"{action.key} --forget"):
             self._warehouse.forget(action.key)
             self._runs.forget(action.key)

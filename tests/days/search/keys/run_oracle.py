@@ -85,6 +85,13 @@ class RunOracle:
             if count > 1:
                 raise Broken(NEEDLESS_WORK, f"{tick} runs {count} times in a quiet night")
 
+    def check_refreshed(self, since: float, succeeded: set[Tick]) -> None:
+        """Raise Broken if a refresh reran one of these ticks on a model that it has not corrected."""
+        for tick in (tick for tick, at in self._starts if at >= since and tick in succeeded):
+            for model in (job for job in self._warehouse.upstream(tick.job) if job.incremental):
+                if any(self._warehouse.is_behind(model, tick.key, day) for day in tick.days):
+                    raise Broken(WRONG_RUN, f"{tick} runs again on the out-of-date model of {model.name}")
+
     def last_successful_day(self, job: KeyJob, key: str) -> float:
         return max((tick.days[-1] for tick in self.succeeded if (tick.job, tick.key) == (job, key)), default=-inf)
 

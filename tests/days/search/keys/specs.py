@@ -3,24 +3,36 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from typing import Any, Final
 
+from tests.days.search.keys.models import as_dbt_job
 from tests.days.search.keys.stories import SET, KeyJob, KeyStory
 from tests.days.search.stories import date_of
 
 SKIPPED: Final = 99  # an exit code
 
 
-def files_of(story: KeyStory, keys: list[str], revisions: dict[str, int]) -> dict[str, list[dict[str, str]]]:
-    """Return the files by namespace. keys: the fixed list, if the story has one."""
+def files_of(
+    story: KeyStory, keys: list[str], revisions: Counter[str], edits: Counter[str]
+) -> dict[str, list[dict[str, Any]]]:
+    """Return the files by namespace.
+
+    Args:
+        keys: the fixed list, if the story has one.
+        revisions: how often each job's code has changed.
+        edits: how many of these changes came without a new `revision`.
+    """
     files = []
     for job in story.jobs:
         spec = _spec(job, revisions[job.name])
+        spec["revision"] -= edits[job.name]
         if not job.shared:
             spec["partitions"] = keys if story.listed else SET
         if story.catches_up and not job.after and job.kind != "build":
             spec["behavior"]["catch_up"] = True
-        files.append({"path": f"{job.name}/job.yaml", "yaml": json.dumps(spec)})
+        sent = as_dbt_job(job, spec) if job.incremental else {}
+        files.append({"path": f"{job.name}/job.yaml", "yaml": json.dumps(spec), **sent})
     return {"main": files}
 
 

@@ -20,12 +20,14 @@ class KeyJob(Plain):
 
     Attributes:
         kind: a `load` copies a day from its source, a `report` its window of the upstream tables, and a `build` all
-            their days. A `mail` is a report with `on_stale: ignore`.
+            their days. A `mail` is a report with `on_stale: ignore`. A build without upstream jobs is a full copy of
+            its source, whose rows are not checked.
         shared: it has no partitions. Downstream of a family, it is a fan-in.
         period: the days in its window and between its ticks.
         reads: `tables` with declared dependencies, tables with `inferred` ones, or return `values`.
         lookback: in days.
         compares: it has `compare_data`, and reports its rows.
+        incremental: it is a dbt build, whose model adds only each key's newer days unless it is refreshed.
     """
 
     name: str
@@ -40,6 +42,7 @@ class KeyJob(Plain):
     lookback: int = 0
     on_stale: str = ""
     compares: bool = False
+    incremental: bool = False
 
     @property
     def fans_in(self) -> bool:

@@ -10,6 +10,7 @@ from dataclasses import replace
 from tests.days.compared import report_of
 from tests.days.data import DAY
 from tests.days.project import hours
+from tests.days.search.keys import models
 from tests.days.search.keys.run_oracle import RunOracle, Tick
 from tests.days.search.keys.specs import SKIPPED
 from tests.days.search.keys.stories import NO_KEY, KeyAction
@@ -52,11 +53,14 @@ class KeyTasks:
         days = range(int(simulation.now // DAY)) if job.kind == "build" else tick.days
         tables = _tables_of(environment["INPUTS"]) if job.reads == "values" else warehouse.tables
         rows = warehouse.compute(job, tick.key, days, int(revision), tables)
+        exit_code = self._exit_code(tick, rows)
         outputs = {"rows": json.dumps(list(rows.items()))}
+        if job.incremental:
+            from_nothing = models.is_refresh(environment) or not warehouse.tables[name]
+            outputs = models.outputs_of(job, succeeds=exit_code == 0, from_nothing=from_nothing)
+            rows = rows if from_nothing else warehouse.appended(job, rows)
         takes_ms = round(self._duration(tick) * HOUR)
-        attempt = Attempt(
-            takes_ms, self._exit_code(tick, rows), outputs, lambda code: self._end(tick, days, rows, code)
-        )
+        attempt = Attempt(takes_ms, exit_code, outputs, lambda code: self._end(tick, days, rows, code))
         if not job.compares:
             return attempt
         return replace(attempt, data_report=report_of(f"w.{name}", {tick.at: outputs["rows"]}))
@@ -77,6 +81,8 @@ class KeyTasks:
 
     def _exit_code(self, tick: Tick, rows: KeyRows) -> int:
         if any(self.simulation.now < one.at + one.hours and self._matches(one, tick) for one in self.failures):
+            return 1
+        if tick.job.kind == "load" and tick.key in self._warehouse.gone:
             return 1
         return SKIPPED if tick.job.kind == "load" and not rows else 0
 

@@ -25,6 +25,7 @@ class KeyWarehouse:
         empty: the keys and days for which the source has nothing, so that the load skips.
         skipped: those for which the load has ever skipped. A skipped mail is not sent later.
         dismissed: the jobs, keys and days that the user has given up on.
+        gone: the removed keys whose source no longer exists, so that each load fails.
     """
 
     def __init__(self, jobs: Sequence[KeyJob]) -> None:
@@ -36,6 +37,7 @@ class KeyWarehouse:
         self.empty: set[tuple[str, int]] = set()
         self.skipped: set[tuple[str, int]] = set()
         self.dismissed: set[tuple[str, str, int]] = set()
+        self.gone: set[str] = set()
 
     def upstream(self, job: KeyJob) -> list[KeyJob]:
         return [self.jobs[name] for name in job.above]
@@ -53,6 +55,17 @@ class KeyWarehouse:
             for place in sorted(places)
         }
 
+    def appended(self, job: KeyJob, rows: KeyRows) -> KeyRows:
+        """Return an incremental model's table after a run that takes only each key's newer days from these rows."""
+        table = self.tables[job.name]
+        newest = dict(sorted(table))  # the last day of each key
+        return table | {(key, day): row for (key, day), row in rows.items() if day > newest.get(key, -1)}
+
+    def is_behind(self, job: KeyJob, key: str, day: int) -> bool:
+        """Return whether a job's row differs from the one that its inputs give now."""
+        right = self.compute(job, key, [day], self.revisions[job.name], self.tables)
+        return right.get((key, day)) != self.tables[job.name].get((key, day))
+
     def write(self, job: KeyJob, key: str, days: Iterable[int], rows: KeyRows) -> None:
         """Replace some days. A member replaces only its own rows."""
         table = self.tables[job.name]
@@ -62,9 +75,10 @@ class KeyWarehouse:
         table.update(rows)
 
     def forget(self, key: str) -> None:
-        """Forget a key, and delete its members' rows. Getting them out of the fan-ins is up to prime."""
+        """Forget a key, and delete its rows from members and incremental models. Other fan-ins are up to prime."""
         self.keys.forget(key)
-        for job in self.keys.jobs:
+        self.gone.discard(key)
+        for job in (one for one in self.jobs.values() if one.incremental or not one.shared):
             self.tables[job.name] = {place: row for place, row in self.tables[job.name].items() if place[0] != key}
 
     def is_excused(self, job: KeyJob, key: str, day: int, listed: Listed = ()) -> bool:
@@ -80,7 +94,7 @@ class KeyWarehouse:
 
     def check(self, now: float, listed: Listed) -> None:
         """Raise Broken unless each row follows from its inputs or is listed. Call it only if all runs have finished."""
-        for job in self.jobs.values():
+        for job in (one for one in self.jobs.values() if one.above or one.kind != "build"):
             for day in () if self._is_skipped_rebuild(job, now) else job.due_days(now):
                 for key in self.keys.of(job):
                     if self.keys.has_day(job, key, day):
