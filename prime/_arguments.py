@@ -11,6 +11,7 @@ import inspect
 import json
 import re
 import sys
+import types
 import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import date
@@ -64,6 +65,35 @@ def _with_hint(source: Source, name: str, hint: Any) -> Source:
     if "job" not in source:
         raise ValueError(f"the argument {name!r} is not an upstream job, so it has no ticks; remove prime.Ticks")
     return {"ticks": source["job"]}
+
+
+def key_warning(function: Callable[..., Any]) -> str:
+    """Return a warning if the argument `partition` has an annotation that a string does not fit, or else ""."""
+    _argument, hint = _named(function)["partition"]
+    if hint in (inspect.Parameter.empty, None) or _fits_string(hint):
+        return ""
+    name = hint.__name__ if isinstance(hint, type) else str(hint).removeprefix("typing.")
+    example = f", as in {name}(partition)" if isinstance(hint, type) else ""
+    return (
+        f"`partition` is annotated as {name}, but keys are always strings; annotate it as str and convert it{example}"
+    )
+
+
+def _fits_string(hint: Any) -> bool:
+    origin = typing.get_origin(hint)
+    arguments = typing.get_args(hint)
+    if origin in (typing.Union, types.UnionType):
+        return any(map(_fits_string, arguments))
+    if origin is typing.Literal:
+        return all(isinstance(choice, str) for choice in arguments)
+    if origin is typing.Annotated:
+        return _fits_string(arguments[0])
+    if meant := getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None):  # NewType, or `type X = ...`
+        return _fits_string(meant)
+    try:
+        return isinstance("", origin or hint)
+    except TypeError:  # such as Any, a TypeVar or a protocol
+        return True
 
 
 def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], declared: Collection[str]) -> Source:

@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any, Final
 
 import prime
-from prime._arguments import Source, as_template, escaped, is_json, params_of, sources_of, unrendered
+from prime._arguments import Source, as_template, escaped, is_json, key_warning, params_of, sources_of, unrendered
 from prime._contract import CALL, IDLE, NAME_MAX, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
 
 Spec = dict[str, Any]
@@ -85,7 +85,7 @@ class Calls:
         modules: those of its functions.
         tick_inputs: the upstream jobs that a function reads with `prime.Ticks`.
         has_run: whether a function takes the argument `run`.
-        warnings: about constants.
+        warnings: about constants and annotations.
     """
 
     def __init__(self, job: prime.Job, upstreams: Upstreams, job_named: Callable[[object], str]) -> None:
@@ -160,6 +160,8 @@ class Calls:
             raise ValueError('prime.State requires the `state` keyword with initial values, such as state={"last": ""}')
         if any("partition_secret" in source for source in sources.values()) and not self._keys.get("partitions"):
             raise ValueError("prime.PartitionSecret requires the `partitions` keyword; add it, or use prime.Secret")
+        if sources.get("partition") is _PARTITION and (warning := key_warning(function)):
+            self.warnings.append(warning)
         merge(step, self._task(function, sources, reads))
         merge(step, retry_of(keys) | approval_of(keys))
         merge(step, self.condition(keys.get("when")))

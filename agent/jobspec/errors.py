@@ -15,7 +15,7 @@ Readers (`parse_job`, `parse_plugin`, ...) collect `Problem` values and raise no
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -112,6 +112,14 @@ def in_text_order(problems: Iterable[Problem], file: str) -> list[Problem]:
     return sorted(
         problems, key=lambda problem: (0, problem.line, problem.column) if problem.file == file else (1, 0, 0)
     )
+
+
+def as_forecast(problem: Problem) -> Problem:
+    """Turn an error that only an apply raises into a warning for `job validate` or `job plan`. A warning stays."""
+    if problem.severity is Severity.WARNING:
+        return problem
+    message = f"`prime job apply` would reject this: {problem.message}"
+    return replace(problem, message=message, severity=Severity.WARNING)
 
 
 def has_errors(problems: Iterable[Problem]) -> bool:

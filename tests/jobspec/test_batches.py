@@ -11,7 +11,8 @@ import pytest
 import prime
 from agent.jobspec.batches import batch_bundle, cut
 from agent.jobspec.bundle import Bundle, decode, encode
-from agent.jobspec.checks.batch_checks import KEY, batch_problems, batch_window_problems
+from agent.jobspec.checks.batch_checks import batch_problems, batch_window_problems, consumed_batches
+from agent.jobspec.checks.batch_templates import KEY
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files.inherit import inherit
@@ -49,7 +50,7 @@ def bundle(**changes):
 
 def severities(checked, assets=None):
     problems = batch_problems(checked, {path: text.encode() for path, text in (assets or {}).items()}, "job.yaml")
-    assert all(problem.key == KEY for problem in problems)
+    assert all(problem.key.endswith((KEY, "QUERY")) for problem in problems)
     return {problem.severity for problem in problems}
 
 
@@ -102,7 +103,7 @@ def test_a_job_that_needs_an_execution_per_tick_is_rejected(changes):
     assert severities(bundle(**changes)) == {"error"}
 
 
-@pytest.mark.parametrize("script", ["true", "load {{ .DSTART }} $DEND", "load $DSTART $DEND {{ .SCHEDULE_DATE }}"])
+@pytest.mark.parametrize("script", ["true", "load {{ .DSTART }} $DEND", "load $DSTART $DEND"])
 def test_a_script_may_use_both_ends_of_its_window_or_neither(script):
     assert severities(bundle(task=shell(script))) == set()
     assert severities(bundle(task=shell(script), schedule={"after": "source"})) == set()
@@ -114,10 +115,21 @@ def test_a_hook_that_names_one_day_is_at_most_a_warning(kind, expected):
     assert severities(bundle(hooks=[hook])) == expected
 
 
+def test_a_consumer_is_reported_only_for_the_value_of_a_batched_job():
+    single = {"batch_size": 1}
+    inputs = ["batched", "single", "elsewhere"]
+    jobs = {
+        "batched": bundle().job,
+        "single": bundle(behavior=single).job,
+        "total": bundle(behavior=single, dependencies=[{"job": name} for name in inputs], inputs=inputs).job,
+    }
+    assert [found[:2] for found in consumed_batches(jobs)] == [("total", "batched")]
+
+
 def test_an_invalid_schedule_is_left_to_other_checks():
     valid = bundle()
     broken = replace(valid.job, schedule=replace(valid.job.schedule, location="Nowhere"))
-    assert batch_window_problems(replace(valid, job=broken), "job.yaml") == []
+    assert batch_problems(replace(valid, job=broken), {}, "job.yaml") == []
 
 
 @pytest.mark.parametrize(

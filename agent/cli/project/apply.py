@@ -223,20 +223,29 @@ def _share(archive: Packed) -> float:
 
 
 def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Sequence[FolderJob]) -> Refused:
-    """Return the refusal, with advice at each plugin that the folder has but the project does not have yet."""
+    """Return the refusal, with advice about the plugins that are not applied yet."""
     if not error.problems:
         return error
-    applied = client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
-    missing = folder.plugins.keys() - {plugin["name"] for plugin in applied}
+    return Refused(error.status, error.code, error.detail, with_plugin_advice(error.problems, client, folder, jobs))
+
+
+def with_plugin_advice(
+    problems: Sequence[api.ProblemView], client: api.Client, folder: Folder, jobs: Sequence[FolderJob]
+) -> list[api.ProblemView]:
+    """Return the problems, with advice at each plugin that the folder has but the project does not have yet."""
+    missing = set(folder.plugins)
+    if problems and missing:
+        with suppress_refused("unknown_project"):
+            applied = client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
+            missing -= {plugin["name"] for plugin in applied}
     positions = {position for position, plugin in _plugins_named(jobs).items() if plugin in missing}
     remedy = "; the plugin is in plugins/, so run `prime plugin apply` first"
-    problems = [
+    return [
         {**problem, "message": problem["message"] + remedy}
         if (problem["file"], problem["key"]) in positions
         else problem
-        for problem in error.problems
+        for problem in problems
     ]
-    return Refused(error.status, error.code, error.detail, problems)
 
 
 def _plugins_named(jobs: Sequence[FolderJob]) -> dict[tuple[str, str], str]:

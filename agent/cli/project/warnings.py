@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import problem_view
+from agent.cli.project.apply import with_plugin_advice
 from agent.cli.project.project_settings import own_settings
 from agent.cli.project.skip_warnings import skip_warnings, skipping_jobs
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.client.errors import Refused
+from agent.jobspec.errors import Problem, as_forecast
+from agent.project.layout import PROJECT_FILE
 from agent.project.requests import APPLY_S
 
 if TYPE_CHECKING:
     from agent.cli import api
     from agent.cli.project.job_selection import Selection
+
+_REJECTIONS: Final = (409, 422)  # the statuses with which an agent rejects the jobs, and not the request
 
 
 def planned_warnings(
@@ -33,19 +38,23 @@ def planned_warnings(
         "presets": settings.get("presets"),
         "downstream_of": list(skipping_jobs(selection)),
     }
-    response = _request(client, selection, body)
-    if response is None:
-        return warnings, []
+    try:
+        response = _request(client, selection, body)
+    except Refused as error:
+        return [*_rejections(error), *warnings], []
     skips = skip_warnings(selection, response["downstreams"])
-    return [*response["warnings"], *warnings, *map(problem_view, skips)], response["notes"]
+    of_agent = with_plugin_advice(response["warnings"], client, selection.folder, selection.changed)
+    return [*of_agent, *warnings, *map(problem_view, skips)], response["notes"]
 
 
 def recheck_across_requests(client: api.Client, selection: Selection, responses: Sequence[api.JobsAppliedView]) -> None:
     """Replace the cross-job warnings of an apply's responses, each of which saw a partly applied project."""
     if len(responses) < 2 or not all("cross_job_warnings" in response for response in responses):
         return
-    final = _request(client, selection, {"applied": [selection.name_of(job) for job in selection.changed]})
-    if final is None:
+    try:
+        final = _request(client, selection, {"applied": [selection.name_of(job) for job in selection.changed]})
+    except Refused as error:
+        _note_failure(error)
         return
     for response in responses:
         response["warnings"] = _without(response["warnings"], [*response["cross_job_warnings"], *final["warnings"]])
@@ -62,15 +71,29 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
             yield from map(problem_view, input_warnings(selection.folder, job, job.file.parsed))
 
 
-def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView | None:
-    """Ask an agent for the warnings. A rejection is printed as a note, because warnings never fail a command."""
+def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView:
+    """Ask an agent for the warnings. Raises Refused, which callers catch, because warnings never fail a command."""
     body["unchanged"] = [job["name"] for job in selection.unchanged.values()]
-    try:
-        return client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
-    except Refused as error:
-        reason = error.problems[0]["message"] if error.problems else error.detail
-        formatting.note(f"note: the warnings may be incomplete, because the final check failed: {plain(reason)}")
-        return None
+    return client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
+
+
+def _rejections(error: Refused) -> list[api.ProblemView]:
+    """Turn a failed rehearsal of the apply into warnings, or note why the agent could not try it."""
+    if error.status not in _REJECTIONS or error.code == "invalid":
+        _note_failure(error)
+        return []
+    formatting.note("note: there may be more warnings once the jobs can be applied")
+    problems = [
+        Problem(one["file"], one["line"], one["column"], one["key"], one["message"], hint=one.get("hint", ""))
+        for one in error.problems
+    ]
+    unplaced = Problem(PROJECT_FILE, 1, 1, "", error.detail, hint=error.hint)
+    return [problem_view(as_forecast(problem)) for problem in problems or [unplaced]]
+
+
+def _note_failure(error: Refused) -> None:
+    reason = error.problems[0]["message"] if error.problems else error.detail
+    formatting.note(f"note: the warnings may be incomplete, because the final check failed: {plain(reason)}")
 
 
 def _without(warnings: Sequence[api.ProblemView], dropped: Sequence[api.ProblemView]) -> list[api.ProblemView]:

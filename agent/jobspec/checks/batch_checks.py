@@ -4,32 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.batch_templates import template_findings
+from agent.jobspec.checks.batch_templates import KEY, BatchTrial
 from agent.jobspec.checks.compare_checks import windows_overlap
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.instances import tasks_of, written_instances
-from agent.jobspec.jobspec import NeedsTicks
+from agent.jobspec.jobspec import JobSpec, NeedsTicks
 from agent.jobspec.python_calls import is_dag
 from agent.jobspec.timeline import Timeline
 
-KEY: Final = "behavior.batch_size"
 
-
-def batch_problems(bundle: Bundle, assets: Mapping[str, bytes], file: str) -> list[Problem]:
-    """Return the errors and warnings about a job's `batch_size`."""
+def batch_problems(
+    bundle: Bundle, assets: Mapping[str, bytes], file: str, scripts: Mapping[str, str] | None = None
+) -> list[Problem]:
+    """Return the errors about a job's `batch_size`, or else the warnings. `scripts` has those in its `files`."""
     if not bundle.job.behavior.batch_size:
         return []
     if conflict := next(_conflicts(bundle), ""):
         return [Problem(file, 1, 1, KEY, f"{conflict}; remove batch_size")]
     try:
-        findings = dict(template_findings(bundle, assets))
+        trial = BatchTrial(bundle, assets, file)
     except (SpecError, PluginError) as error:
         return [Problem(file, 1, 1, KEY, f"the job cannot be rendered for a batch: {error}")]
-    return batch_window_problems(bundle, file) + [Problem(file, 1, 1, KEY, *found) for found in findings.items()]
+    return batch_window_problems(bundle, file) + trial.errors() or trial.warnings(scripts or {})
+
+
+def is_fit_for_batches(bundle: Bundle, assets: Mapping[str, bytes]) -> bool:
+    """Return whether a job with `batch_size` uses its whole window, and passes all checks without a warning."""
+    return not batch_problems(bundle, assets, "") and BatchTrial(bundle, assets, "").uses_window
 
 
 def batch_window_problems(bundle: Bundle, file: str) -> list[Problem]:
@@ -45,6 +49,18 @@ def batch_window_problems(bundle: Bundle, file: str) -> list[Problem]:
         return []
     message = "cannot combine windows that overlap; match the window size to the schedule, and use `lookback`"
     return [Problem(file, 1, 1, KEY, message)] if overlaps else []
+
+
+def consumed_batches(jobs: Mapping[str, JobSpec]) -> Iterator[tuple[str, str, str]]:
+    """Yield each job that consumes the return value of a batched job, with that job and the error message."""
+    for consumer, job in jobs.items():
+        for name in job.inputs or ():
+            if name in jobs and jobs[name].behavior.batch_size:
+                message = (
+                    f"{consumer} consumes the return value of {name}, but a batch does not return a value per tick; "
+                    f"pass the data through a table, or remove batch_size from {name}"
+                )
+                yield consumer, name, message
 
 
 def _conflicts(bundle: Bundle) -> Iterator[str]:

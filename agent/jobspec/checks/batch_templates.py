@@ -1,139 +1,208 @@
-"""Checks that a job's templates and SQL work for a window of several ticks.
+"""Checks that a job's templates, scripts, functions and SQL work for a window of several ticks.
 
-Each instance is rendered again with another start, end or scheduled time. The texts that change depend on that value,
-whichever functions and included templates it passes through.
+A job that an earlier release accepted must still apply, so `errors` may never find more than it does now.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime, time, timedelta
 from typing import Final, NamedTuple
 
-from agent.jobspec.bundle import Bundle, Place, Planned, plan, spec_of
-from agent.jobspec.checks.sql_warnings import SqlInstance
-from agent.jobspec.errors import Severity
-from agent.jobspec.files.asset_parsers import queries_of
-from agent.jobspec.instances import has_items
-from agent.jobspec.render.compile import STEPS_MAX, Siblings, raw_config, render_instance
+from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
+from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE, BatchJudge
+from agent.jobspec.checks.code_reads import Reads, reads_of
+from agent.jobspec.checks.ignore_comments import BATCH_SIZE, or_ignore
+from agent.jobspec.checks.rendered_code import (
+    END,
+    OTHER_END,
+    OTHER_START,
+    Code,
+    Rendering,
+    statement_place,
+    statements_of,
+    working_instances,
+)
+from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
+from agent.jobspec.intervals import interval_of
+from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.render.declared_tables import declared_tables
-from agent.jobspec.render.for_each import items_of
-from agent.jobspec.template import Budget
-from agent.jobspec.template_lookups import Masked
+from agent.jobspec.statements.model import Mark, Task
+from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.window import Interval
+from agent.util.timestamps import milliseconds, moment
 
-# These differ in every field, from the year to the minute.
-_START: Final = datetime(2041, 3, 13, 1, 11, tzinfo=UTC)
-_OTHER_START: Final = datetime(2040, 11, 26, 14, 22, tzinfo=UTC)
-_END: Final = datetime(2041, 4, 17, 3, 33, tzinfo=UTC)
-_OTHER_END: Final = datetime(2042, 1, 28, 16, 44, tzinfo=UTC)
-
+KEY: Final = "behavior.batch_size"
+_WARNINGS_MAX: Final = 10  # about the statements of one instance
+_LATER: Final = END + timedelta(days=33, hours=2, minutes=22)
 _START_VARIABLE: Final = re.compile(r"\b(DSTART|START_DATE)\b")  # a script can also read its environment
 _END_VARIABLE: Final = re.compile(r"\b(DEND|END_DATE)\b")
-_GROUP: Final = (
-    "filter with `day >= '{{ .START_DATE }}' AND day < '{{ .END_DATE }}'`, and select or group by the row's own date"
-)
+_BOUNDS: Final = frozenset({Mark.START, Mark.END})
+_NAMES: Final = {
+    Mark.START: "the start of its window",
+    Mark.END: "the end of its window",
+    Mark.SCHEDULED_TIME: "its scheduled time",
+}
+_GROUP: Final = f"filter with {DATE_RANGE}, and select or group by the row's own date"
 
 
-class _Texts(NamedTuple):
-    """A rendered instance. `work` decides what it writes. `queries` has each SQL text and its dialect, by file."""
+class _Instance(NamedTuple):
+    """An instance, rendered for one window and again with each of its times changed.
 
-    work: str
-    queries: dict[str, tuple[str, str]]
-    destination: str
+    Attributes:
+        by_items: the times on which its `for_each` values depend.
+    """
+
+    planned: Planned
+    code: Code
+    variants: Mapping[Mark, Code]
+    items: str
+    by_items: frozenset[Mark]
+
+    @property
+    def templated(self) -> frozenset[Mark]:
+        """The times that its templates print anywhere, even in a comment."""
+        return self.by_items.union(mark for mark, variant in self.variants.items() if variant.work != self.code.work)
 
 
-class _Trial:
-    """Renders a job's instances for one window."""
+class BatchTrial:
+    """A job's instances, rendered for a batch. The constructor raises SpecError and PluginError."""
 
-    def __init__(self, bundle: Bundle, assets: Mapping[str, bytes], window: Interval, at: datetime = _END) -> None:
-        self._bundle = replace(bundle, interval=window)
+    def __init__(self, bundle: Bundle, assets: Mapping[str, bytes], file: str) -> None:
+        self._bundle = bundle
+        self._file = file
         self._assets = assets
-        self._at = at
-        self._budget = Budget(STEPS_MAX)
-        self._siblings = Siblings()
-        self.tables = declared_tables(self._bundle, at).tables
+        base, others = _renderings(bundle, assets, END)
+        tables = [declared_tables(one.bundle, one.at).tables for one in (base, *others.values())]
+        self._declares_dated_table = any(other != tables[0] for other in tables)
+        self._instances = list(_instances(base, others))
 
-    def texts(self, instance: Planned) -> _Texts:
-        bundle = self._bundle
-        items = None
-        if has_items(bundle.job, instance.name):
-            items = items_of(bundle, instance.name, scheduled_at=self._at, started_at=_END, budget=self._budget)
-        compiled = render_instance(
-            bundle,
-            instance.name,
-            scheduled_at=self._at,
-            started_at=_END,
-            secrets=Masked(),
-            assets=self._assets,
-            budget=self._budget,
-            siblings=self._siblings,
-        ).compiled
-        spec = spec_of(bundle.job, instance.name)
-        plugin = bundle.plugins[spec.name]
-        variables = compiled.environment | compiled.secrets
-        config = {key: variables.get(key, "") for key in raw_config(bundle, spec)}
-        files = {path: data.decode(errors="replace") for path, data in compiled.files.items()}
-        if plugin.origin == "sql":
-            sql = SqlInstance.of(bundle.job, replace(spec, config=config))
-            work = [sql.query or files.get(sql.file, ""), config.get("URL", "")]
-            texts = {"QUERY": sql.query, "COMPARE": config.get("COMPARE", "")}
-            texts |= {path: text for path, text in files.items() if sql.runs(path)}
-            dialect = config.get("DIALECT", "").strip().lower() or "duckdb"
-            queries = {name: (text, dialect) for name, text in texts.items()}
-        else:
-            work = [*config.values(), *(files.values() if instance.place is Place.TASK else ())]
-            queries = queries_of(plugin.asset_parsers, compiled.files, config)
-        return _Texts("\n".join([*work, *(items or ())]), queries, variables["JOB_DESTINATION"])
+    @property
+    def uses_window(self) -> bool:
+        """Whether the templates of each task or step use both ends of the window."""
+        return all(one.templated >= _BOUNDS for one in self._instances if one.planned.place is Place.TASK)
+
+    def errors(self) -> list[Problem]:
+        """Return the reasons for which the job is rejected."""
+        messages = [message for instance in self._instances for message in _rejections(instance)]
+        if self._declares_dated_table or any(map(_has_dated_destination, self._instances)):
+            messages.append("conflicts with a date in a table name, because a batch would use one table for all days")
+        return [Problem(self._file, 1, 1, KEY, message) for message in dict.fromkeys(messages)]
+
+    def warnings(self, scripts: Mapping[str, str]) -> list[Problem]:
+        """Return the other signs that a batch would write wrong data. `scripts` has those in the job's `files`."""
+        found: list[Problem] = []
+        of_tasks = []
+        for instance in self._with_distinct_times():
+            found += list(self._of_statements(instance))[:_WARNINGS_MAX]
+            if instance.code.is_sql:
+                continue
+            spec = spec_of(self._bundle.job, instance.planned.name)
+            reads = reads_of(spec, instance.code, instance.variants, scripts)
+            reads = reads._replace(marks=(reads.marks | instance.by_items) - {Mark.KEY})
+            is_function = step_kind(spec.config).kind is Kind.FUNCTION
+            found += self._of_reads(instance.planned.name, reads, is_function=is_function)
+            of_tasks += [reads] if is_function else []
+        if of_tasks and not any(one.marks or one.may_read_more or BATCH_SIZE in one.ignored for one in of_tasks):
+            message = "the function never reads its window, so one call would mark all days of a batch as loaded"
+            found.append(self._warning(message, "add a `run` argument, and use run.start and run.end, or run.days"))
+        return list(dict.fromkeys(found))
+
+    def _with_distinct_times(self) -> list[_Instance]:
+        """Return the instances, rendered so that the scheduled date cannot be mistaken for the window's end."""
+        if any(Mark.SCHEDULED_TIME in instance.templated for instance in self._instances):
+            with suppress(SpecError, PluginError):
+                return list(_instances(*_renderings(self._bundle, self._assets, _LATER)))
+        return self._instances
+
+    def _warning(self, message: str, advice: str) -> Problem:
+        return Problem(self._file, 1, 1, KEY, message, Severity.WARNING, hint=or_ignore(advice, BATCH_SIZE, "#"))
+
+    def _of_reads(self, name: str, reads: Reads, *, is_function: bool) -> Iterator[Problem]:
+        if BATCH_SIZE in reads.ignored:
+            return
+        subject = "the function" if is_function and not self._bundle.job.steps else name
+        advice = "use run.start and run.end, or run.days" if is_function else "use both ends of the window"
+        bounds = reads.marks & _BOUNDS
+        if len(bounds) == 1 and not reads.may_read_more:
+            yield self._warning(f"{subject} uses only {_NAMES[next(iter(bounds))]}, so a batch would skip days", advice)
+        elif Mark.SCHEDULED_TIME in reads.marks:
+            yield self._warning(f"{subject} uses its scheduled time, which is the same for all days of a batch", advice)
+
+    def _of_statements(self, instance: _Instance) -> Iterator[Problem]:
+        window = _window_of_tick(self._bundle)
+        variables = instance.code.variables
+        task = Task(
+            tick=window.end - window.start or timedelta(days=1), ends={variables["DEND"], variables["DEND"][:10]}
+        )
+        statements = statements_of(instance.code, instance.variants, task)
+        has_whole_days = window.start.time() == window.end.time() == time() and "END_DATE" in variables
+        window_filter = DATE_RANGE if has_whole_days else TIME_RANGE
+        judge = BatchJudge([one for _query, one in statements], window_filter, has_items=bool(instance.by_items))
+        for query, statement in statements:
+            if BATCH_SIZE not in statement.ignored and (finding := next(judge.findings(statement), None)):
+                place = statement_place(self._bundle, instance.planned, query, statement.line)
+                hint = or_ignore(finding[1], BATCH_SIZE)
+                yield replace(place, key=place.key or KEY, message=f"this statement {finding[0]}", hint=hint)
 
 
-def template_findings(bundle: Bundle, assets: Mapping[str, bytes]) -> Iterator[tuple[str, Severity]]:
-    """Yield the reasons why a batch would write wrong data. Raises SpecError and PluginError."""
-    base = _Trial(bundle, assets, Interval(_START, _END))
-    other_start = _Trial(bundle, assets, Interval(_OTHER_START, _END))
-    other_end = _Trial(bundle, assets, Interval(_START, _OTHER_END))
-    other_tick = _Trial(bundle, assets, Interval(_START, _END), _OTHER_END)
-    others = (other_start, other_end, other_tick)
-    has_dated_table = any(other.tables != base.tables for other in others)
-    for instance in plan(bundle):
-        if instance.place in (Place.FAIL, Place.TEARDOWN):
-            continue
-        texts = base.texts(instance)
-        by_start, by_end, by_tick = (other.texts(instance) for other in others)
-        has_dated_table |= any(other.destination != texts.destination for other in (by_start, by_end, by_tick))
-        yield from _sql_findings(texts, by_start)
-        yield from _sql_findings(texts, by_end)
-        if only := _only_time_used(texts.work, by_start.work, by_end.work, by_tick.work):
-            writes = instance.place is Place.TASK or texts.queries  # other hooks may just send a message
-            message = f"{instance.name} uses only {only}, so a batch would skip days; use both ends of the window"
-            yield message, Severity.ERROR if writes else Severity.WARNING
-        elif by_tick.queries != texts.queries:
-            message = f"the SQL of {instance.name} uses the scheduled time, which is the same for all days of a batch"
-            yield message, Severity.WARNING
-    if has_dated_table:
-        yield "conflicts with a date in a table name, because a batch would use one table for all days", Severity.ERROR
+def _renderings(bundle: Bundle, assets: Mapping[str, bytes], at: datetime) -> tuple[Rendering, dict[Mark, Rendering]]:
+    others = {
+        Mark.START: Rendering(bundle, assets, start=OTHER_START, at=at),
+        Mark.END: Rendering(bundle, assets, end=OTHER_END, at=at),
+        Mark.SCHEDULED_TIME: Rendering(bundle, assets, at=OTHER_END),
+    }
+    return Rendering(bundle, assets, at=at), others
 
 
-def _only_time_used(work: str, by_start: str, by_end: str, by_tick: str) -> str:
-    """Return which single time a text depends on, or "" if it uses the whole window or no time at all."""
-    uses_start = by_start != work or bool(_START_VARIABLE.search(work))
-    uses_end = by_end != work or bool(_END_VARIABLE.search(work))
-    if uses_start != uses_end:
-        return "the start of its window" if uses_start else "the end of its window"
-    return "its scheduled time" if by_tick != work and not uses_start else ""
+def _instances(base: Rendering, others: Mapping[Mark, Rendering]) -> Iterator[_Instance]:
+    for planned in working_instances(base.bundle):
+        items = base.items(planned)
+        by_items = frozenset(mark for mark, other in others.items() if other.items(planned) != items)
+        variants = {mark: other.code(planned) for mark, other in others.items()}
+        yield _Instance(planned, base.code(planned), variants, items, by_items)
 
 
-def _sql_findings(texts: _Texts, other: _Texts) -> Iterator[tuple[str, Severity]]:
-    for name, (query, dialect) in texts.queries.items():
+def _window_of_tick(bundle: Bundle) -> Interval:
+    """Return the window of some tick. Without a valid schedule or window, it is empty."""
+    with suppress(ValueError, OverflowError):  # other checks report them
+        tick_ms = Timeline.of(replace(bundle.job.schedule, end_date="")).next_ms(milliseconds(END))
+        return interval_of(replace(bundle, interval=None), END if tick_ms is None else moment(tick_ms))
+    return Interval(END, END)
+
+
+def _rejections(instance: _Instance) -> Iterator[str]:
+    name = instance.planned.name
+    for mark in (Mark.START, Mark.END):
+        for misuse in _misuses(instance.code, instance.variants[mark]):
+            yield f"{name} {misuse}, which is wrong for a batch of days; {_GROUP}"
+    writes = instance.planned.place is Place.TASK or instance.code.is_sql or instance.code.queries
+    if writes and (only := _only_time_used(instance)):  # other hooks may just send a message
+        yield f"{name} uses only {_NAMES[only]}, so a batch would skip days; use both ends of the window"
+
+
+def _misuses(code: Code, other: Code) -> Iterator[str]:
+    for name, (query, dialect) in code.queries.items():
         other_query, _dialect = other.queries.get(name, ("", ""))
-        if query == other_query:
-            continue
-        from agent.jobspec.checks.window_bounds import misused_bound  # sqlglot is slow to import
+        if query != other_query:
+            from agent.jobspec.statements.bounds import rejected_misuse  # sqlglot is slow to import
 
-        try:
-            if misuse := misused_bound(query, other_query, dialect):
-                yield f"{name} {misuse}, which is wrong for a batch of days; {_GROUP}", Severity.ERROR
-        except ValueError as error:
-            yield f"{name} was not checked for batching, because {error}; test it with `with.batch`", Severity.WARNING
+            yield from filter(None, [rejected_misuse(query, other_query, dialect)])
+
+
+def _only_time_used(instance: _Instance) -> Mark | None:
+    """Return the single time that an instance's whole text names, if it names neither both ends nor none."""
+    text = "\n".join([*instance.code.work.values(), instance.items])
+    uses_start = Mark.START in instance.templated or bool(_START_VARIABLE.search(text))
+    uses_end = Mark.END in instance.templated or bool(_END_VARIABLE.search(text))
+    if uses_start != uses_end:
+        return Mark.START if uses_start else Mark.END
+    return Mark.SCHEDULED_TIME if Mark.SCHEDULED_TIME in instance.templated and not uses_start else None
+
+
+def _has_dated_destination(instance: _Instance) -> bool:
+    destination = instance.code.variables["JOB_DESTINATION"]
+    return any(variant.variables["JOB_DESTINATION"] != destination for variant in instance.variants.values())

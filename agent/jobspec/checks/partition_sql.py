@@ -1,112 +1,138 @@
-"""Warnings about SQL with which one member of a family would read or replace the rows of the others.
-
-The queries are rendered for a key that nobody uses, and each statement is then searched for that key.
-"""
+"""Warnings about SQL with which one member of a family would read or change the rows of the others."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, replace
-from datetime import datetime
+from dataclasses import replace
 from typing import Final
 
-from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.sql_warnings import SqlInstance
-from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.files.asset_parsers import QUERY_CHARACTERS_MAX, AssetParser, sources_of
-from agent.jobspec.instances import tasks_of
-from agent.jobspec.render.compile import STEPS_MAX, Siblings, render_instance, spec_file
-from agent.jobspec.template import Budget
-from agent.jobspec.template_lookups import Masked
-
-_KEY: Final = "primepartitionkey"
-_WARNINGS_MAX: Final = 10
-_STRING: Final = re.compile(r"'[^']*'")
-_STRING_OR_COMMENT: Final = re.compile(r"('[^']*')|--[^\n]*|/\*.*?(?:\*/|\Z)", re.DOTALL)
-_STATEMENT: Final = re.compile(r"(?=\S)(?:'[^']*'|[^;])++")
-_KEY_AS_VALUE: Final = re.compile(rf"(?:[=<>(,]|\bselect|\blike)\s*{_KEY}(?![\w.])|\s{_KEY}\s*=", re.IGNORECASE)
-_TABLE: Final = r"\s+(?:if\s+(?:not\s+)?exists\s+)?([^\s(]+)"
-_REPLACES: Final = re.compile(
-    rf"(?:delete\s+from|update|truncate(?:\s+table)?|(?:drop|create\s+or\s+replace)\s+table){_TABLE}", re.IGNORECASE
+from agent.jobspec.bundle import Bundle, Planned, spec_of
+from agent.jobspec.checks.ignore_comments import PARTITIONS, or_ignore
+from agent.jobspec.checks.rendered_code import (
+    END,
+    KEY,
+    OTHER_KEY,
+    START,
+    Code,
+    Rendering,
+    statement_place,
+    statements_of,
+    working_instances,
 )
-_TEMPORARY: Final = re.compile(rf"\btemp(?:orary)?\s+table{_TABLE}", re.IGNORECASE)
-_FILTER: Final = "add a filter such as `customer = {{ sqlQuote .partition }}`"
+from agent.jobspec.errors import Problem
+from agent.jobspec.files.asset_parsers import sources_of
+from agent.jobspec.render.compile import raw_config
+from agent.jobspec.statements.model import Action, Change, Limit, Mark, Statement, Task
+from agent.jobspec.template.reads import paths_read
+from agent.jobspec.template_lookups import MASK
+
+_WARNINGS_MAX: Final = 10
+_CALLS: Final = ("CALL", "EXEC", "EXECUTE")
+_CONDITION: Final = "`customer = {{ sqlQuote .partition }}`"
+_FILTER: Final = f"add a filter such as {_CONDITION}"
+_DELETE_AND_INSERT: Final = f"use DELETE and INSERT, both with a filter such as {_CONDITION}"
+_NO_BYPASS: Final = ", where no OR, UNION or outer join bypasses it"
+_OWN_TABLE: Final = "or put the key in the name"
+
+_Finding = tuple[str, str]  # a message and its advice
 
 
-@dataclass(frozen=True, slots=True)
-class _Statement:
-    """A rendered statement without its comments, and what is needed to find the tables that it reads."""
-
-    text: str
-    place: Problem
-    parsers: tuple[AssetParser, ...]
-    config: Mapping[str, str]
-
-
-def partition_sql_warnings(
-    family: Bundle, assets: Mapping[str, bytes], at: datetime, shared: Collection[str]
-) -> list[Problem]:
-    """Return the warnings about a family's queries and checks. Raises SpecError.
+def partition_sql_warnings(family: Bundle, assets: Mapping[str, bytes], shared: Collection[str]) -> list[Problem]:
+    """Return the warnings about a family's queries and checks. Raises SpecError and PluginError.
 
     `shared` has the full names of the tables that partitioned jobs write, in lowercase.
     """
-    statements = list(_statements(family, assets, at))
-    temporary = {name.lower() for statement in statements for name in _TEMPORARY.findall(statement.text)}
-    warnings = (replace(one.place, message=text) for one in statements if (text := _message(one, shared, temporary)))
+    base = Rendering(family, assets, key=KEY)
+    other = Rendering(family, assets, key=OTHER_KEY)
+    warnings = []
+    for instance in working_instances(family):
+        if family.plugins[instance.plugin].origin != "sql":
+            continue
+        code = base.code(instance)
+        statements = statements_of(code, {Mark.KEY: other.code(instance)}, Task(key=KEY))
+        written = {change.target for _query, one in statements for change in one.changes}
+        judge = _Judge(written | _shared_reads(family, instance, code, shared), _uses_dates(code))
+        is_isolated = has_own_database(family, instance, code)
+        for query, statement in statements:
+            findings = _of_spelling(statement) if is_isolated else judge.findings(statement)
+            if PARTITIONS not in statement.ignored and (finding := next(findings, None)):
+                place = statement_place(family, instance, query, statement.line)
+                warnings.append(replace(place, message=finding[0], hint=or_ignore(finding[1], PARTITIONS)))
     return list(dict.fromkeys(warnings))[:_WARNINGS_MAX]
 
 
-def _message(statement: _Statement, shared: Collection[str], temporary: Collection[str]) -> str | None:
-    if _KEY_AS_VALUE.search(_STRING.sub("''", statement.text)):
-        return "the partition key is not quoted, so SQL may read it as a column name; write {{ sqlQuote .partition }}"
-    if _KEY in statement.text.lower():
-        return None
-    if (replaced := _REPLACES.match(statement.text)) and replaced[1].lower() not in temporary:
-        return f"each key's run would change the other keys' rows in {replaced[1]}; {_FILTER}"
-    for table in sources_of(statement.parsers, {}, {**statement.config, "FILE": "", "QUERY": statement.text}).names:
-        if table.lower() in shared:
-            return f"each key's run would read the other keys' rows in {table.rpartition('/')[2]}; {_FILTER}"
-    return None
+def has_own_database(family: Bundle, instance: Planned, code: Code) -> bool:
+    """Return whether each key has its own URL, apart from the user name and password."""
+    url = code.config.get("URL", "").strip()
+    template = raw_config(family, spec_of(family.job, instance.name)).get("URL", "")
+    is_own_secret = url == MASK and any(path[0] == "partition_secret" for path in paths_read(template))
+    return is_own_secret or KEY in url.rpartition("@")[2].lower()
 
 
-def _statements(family: Bundle, assets: Mapping[str, bytes], at: datetime) -> Iterator[_Statement]:
-    member = replace(family, job=replace(family.job, partition=_KEY))
-    budget = Budget(STEPS_MAX)
-    siblings = Siblings()
-    for name, task in tasks_of(member.job).items():
-        plugin = member.plugins[task.name]
-        if plugin.origin != "sql":
-            continue
-        compiled = render_instance(
-            member,
-            name,
-            scheduled_at=at,
-            started_at=at,
-            secrets=Masked(),
-            assets=assets,
-            budget=budget,
-            siblings=siblings,
-        ).compiled
-        config = compiled.environment | compiled.secrets
-        sql = SqlInstance.of(member.job, replace(task, config=config))
-        queries = [(spec_file(family.job), f"{sql.key}.config.QUERY", sql.query)]
-        queries += [
-            (path, "", data.decode(errors="replace")) for path, data in compiled.files.items() if sql.runs(path)
-        ]
-        for file, key, query in queries:
-            for line, text in _split(query):
-                yield _Statement(text, Problem(file, line, 1, key, "", Severity.WARNING), plugin.asset_parsers, config)
+def _shared_reads(family: Bundle, instance: Planned, code: Code, shared: Collection[str]) -> set[str]:
+    """Return the shared tables that an instance reads, by the names that its queries use."""
+    parsers = family.plugins[instance.plugin].asset_parsers
+    configs = ({**code.variables, "FILE": "", "QUERY": text} for text, _dialect in code.queries.values())
+    names = {name.lower() for config in configs for name in sources_of(parsers, {}, config).names}
+    return {name.rpartition("/")[2] for name in names.intersection(shared)}
 
 
-def _split(query: str) -> Iterator[tuple[int, str]]:
-    """Yield each statement with its line number."""
-    text = _STRING_OR_COMMENT.sub(
-        lambda found: found[1] or " " + "\n" * found[0].count("\n"), query[:QUERY_CHARACTERS_MAX]
-    )
-    line = 1
-    position = 0
-    for statement in _STATEMENT.finditer(text):
-        line += text.count("\n", position, statement.start())
-        position = statement.start()
-        yield line, statement[0]
+def _uses_dates(code: Code) -> bool:
+    return any(str(year) in text for year in {START.year, END.year} for text, _dialect in code.queries.values())
+
+
+def _of_spelling(statement: Statement) -> Iterator[_Finding]:
+    if statement.has_bare_key:
+        yield (
+            "the partition key is not quoted, so SQL may read it as a column name",
+            "write `{{ sqlQuote .partition }}`",
+        )
+
+
+class _Judge:
+    """Judges the statements of one instance. `shared` has the tables that are known to hold several keys' rows."""
+
+    def __init__(self, shared: Collection[str], uses_dates: bool) -> None:  # noqa: FBT001
+        self._shared = shared
+        self._replacement = f"{_DELETE_AND_INSERT} and the same date range" if uses_dates else _DELETE_AND_INSERT
+
+    def findings(self, statement: Statement) -> Iterator[_Finding]:
+        """Yield what is wrong with a statement, the worst first."""
+        yield from _of_spelling(statement)
+        has_key = Mark.KEY in statement.marks
+        if not statement.is_parsed:
+            if statement.verb in _CALLS and not has_key:
+                yield "each key's run would make the same call", "pass `{{ sqlQuote .partition }}` as an argument"
+            elif statement.may_touch_rows or (statement.verb == "CREATE" and has_key):
+                yield "prime cannot parse this statement, so it may touch other keys' rows", "set DIALECT in the config"
+        for change in statement.changes:
+            yield from () if change.is_own else self._of_target(change)
+            yield from _of_source(change, has_key=has_key)
+        for table in sorted(statement.unfiltered.intersection(self._shared)):
+            yield f"each key's run would read the other keys' rows in {table}", _FILTER
+
+    def _of_target(self, change: Change) -> Iterator[_Finding]:
+        target = change.target
+        rows = change.rows
+        writes_one_key = rows is not None and (Limit.KEY in rows.limits or bool(rows.slice_columns))
+        if change.action is Action.REPLACE:
+            message = f"each key's run would replace all of {target}, including the other keys' rows"
+            yield message, f"{self._replacement}, {_OWN_TABLE}"
+        elif change.action is Action.CREATE and writes_one_key:
+            message = f"only the first key's run would create and fill {target}"
+            yield message, f"create the table without rows and {self._replacement}, {_OWN_TABLE}"
+        elif change.action in (Action.DELETE, Action.UPDATE) and Limit.KEY not in change.limits:
+            yield f"each key's run would change the other keys' rows in {target}", f"{_FILTER} on that table"
+        elif change.action is Action.BLIND_UPSERT and writes_one_key:
+            message = f"rows are matched without their key, so one key's rows can displace another's in {target}"
+            yield message, "add the key's column to the table's unique key and to the columns that are matched"
+
+
+def _of_source(change: Change, *, has_key: bool) -> Iterator[_Finding]:
+    rows = change.rows
+    if rows is None or rows.is_constant or Limit.KEY in rows.limits:
+        return
+    if has_key or change.action is Action.INSERT:  # otherwise all keys write the same rows, and only once
+        source = ", ".join(sorted(rows.unfiltered)) or "its source"
+        advice = f"{_FILTER} to the query{_NO_BYPASS if has_key else ''}"
+        yield f"each key's run would write all rows of {source} to {change.target}", advice

@@ -48,11 +48,12 @@ class SqlInstance(NamedTuple):
     checks: str
 
     @classmethod
-    def of(cls, job: JobSpec, spec: TaskSpec | HookSpec) -> SqlInstance:
-        """Return the inputs that an instance has by its config."""
-        query = spec.config.get("QUERY", "").strip()
-        file = posixpath.normpath(spec.config.get("FILE", "").strip() or "query.sql")
-        checks = spec.config.get("CHECKS", CHECKS if isinstance(spec, TaskSpec) else "").strip()
+    def of(cls, job: JobSpec, spec: TaskSpec | HookSpec, rendered: Mapping[str, str] | None = None) -> SqlInstance:
+        """Return the inputs that an instance has by its config, or by the rendered one."""
+        config = spec.config if rendered is None else rendered
+        query = config.get("QUERY", "").strip()
+        file = posixpath.normpath(config.get("FILE", "").strip() or "query.sql")
+        checks = config.get("CHECKS", CHECKS if isinstance(spec, TaskSpec) else "").strip()
         return cls(spec_path(job, spec), query, "" if query else file, checks and f"{posixpath.normpath(checks)}/")
 
     def runs(self, path: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Final
 from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import EXECUTOR_KEY, Bundle
-from agent.jobspec.checks.batch_checks import batch_problems
+from agent.jobspec.checks.batch_checks import consumed_batches
+from agent.jobspec.checks.batch_templates import KEY as BATCH_KEY
+from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, try_bundle, unrelated, without_reported
 from agent.jobspec.checks.job_checks import (
@@ -26,8 +28,18 @@ from agent.jobspec.checks.job_checks import (
     without_schedule,
 )
 from agent.jobspec.checks.lookback_checks import lookback_problems
+from agent.jobspec.checks.partition_sql import partition_sql_warnings
 from agent.jobspec.checks.window_checks import window_warnings
-from agent.jobspec.errors import PluginError, Position, Problem, Severity, SpecError, has_errors, in_text_order
+from agent.jobspec.errors import (
+    PluginError,
+    Position,
+    Problem,
+    Severity,
+    SpecError,
+    as_forecast,
+    has_errors,
+    in_text_order,
+)
 from agent.jobspec.files import params
 from agent.jobspec.files.job import JobSpec, ParsedJob
 from agent.jobspec.files.params import Value
@@ -92,6 +104,7 @@ def validate(
     resources: dict[str, Resources] = {}
     unreadable = set()
     namespaces = {}
+    families = []
     checked_jobs = jobs_below(folder, below) if jobs is None else jobs
     for job in checked_jobs:
         namespaces[job.file.path] = job.namespace
@@ -100,10 +113,15 @@ def validate(
         by_path.append((job.file.path, parsed))
         if parsed.draft is None:
             unreadable.add(likely_name(job.file.text))
+        elif parsed.draft.partitions and folder.project is not None and not has_errors(problems):
+            families.append((job, parsed.draft))
     report.jobs = len(by_path)
     report.problems += duplicate_names(by_path)
     report.problems += family_problems([parsed for _path, parsed in by_path])
     report.problems += _foreign_inputs(by_path, namespaces)
+    report.problems += _consumed_batches(by_path)
+    if not elsewhere:  # otherwise the agent checks them, against all the families that it has
+        report.problems += _shared_table_warnings(folder, families, resources)
     if below is None and folder.project is not None:
         report.problems += _between(folder.project.name, by_path, unreadable)
         report.problems += _after_manual_jobs(folder.project.name, by_path)
@@ -160,6 +178,27 @@ def _foreign_inputs(jobs: Collection[tuple[str, ParsedJob]], namespaces: Mapping
             if homes.get(name, namespaces[path]) != namespaces[path]:
                 message = f"{name} is in the namespace {homes[name]}; return values cannot be passed between namespaces"
                 yield Problem(*parsed.positions["inputs"], "inputs", message)
+
+
+def _consumed_batches(jobs: Collection[tuple[str, ParsedJob]]) -> Iterator[Problem]:
+    """Yield a warning for each consumer of a batched job's return value, at the place where an apply rejects it."""
+    specs = {parsed.job.name: parsed.job for _path, parsed in jobs if parsed.job is not None}
+    paths = {parsed.job.name: path for path, parsed in jobs if parsed.job is not None}
+    for _consumer, name, message in consumed_batches(specs):
+        yield as_forecast(Problem(paths[name], 1, 1, BATCH_KEY, message))
+
+
+def _shared_table_warnings(
+    folder: Folder, families: Collection[tuple[FolderJob, JobSpec]], resources: Mapping[str, Resources]
+) -> Iterator[Problem]:
+    """Yield the warnings about SQL that is not limited to one key's rows. resources: by path."""
+    written = (resources[job.file.path] for job, _spec in families)
+    shared = {name.lower() for one in written for name in (one.destination, *one.destinations)}
+    for job, spec in families:
+        file = job.file
+        with suppress(PluginError, SpecError):  # the trial reports what fails for a real key
+            for warning in partition_sql_warnings(bundle_of(folder, job, spec), file.assets, shared):
+                yield relocate(warning, file.path, file.parsed.positions, tuple(file.assets))
 
 
 def _between(project: str, jobs: Collection[tuple[str, ParsedJob]], unreadable: Collection[str]) -> Iterator[Problem]:
@@ -393,7 +432,8 @@ def _try(
     trial = try_bundle(bundle, at=TRIAL_AT, secrets=secrets, assets=file.assets, executor=executor)
     resources = job_resources(bundle, trial.tasks, TRIAL_AT, secrets, file.assets)
     windows = window_warnings(bundle, datetime.now(UTC), file.path) + lookback_problems(bundle, file.path)
-    windows += compare_problems(bundle, file.path) + batch_problems(bundle, file.assets, file.path)
+    archives = [one.data for one in folder.packer.pack(file.path, spec.files or ())[0].values()]
+    windows += compare_problems(bundle, file.path) + code_problems(bundle, file.assets, file.path, archives)
     found = (
         relocate(problem, file.path, positions, tuple(file.assets))
         for problem in (*trial.problems, *trial.warnings, *resources.problems, *windows)

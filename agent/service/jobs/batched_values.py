@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.jobspec.checks.batch_checks import KEY
+from agent.jobspec.checks.batch_checks import consumed_batches
+from agent.jobspec.checks.batch_templates import KEY
 from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
 from agent.runtable.indexes.dependencies import awaited_jobs
@@ -26,13 +27,7 @@ async def batched_value_problems(catalog: Catalog, project: str, blobs: Sequence
     }
     stored = await catalog.job_blobs(list(related.values()))
     jobs = {name: stored[row.spec] for name, row in related.items() if row.spec in stored} | new
-    problems = []
-    for consumer, blob in jobs.items():
-        for name in blob.job.inputs or ():
-            if name in jobs and jobs[name].job.behavior.batch_size:
-                message = (
-                    f"{consumer} consumes the return value of {name}, but a batch does not return a value per tick; "
-                    f"pass the data through a table, or remove batch_size from {name}"
-                )
-                problems.append(Problem(new.get(name, blob).path, 1, 1, KEY if name in new else "inputs", message))
-    return problems
+    return [
+        Problem(new.get(name, jobs[consumer]).path, 1, 1, KEY if name in new else "inputs", message)
+        for consumer, name, message in consumed_batches({name: blob.job for name, blob in jobs.items()})
+    ]

@@ -40,7 +40,7 @@ from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, job_row, put_command, store_jobs
 from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.models.changes import ModelChanges
-from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.jobs.name_owners import refuse_foreign_names, refuse_other_namespace
 from agent.service.jobs.newer_keys import refuse_newer_keys
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.deployment import Deployment, Replaced
@@ -108,7 +108,7 @@ class JobApplier:
             return Accepted(context.replica.applied_index, warnings=warnings)
         await self._catalog.ensure_project(project, caller)
         if not move:
-            self._refuse_other_namespace(project, namespace, names)
+            refuse_other_namespace(self._table, project, namespace, names)
         applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
         blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied)
         rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
@@ -271,18 +271,6 @@ class JobApplier:
                 if row is None or (await self._catalog.job_blob(row)).job.task.window != blob.job.task.window:
                     found[name] = blob
         return found
-
-    def _refuse_other_namespace(self, project: str, namespace: str, names: Sequence[str]) -> None:
-        jobs = families.definitions(self._table.rows, project)
-        for name in names:
-            if name in jobs and jobs[name].namespace != namespace:
-                existing = jobs[name].namespace
-                raise Refusal(
-                    "job_elsewhere",
-                    f"job {name!r} already exists in namespace {existing!r}, and names are unique in a "
-                    "project; move it with `job apply --move`, or choose another name",
-                    409,
-                )
 
 
 def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:

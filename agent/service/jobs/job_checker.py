@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import cache, partial
@@ -12,7 +13,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec.checks.batch_checks import batch_problems
+from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, unrelated, without_reported
 from agent.jobspec.checks.job_checks import check_job, encoding_problems, relocate
@@ -54,6 +55,7 @@ from agent.service.jobs.job_validation import (
 from agent.service.jobs.late_rows import follower_window_problems
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of
 from agent.store.blobs import name_of
+from agent.store.errors import BlobError
 from agent.util.timestamps import moment
 from agent.worker.start.attempt_folder import safe_path
 
@@ -105,7 +107,7 @@ class JobChecker:
         await asyncio.to_thread(check_assets, files)
         listings = await self._catalog.archives.receive(project, files, caller, store=True)
         parse = parser_of(self._catalog.table, project, files, caller)
-        check = self.file_check(project, trial_namespace, listings, parse)
+        check = self.file_check(project, trial_namespace, files, listings, parse)
         surroundings = ""
         if trial_namespace is not None:
             surroundings = surroundings_of(self._context, project, trial_namespace)  # of the same moment
@@ -145,12 +147,14 @@ class JobChecker:
         self,
         project: str,
         trial_namespace: str | None,
+        files: Sequence[JobFile],
         listings: Mapping[str, Listing],
         parse: JobParser,
         settings: Project | None = None,
     ) -> Callable[[JobFile], CheckedFile]:
         """Return a function that parses and checks a job against the current run table. That function blocks.
 
+        files: all those of the request, because any of them can bring an archive.
         settings: those of a plan, instead of the applied ones.
         """
         table = self._context.replica.table
@@ -164,6 +168,7 @@ class JobChecker:
         now = moment(self._context.now_ms())
         renderer = self._context.renderer
         check_secret = partial(_check_secret, renderer.opened(renderer.secrets(table, project, trial_namespace or "")))
+        sent = {digest: data for file in files for digest, data in file.archives.items()}
 
         def judge(file: JobFile) -> CheckedFile:
             parsed = parse(file)
@@ -184,7 +189,8 @@ class JobChecker:
             problems = [*parsed.problems, *unrelated(spec_problems, parsed.problems)]
             if scope is not None and can_be_tried([*parsed.problems, *spec_problems]):
                 launch = not has_errors(problems)
-                trial_problems, resources = _trial(scope, file, parsed, now, check_secret, launch=launch)
+                archives = _archives(file, sent, self._context.blobs.get)
+                trial_problems, resources = _trial(scope, file, parsed, archives, now, check_secret, launch=launch)
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
             problems += sent_files_problems(file, parsed, plugins, listings)
@@ -205,8 +211,22 @@ def check_assets(files: Sequence[JobFile]) -> None:
             raise Refusal("too_large", f"{file.path}: {text}", 413)
 
 
+def _archives(file: JobFile, sent: Mapping[str, bytes], load: Callable[[str], bytes]) -> Iterator[bytes]:
+    """Yield the archives of a job's `files`, which the request has brought or this agent has stored. It blocks."""
+    for digest in file.files.values():
+        with suppress(BlobError):  # lost since it was received; storing the job reports that
+            yield sent.get(digest) or load(digest)
+
+
 def _trial(
-    scope: Scope, file: JobFile, parsed: ParsedJob, now: datetime, check_secret: SecretCheck, *, launch: bool
+    scope: Scope,
+    file: JobFile,
+    parsed: ParsedJob,
+    archives: Iterable[bytes],
+    now: datetime,
+    check_secret: SecretCheck,
+    *,
+    launch: bool,
 ) -> tuple[list[Problem], JobResources]:
     """Return the problems of a trial rendering, and what the task reads and writes.
 
@@ -226,7 +246,7 @@ def _trial(
         missing.append(Problem(*at_key, pod_templates.KEY, missing_template, Severity.WARNING))
     found = job_resources(bundle, trial.tasks, at, scope.secrets, file.assets)
     warnings += (*found.problems, *lookback_problems(bundle, file.path), *compare_problems(bundle, file.path))
-    warnings += batch_problems(bundle, file.assets, file.path)
+    warnings += code_problems(bundle, file.assets, file.path, archives)
     resources = resource_row(found)
     warnings += (*policy_problems(scope, parsed.draft, trial.planned), *claim_warnings(scope, resources))
     placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)

@@ -188,7 +188,8 @@ class JobPlans:
         plans: list[PlannedJobView] = []
         jobs: list[JobSpec] = []
         parse = parser_of(self._catalog.table, project, files, caller)
-        check = JobChecker(self._context, self._catalog).file_check(project, namespace, received, parse, settings)
+        checker = JobChecker(self._context, self._catalog)
+        check = checker.file_check(project, namespace, files, received, parse, settings)
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
             blobs, previews = await self._context.renderer.in_thread(project, _read, namespace, batch, check)
@@ -399,7 +400,7 @@ def _read(
 ) -> tuple[list[JobBlob], list[bytes]]:
     """Return the jobs and their previews. Only a file that cannot be parsed raises Refusal("spec_invalid").
 
-    Other errors do not fail a plan, because it may run before the jobs' plugins are applied.
+    Other errors become warnings and do not fail a plan, because it may run before the jobs' plugins are applied.
     """
     checked = [check(file) for file in files]
     blobs = unstored_blobs(files, [result.parsed for result in checked])

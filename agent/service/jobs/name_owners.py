@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from agent.errors import Refusal
+from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -28,3 +29,16 @@ def refuse_foreign_names(table: Table, project: str, names: Iterable[str], right
                 text = f"the name {name!r} belongs to another namespace, and names are unique in a project"
                 raise Refusal("job_elsewhere", f"{text}; use another name, or contact the team that owns it", 409)
             rights.require(role, project, namespace)
+
+
+def refuse_other_namespace(table: Table, project: str, namespace: str, names: Iterable[str]) -> None:
+    """Raise Refusal("job_elsewhere") if one of these jobs is applied in another namespace."""
+    for name in names:
+        job = families.definition(table.rows, project, name)
+        if job is not None and job.namespace != namespace:
+            raise Refusal(
+                "job_elsewhere",
+                f"job {name!r} already exists in namespace {job.namespace!r}, and names are unique in a "
+                "project; move it with `job apply --move`, or choose another name",
+                409,
+            )

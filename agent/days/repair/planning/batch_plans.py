@@ -12,7 +12,7 @@ from agent.days.repair.selection.request import Rules
 from agent.errors import Refusal
 from agent.jobspec.batches import cut
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.batch_checks import batch_problems
+from agent.jobspec.checks.batch_checks import is_fit_for_batches
 from agent.jobspec.checks.compare_checks import runs_sql
 from agent.jobspec.checks.job_checks import ignores_batches
 from agent.jobspec.data_windows import DataWindows
@@ -87,6 +87,6 @@ async def _could_batch(context: Context, catalog: Catalog, bundle: Bundle) -> bo
     """Return whether an apply would accept `batch_size` for a job without any warning."""
     job = replace(bundle.job, name=family_of(bundle.job), behavior=replace(bundle.job.behavior, batch_size=2))
     assets = {path: await context.load(digest) for path, digest in bundle.assets.items()}
-    if await context.renderer.in_thread(bundle.project, batch_problems, replace(bundle, job=job), assets, ""):
+    if not await context.renderer.in_thread(bundle.project, is_fit_for_batches, replace(bundle, job=job), assets):
         return False
     return not await batched_value_problems(catalog, bundle.project, [JobBlob(job, {}, "", {})])

@@ -10,7 +10,6 @@ from agent.runtable.indexes import families
 from agent.service.jobs.job_validation import placed, scope_of
 from agent.service.jobs.notes.deployment import Deployment
 from agent.store.errors import BlobError
-from agent.util.timestamps import moment
 
 
 async def shared_table_warnings(deployment: Deployment) -> list[Problem]:
@@ -20,7 +19,6 @@ async def shared_table_warnings(deployment: Deployment) -> list[Problem]:
     applied = families.of_project(rows.families, project)
     written = [family.resources for family in applied.values() if deployment.reach.has(project, family.job.namespace)]
     shared = {name.lower() for resources in written for name in (resources.destination, *resources.destinations)}
-    now = moment(context.now_ms())
     warnings: list[Problem] = []
     for blob in (blob for blob in deployment.blobs.values() if blob.job.name in applied):
         namespace = applied[blob.job.name].job.namespace
@@ -28,6 +26,6 @@ async def shared_table_warnings(deployment: Deployment) -> list[Problem]:
         with suppress(PluginError, SpecError, BlobError):  # these have their own messages
             assets = {path: await catalog.load(digest) for path, digest in blob.assets.items()}
             bundle = scope.bundle(await catalog.with_ticks(project, blob))
-            found = await context.renderer.in_thread(project, partition_sql_warnings, bundle, assets, now, shared)
+            found = await context.renderer.in_thread(project, partition_sql_warnings, bundle, assets, shared)
             warnings += placed(found, blob)
     return warnings

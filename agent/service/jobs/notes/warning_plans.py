@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
 from agent.lineage import partitions
 from agent.runtable.indexes import families
@@ -34,6 +34,7 @@ from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.deployment import Deployment, Replaced
 from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
+from agent.service.jobs.notes.rejections import foreseen_rejections
 from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
 from agent.service.jobs.unchanged_jobs import stored_warnings
@@ -69,7 +70,7 @@ def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
     if checked.parsed.job is not None and checked.parsed.job.partitions:
         assets = dict(file.assets)
     spec_only = replace(file, assets=assets, files={}, archives={})
-    warnings = [problem for problem in checked.problems if problem.severity is Severity.WARNING]
+    warnings = [as_forecast(problem) for problem in checked.problems]
     return msgspec.msgpack.encode(Preview(namespace, spec_only, checked.resources, warnings))
 
 
@@ -110,6 +111,8 @@ class WarningPlan:
         blobs = {blob.job.name: blob for blob in parsed}
         refuse_foreign_names(catalog.table, project, blobs, self._caller.rights, Role.VIEWER)
         replaced = Replaced.of(catalog.table, project, blobs)
+        namespaces = {blob.job.name: preview.namespace for blob, preview in zip(parsed, planned, strict=True)}
+        rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces)
         if planned:
             catalog = await self._catalog_after(planned, parsed, settings)
 
@@ -117,7 +120,7 @@ class WarningPlan:
         kept = {name: visible[name] for name in unchanged if name in visible}
         blobs |= await catalog.blobs_by_name(project, [name for name in applied if name in visible])
         deployment = Deployment(self._context, catalog, project, blobs, replaced, self._reach)
-        warnings = [warning for preview in planned for warning in preview.warnings]
+        warnings = [*rejections, *(warning for preview in planned for warning in preview.warnings)]
         warnings += await asyncio.to_thread(stored_warnings, kept.values())
         warnings += await cross_job_warnings(deployment, kept)
         warnings += await edit_warnings(deployment)

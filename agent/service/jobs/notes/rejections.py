@@ -1,0 +1,35 @@
+"""The reasons for which an apply would reject planned jobs, beyond the checks of each job's own file.
+
+A plan reports them as warnings, because its exit code only tells whether anything would change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.errors import Problem, as_forecast
+from agent.jobspec.job_blob import JobBlob
+from agent.service.context import Context
+from agent.service.jobs.batched_values import batched_value_problems
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.name_owners import refuse_other_namespace
+from agent.service.jobs.newer_keys import refuse_newer_keys
+from agent.util.pacing import in_slices
+
+
+async def foreseen_rejections(
+    context: Context, catalog: Catalog, project: str, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]
+) -> list[Problem]:
+    """Check planned jobs against the applied ones and the cluster. `namespaces` has that of each job, by name."""
+    problems = await batched_value_problems(catalog, project, blobs)
+    async for blob in in_slices(blobs):
+        name = blob.job.name
+        try:
+            refuse_other_namespace(catalog.table, project, namespaces[name], [name])
+            await refuse_newer_keys(context, [msgspec.structs.replace(blob, assets={})])  # a plan stores no assets
+        except Refusal as refusal:
+            problems.append(Problem(blob.path, 1, 1, "", refusal.message, hint=refusal.hint))
+    return [as_forecast(problem) for problem in problems]
