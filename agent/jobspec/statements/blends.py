@@ -13,7 +13,7 @@ from agent.jobspec.statements.scope import Condition, Scope, united
 
 def blends_of(select: Node, scope: Scope, conditions: Sequence[Condition]) -> Iterator[Blend]:
     """Yield how a SELECT combines the rows of different days."""
-    limits = united(one.limits for one in (*scope.sources.values(), *scope.filters))
+    limits = united(rows.limits for rows in scope.sources.values()) | united(one.limits for one in scope.filters)
     if not limits:
         return
     nodes = [node for part in select.iter_expressions() for node in own_nodes(part)]

@@ -192,7 +192,7 @@ def _on(join: Node, earlier: Sequence[str], alias: str) -> Iterator[Node]:
 def _selected(expressions: Sequence[Node], scope: Scope) -> tuple[tuple[str, ...], dict[str, Limits]]:
     """Return the names of the selected columns, and those that hold the key or the date."""
     columns = []
-    held = {}
+    held: dict[str, Limits] = {}
     for position, one in enumerate(expressions):
         if isinstance(one, exp.Star | exp.Column) and one.is_star:
             columns.append("*")
