@@ -93,6 +93,7 @@ def test_a_batched_function_gets_a_warning_unless_it_may_read_its_whole_window(s
         (function(RUN), "def load(run): replace(run.day, os.environ['PRIME_PARTITION'])", False),
         (function({"partition": {"partition": True}}), "def load(partition): pass", False),
         (function({}, TOKEN="{{ .partition_secret.TOKEN }}"), "def load(): pass", False),
+        (function({}, URL='{{ index .proj (printf "url_%s" .partition) }}'), "def load(): pass", False),
         (function({}, STORE_ID="{{ .partition }}"), "def load(): pass", False),
         (function({}) | {"for_each": {"values": ["{{ .partition }}"]}}, "def load(): pass", False),
         (function({}) | {"for_each": {"values": ["{{ .nothing }}"]}}, "def load(): pass", False),

@@ -40,7 +40,7 @@ def unknown_key_warnings(
 def _needs_no_warning(instance: Planned, base: Rendering, other: Rendering, scripts: Mapping[str, str]) -> bool:
     spec = spec_of(base.bundle.job, instance.name)
     paths = (path for text in raw_config(base.bundle, spec).values() for path in paths_read(text))
-    if any(path[0] == "partition_secret" for path in paths) or base.items(instance) != other.items(instance):
+    if any(path[0] in ("partition", "partition_secret") for path in paths) or base.items(instance) != other.items(instance):
         return True
     reads = reads_of(spec, base.code(instance), {Mark.KEY: other.code(instance)}, scripts)
     return Mark.KEY in reads.marks or PARTITIONS in reads.ignored
