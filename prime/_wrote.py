@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import operator
 import sys
+from collections import Counter
 from collections.abc import Mapping
+from datetime import date, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from prime._basics import REPORTS, TABLES
@@ -22,7 +24,7 @@ def wrote(
     table: str,
     frame: Any = None,
     *,
-    rows: int | None = None,
+    rows: int | Mapping[Any, int] | None = None,
     columns: Mapping[str, object] | None = None,
     version: str | None = None,
 ) -> None:
@@ -33,7 +35,8 @@ def wrote(
     Args:
         frame: the data, as a pandas or Polars DataFrame, a PyArrow table, or a list of rows.
         rows, columns: override the row count and the column types (by name). If `rows` exceeds the length of
-            `frame`, `compare_data` treats it as a sample and skips the comparison.
+            `frame`, `compare_data` treats it as a sample and skips the comparison. In a batch, pass `rows` as a
+            mapping from each day (or time) to its count, so that prime can check every tick for an empty load.
         version: for `compare_data` without `frame`, a string that changes whenever the data does, such as an ETag.
     """
     name: object = table
@@ -42,17 +45,44 @@ def wrote(
     if version is not None and not isinstance(version, str):
         raise TypeError(f"expected a text as the version of {table}, got {type(version).__name__}; use str()")
     count, types = (None, []) if frame is None else _described(frame)
-    count = count if rows is None else operator.index(rows)
+    by_time = _by_time(rows)
+    if by_time is not None:
+        count = sum(by_time.values())
+    elif rows is not None:
+        count = operator.index(rows)  # type: ignore[arg-type]
     types = types if columns is None else [*columns.items()]
     for tables in TABLES:
         entry = tables.setdefault(_text(table), {})
         if count is not None and count >= 0:  # a cursor has -1 if it does not know
             entry["rows"] = entry.get("rows", 0) + count
+        if by_time is not None:
+            entry.setdefault("rows_by_time", Counter()).update(by_time)
         if types:
             entry["columns"] = [{"name": _text(one), "type": _text(kind)} for one, kind in types[:COLUMNS_MAX]]
     for report in REPORTS:
         report.add([table, count, version, [(_text(one), _text(kind)) for one, kind in types]])
         _add_data(report, _text(table), frame, version, count)
+
+
+def _by_time(rows: Any) -> Counter[str] | None:
+    """Return the counts in a mapping or a pandas Series by ISO date or time. None if `rows` is something else."""
+    if not hasattr(rows, "items"):
+        return None
+    counts: Counter[str] = Counter()
+    for when, count in rows.items():
+        if operator.index(count) < 0:
+            raise TypeError(f"expected a row count of at least 0 for {when}, got {count}")
+        counts[_iso(when)] += operator.index(count)
+    return counts
+
+
+def _iso(when: object) -> str:
+    text = when.isoformat() if isinstance(when, date) else when
+    try:
+        datetime.fromisoformat(text.replace("Z", "+00:00"))  # type: ignore[attr-defined]
+    except (AttributeError, TypeError, ValueError):
+        raise TypeError(f"expected dates or times as the keys of rows, got {when!r}; use rows={{day: count}}") from None
+    return str(text)
 
 
 def _add_data(report: DataReport, table: str, frame: Any, version: str | None, count: int | None) -> None:
@@ -93,9 +123,9 @@ def _text(value: object) -> str:
 
 
 def within(tables: Mapping[str, dict[str, Any]], room: int) -> dict[str, Any]:
-    """Return as much of some tables as fits into so many bytes: first all rows, then the columns."""
+    """Return as much of some tables as fits into so many bytes: first all totals, then the details."""
     kept: dict[str, Any] = {}
-    for key in ("rows", "columns"):
+    for key in ("rows", "columns", "rows_by_time"):
         for name, entry in tables.items():
             if key in entry and (size := len(json.dumps({name: {key: entry[key]}}))) <= room:
                 kept.setdefault(name, {})[key] = entry[key]

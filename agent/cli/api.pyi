@@ -1741,6 +1741,7 @@ class RepairView(TypedDict, closed=True):
     backfill: BackfillView | None
     automatic: bool
     executions: int
+    warnings: list[str]
 
 class RepairedRangeView(TypedDict, closed=True):
     first: RepairedTickView

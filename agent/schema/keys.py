@@ -105,7 +105,9 @@ class _Asked(Reader):
         self._note(key, "anything", {})
         return None
 
-    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER) -> None:
+    def problem(
+        self, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER, *, hint: str = ""
+    ) -> None:
         """Ignore it."""
 
     def close(self, moved: object = None) -> None:

@@ -145,6 +145,10 @@ class DataDayFinder:
         windows = await self._windows(runs)
         return {run.id: data_of(windows[run.id], run.scheduled_at_ms) async for run in in_slices(runs)}
 
+    async def windows_of(self, run: Run) -> DataWindows | None:
+        """Return the windows that a run was accepted with, or None if they are unknown."""
+        return (await self._windows([run]))[run.id]
+
     async def within(self, runs: Sequence[Run], days: DaySpan) -> list[Run]:
         """Return the runs that have data of some days. Without a window, the day of their time counts."""
         windows = await self._windows(runs)

@@ -10,8 +10,7 @@ from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Reason
 from agent.runtable.runs import conditions
-from agent.worker.attempt import EndNote, LocalAttempt
-from agent.worker.attempt_records import MESSAGE_MAX
+from agent.worker.attempt import MESSAGE_MAX, EndNote, LocalAttempt
 
 _IN_TEST: Final = "if that step is mocked, set its outputs in `given`"
 

@@ -57,4 +57,5 @@ def test_a_task_error_with_the_same_words_is_shown_as_written(ask, folder: Path)
     applied = ask("job", "apply", "jobs/own_jobs.py")
     assert applied.code == 0, applied.err
     _run, texts = outputs(ask, "own_error")
-    assert [(SHOWN in text, STORED in text) for text in texts] == [(False, True)] * 3
+    assert f"cause: {STORED}" in texts[0].splitlines()
+    assert not any(SHOWN in text for text in texts)

@@ -20,9 +20,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import prime
+from agent.util.value_file import header_of
 from agent.worker.results.output_collector import collect, read_data_report
 from prime import _values
-from prime._basics import REPORTS
+from prime._basics import REPORTS, TABLES
 from prime._contract import VALUE_ROOM
 from prime._data_report import DataReport
 from tests.framework.effort import effort
@@ -180,3 +181,26 @@ def test_a_pod_returns_the_report_beside_its_value_if_both_fit(
     assert bool(report) is has_report
     assert outputs.data.endswith(b"\n[1,2]")
     assert b"hash" not in outputs.data
+
+
+def test_counts_per_tick_are_added_up_by_day_and_in_total() -> None:
+    def load() -> None:
+        prime.wrote("raw.orders", rows={date(2026, 3, 1): 4, "2026-03-02": 0})
+        prime.wrote("raw.orders", rows=pd.Series({date(2026, 3, 1): 1, pd.Timestamp("2026-03-03T05:00Z"): 2}))
+
+    TABLES.append({})
+    try:
+        header = header_of(run_task(load)[1].data)
+    finally:
+        TABLES.pop()
+    assert header is not None
+    by_time = {"2026-03-01": 5, "2026-03-02": 0, "2026-03-03T05:00:00+00:00": 2}
+    assert header.tables == {"raw.orders": {"rows": 7, "rows_by_time": by_time}}
+
+
+@pytest.mark.parametrize(
+    "rows", [{"Monday": 1}, {None: 1}, {3: 1}, {pd.NaT: 1}, {"2026-03-01": -1}, {"2026-03-01": 1.5}]
+)
+def test_a_count_per_tick_needs_a_time_and_a_whole_number(rows: dict[Any, Any]) -> None:
+    with pytest.raises(TypeError):
+        prime.wrote("raw.orders", rows=rows)

@@ -22,6 +22,7 @@ from agent.api.server.routing import Routes, Within, context_of
 from agent.days.repair.planning.model_work import ModelWork
 from agent.days.repair.planning.plan import INCLUDED_BY, Hold, Including, PlannedTick, PlanRisk, RepairPlan
 from agent.days.repair.selection.request import Backfill, RepairRequest, TickRange
+from agent.days.tables.baseline_warnings import baseline_warnings
 from agent.jobspec.data_windows import data_of
 from agent.lineage.job_keys import path_of
 from agent.lineage.times import Tick
@@ -239,6 +240,9 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
     days = await context_of(request).service.data_days.of_jobs(seen.running_jobs(first))
     state = next(state for state in REPAIR_STATES if any(part.state is state for part in whole))
     parts = [part for replay in whole if (part := seen.own(replay, own)) is not None]
+    service = context_of(request).service
+    is_over = state is not ReplayState.RUNNING
+    warnings = await baseline_warnings(service.catalog.table, service.doubts, parts) if is_over else []
     return r.RepairView(
         id=first.parts[0],
         replays=[part.id for part in parts],
@@ -256,6 +260,7 @@ async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
         finished_at=None if state is ReplayState.RUNNING else moment(max(part.finished_at_ms or 0 for part in whole)),
         backfill=backfill_view(first),
         automatic=first.automatic,
+        warnings=warnings,
     )
 
 

@@ -309,6 +309,7 @@ class RepairView(View, frozen=True):
     - `blocked`: how many of these still need one, mostly because an upstream tick has failed again.
     - `backfill`: null if it is no backfill.
     - `automatic`: the cluster has started it, for jobs with `on_stale: run` or `lookback`.
+    - `warnings`: what to know about its result, once it has finished.
     """
 
     id: str
@@ -327,6 +328,7 @@ class RepairView(View, frozen=True):
     backfill: BackfillView | None
     automatic: bool = False
     executions: int = 0
+    warnings: list[str] = []
 
 
 class RepairPlanAnswer(View, frozen=True):

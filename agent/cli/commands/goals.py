@@ -229,6 +229,7 @@ def _show(response: api.StartedRepairAnswer) -> None:
         )
         return
     click.echo(_result(started))
+    replay.show_warnings(started)
     if excluded(response["plan"]) and not response["duplicate"]:
         rest = "the plan above says why" if started.get("backfill") else "`prime problems` shows what is still missing"
         formatting.note(f"the plan leaves out {count(excluded(response['plan']), 'run')}; {rest}")

@@ -357,6 +357,12 @@ def kind_of(replay: api.ReplayView | api.RepairView) -> str:
     return "repair" if "replays" in replay or replay["repair"] else "replay"
 
 
+def show_warnings(repair: api.RepairView) -> None:
+    """Print the warnings of a finished repair or backfill."""
+    for warning in repair.get("warnings", []):  # older agents do not send them
+        formatting.note(f"warning: {formatting.cell(warning)}")
+
+
 def _show_id(replay: api.ReplayView) -> None:
     replay_id = replay["id"]
     click.echo(replay_id)
@@ -434,6 +440,8 @@ def _show(client: api.Client, replay: api.ReplayView) -> None:
     if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
         click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
     formatting.show_audit(_with_kind(entry, kind_of(replay)) for entry in replay["audit"])
+    if replay["repair"] and replay["finished_at"] and replay.get("executions"):
+        show_warnings(client.get(("repairs", replay["id"]))["repair"])
 
 
 def _with_kind(entry: api.AuditView, kind: str) -> api.AuditView:

@@ -16,9 +16,9 @@ from agent.days.problems.problems import Problems
 from agent.days.problems.survey.error_lines import ErrorLines
 from agent.days.tables.failed_models import FailedModels
 from agent.errors import Refusal
-from agent.jobspec.data_windows import DataDays
-from agent.leader.notify.notice import NO_CAUSE, Cause
-from agent.runtable.rows.model import Run, RunState
+from agent.jobspec.data_windows import DataDays, data_of
+from agent.leader.notify.notice import NO_CAUSE, Batch, Cause
+from agent.runtable.rows.model import Reason, Run, RunState
 from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.run_progress import ASKING, asks
@@ -35,6 +35,7 @@ log: Final = logging.getLogger("agent.service.alerts.alert_causes")
 
 PATIENCE_S: Final = 5.0  # an alert waits no longer for its cause
 TABLES_MAX: Final = 5
+_OF_EXECUTION: Final = frozenset({EventKind.FAILURE, EventKind.SUCCESS, EventKind.RETRY, EventKind.SLA_MISS})
 _WITH_CAUSE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS, EventKind.APPROVAL})
 
 
@@ -72,9 +73,24 @@ class AlertCauses:
                     return (await self._days.of_runs([await self._queries.run(event.run_id)]))[event.run_id]
         return (await self._days.of_jobs([own])).of_period(own, at_ms, event.last_tick_ms if event.ticks else at_ms)
 
+    async def _batch(self, event: Event) -> Batch | None:
+        """Return the batch whose execution an event is about. A mark or a resolved failure concerns only one tick."""
+        if not event.run_id or event.kind not in _OF_EXECUTION or event.reason == Reason.MARKED:
+            return None
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                run = await self._queries.run(event.run_id)
+                if not run.batch_ticks:
+                    return None
+                data = data_of(await self._days.windows_of(run), run.first_tick_ms, run.scheduled_at_ms)
+        except (Refusal, StoreError, OSError, TimeoutError) as error:
+            log.warning("the batch of an alert is not available", extra={"event": event.id, "error": str(error)})
+            return None
+        return None if data is None else Batch(len(run.batch_ticks), data)
+
     async def of(self, event: Event) -> Cause:
         """Return the cause of an event and the days of its data, as far as they can be read now."""
-        cause = replace(await self._cause(event), data=await self._data(event))
+        cause = replace(await self._cause(event), data=await self._data(event), batch=await self._batch(event))
         if not event.ticks:
             return cause
         key = f"{event.project}/{event.job}"

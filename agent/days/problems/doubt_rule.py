@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import statistics
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from itertools import islice, pairwise
@@ -23,7 +22,7 @@ _HOUR_MS: Final = 3_600_000
 _LONGEST_WEEK_MS: Final = (7 * 24 + 1) * _HOUR_MS  # when the clocks go back
 
 Counts = Mapping[str, int]
-"""The rows that one tick has written to each table of its job."""
+"""The rows that one tick has written to each table of its job. It lacks the tables whose count is unknown."""
 
 
 def comparable_ticks(timeline: Timeline, tick_ms: int) -> list[int]:
@@ -33,11 +32,10 @@ def comparable_ticks(timeline: Timeline, tick_ms: int) -> list[int]:
     weekend is compared with weekends. A monthly job uses its last four ticks. A job that is due more often than hourly
     has none.
     """
-    previous = list(islice(timeline.within(NEVER, tick_ms - 1, reverse=True), COMPARED))
-    gaps_ms = [later - earlier for later, earlier in pairwise((tick_ms, *previous))]
-    if not gaps_ms or min(gaps_ms) < _HOUR_MS:
+    previous = _previous_ticks(timeline, tick_ms)
+    if not _are_hours_apart(tick_ms, previous):
         return []
-    if statistics.fmean(gaps_ms) > _LONGEST_WEEK_MS:  # it is due less often than weekly
+    if (tick_ms - previous[-1]) / len(previous) > _LONGEST_WEEK_MS:  # it is due less often than weekly
         return previous
 
     local_time = moment(tick_ms).astimezone(load_location(timeline.location))
@@ -49,9 +47,27 @@ def comparable_ticks(timeline: Timeline, tick_ms: int) -> list[int]:
     return ticks
 
 
+def is_comparable(timeline: Timeline, tick_ms: int) -> bool:
+    """Return whether a tick would be compared with earlier ones, given enough history."""
+    return _are_hours_apart(tick_ms, _previous_ticks(timeline, tick_ms))
+
+
+def _previous_ticks(timeline: Timeline, tick_ms: int) -> list[int]:
+    return list(islice(timeline.within(NEVER, tick_ms - 1, reverse=True), COMPARED))
+
+
+def _are_hours_apart(tick_ms: int, previous: Sequence[int]) -> bool:
+    return bool(previous) and all(later - earlier >= _HOUR_MS for later, earlier in pairwise((tick_ms, *previous)))
+
+
+def _baseline(table: str, earlier: Sequence[Counts]) -> int:
+    """Return the lowest of a table's earlier counts, or 0 if it has none."""
+    return min((of_tick[table] for of_tick in earlier if table in of_tick), default=0)
+
+
 def batch_doubts(ticks: Sequence[int], counts: Counts, earlier: Sequence[Sequence[Counts]]) -> list[Doubt]:
     """Return a doubt for every tick of a batch whose total is below a fifth of the sum of its ticks' baselines."""
-    usual = {table: sum(min(one[table] for one in of_tick) for of_tick in earlier if of_tick) for table in counts}
+    usual = {table: sum(_baseline(table, of_tick) for of_tick in earlier) for table in counts}
     doubt = doubt_about(ticks[-1], counts, [usual])
     return [replace(doubt, tick_ms=tick_ms, batch=len(ticks)) for tick_ms in ticks] if doubt else []
 
@@ -61,11 +77,9 @@ def doubt_about(tick_ms: int, counts: Counts, earlier: Sequence[Counts]) -> Doub
 
     After 1,000 and 900 rows, 179 are doubtful and 180 are not. Of several such tables, the emptiest is named.
     """
-    if not earlier:
-        return None
     doubts = []
     for table, rows in counts.items():
-        usual = min(of_tick[table] for of_tick in earlier)
+        usual = _baseline(table, earlier)
         if usual >= USUAL_MIN and rows * FACTOR < usual:  # small counts vary too much to be judged
             doubts.append(Doubt(tick_ms, table, rows, usual))
     return min(doubts, key=lambda doubt: doubt.rows / doubt.usual, default=None)

@@ -7,30 +7,30 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from functools import cache
 from itertools import chain
 from typing import Final
 
-from agent.days.problems.doubt_rule import Counts, batch_doubts, comparable_ticks, doubt_about
+from agent.days.problems.doubt_rule import USUAL_MIN, batch_doubts, comparable_ticks, doubt_about, is_comparable
 from agent.days.problems.tick_ranges import Timelines
-from agent.days.tables.index import Entry
-from agent.days.tables.row_counts import JobTick, TickRuns
+from agent.days.tables.row_counts import TickRuns
+from agent.days.tables.tick_counts import OWN_WORK, TickCounts
 from agent.errors import Refusal
 from agent.jobspec.python_calls import is_dag
-from agent.lineage.job_keys import job_of, path_in
+from agent.lineage.job_keys import job_of, path_in, record_of
 from agent.lineage.job_links import written_by
-from agent.lineage.listing import identity
 from agent.runtable import commands as c
 from agent.runtable.indexes.change_list import Follower
-from agent.runtable.rows.model import FinishedRow, InstanceKind, Origin, Reason, Run, RunState
+from agent.runtable.rows.model import NEVER, FinishedRow, Origin, RunState
 from agent.runtable.rows.tick_rows import Doubt, TickState
 from agent.runtable.runs.repair_ticks import doubtful_ticks
+from agent.runtable.ticks.key_history import last_success_ms
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import tick_run
-from agent.service.auth.reach import Reach
 from agent.service.context import Context
+from agent.service.data_days import DataDayFinder
 from agent.service.jobs.catalog import Catalog
 from agent.store.errors import StoreError
 from agent.util.clock import loop_time
@@ -44,7 +44,6 @@ RECENT_MS: Final = 24 * 3_600_000  # older successes are not judged
 JUST_NOW_MS: Final = 30_000  # the leader has judged the successes that are older
 CATCH_UP_S: Final = 10.0  # how long a request waits
 BATCH: Final = 100  # ticks of a job that are read together (P12)
-_OWN_WORK: Final = frozenset({Origin.SCHEDULE, Origin.REPLAY})  # an imported run has no counts
 
 
 class Doubts:
@@ -54,6 +53,7 @@ class Doubts:
         self._context = context
         self._catalog = catalog
         self._runs = runs
+        self._days = DataDayFinder(context, catalog)
         self._changes = Follower()
         self._noted_index = 0  # successes up to this log index are judged, or in `_unjudged`
         self._caught_up_index = 0  # up to this log index, `catch_up` has judged the runs of replays
@@ -111,6 +111,24 @@ class Doubts:
             return
         self._caught_up_index = index
 
+    async def lacks_baseline(self, path: str) -> bool:
+        """Return whether the tick after a job's newest success has no baseline for a table that this success filled.
+
+        Raises Refusal, StoreError, ValueError.
+        """
+        table = self._context.replica.table
+        newest_ms = last_success_ms(record_of(table, job_of(path)))
+        if newest_ms == NEVER or not await self._is_checked(path):
+            return False
+        timeline = Timelines(table).of(path)
+        next_ms = timeline.next_ms(newest_ms)
+        if next_ms is None or not is_comparable(timeline, next_ms):
+            return False
+        counts = TickCounts(self._context, self._runs, self._days, path)
+        baselines = await counts.baselines((await self._compared_with(path, [next_ms])).get(next_ms, ()))
+        loaded = {name for name, rows in (await counts.execution_totals(newest_ms)).items() if rows >= USUAL_MIN}
+        return bool(loaded.difference(*baselines.values()))
+
     async def _just_repaired(self) -> dict[str, set[int]]:
         """Return by job the ticks whose runs in a replay have succeeded in the last seconds, and since `catch_up`."""
         since_ms = self._context.now_ms() - JUST_NOW_MS
@@ -148,7 +166,7 @@ class Doubts:
 
         The upgrade is the one that brought the check of row counts. Manual and imported runs do not count.
         """
-        if run.state is not RunState.SUCCESS or run.origin not in _OWN_WORK:
+        if run.state is not RunState.SUCCESS or run.origin not in OWN_WORK:
             return False
         table = self._context.replica.table
         since_ms = max(table.rows.doubts_since_ms, table.rows.time_ms - RECENT_MS)
@@ -172,13 +190,13 @@ class Doubts:
         """
         if not await self._is_checked(path):  # a DAG, a dbt job, or one with `check_rows: false`
             return
-        lead_of = {tick_ms: self._batch_of(path, tick_ms) async for tick_ms in in_slices(times)}
-        for lead_id in dict.fromkeys(filter(None, lead_of.values())):
-            await self._judge_batch(path, lead_id)
-        times = [tick_ms for tick_ms in times if not lead_of[tick_ms]]
+        counts = TickCounts(self._context, self._runs, self._days, path)
+        leads = [self._batch_of(path, tick_ms) async for tick_ms in in_slices(times)]
+        for lead_id in dict.fromkeys(filter(None, leads)):
+            await self._judge_batch(path, lead_id, counts)
         for start in range(0, len(times), BATCH):
             seen_index = self._context.replica.applied_index
-            doubts = await self._find_doubts(path, times[start : start + BATCH])
+            doubts = await self._find_doubts(path, times[start : start + BATCH], counts)
             if doubts:
                 await self._context.propose(c.PutDoubts(self._context.now_ms(), path, tuple(doubts), seen_index))
 
@@ -187,21 +205,24 @@ class Doubts:
         _run_id, row = last_run(self._context.replica.table, *job_of(path), tick_ms)
         return "" if row is None else row.batch
 
-    async def _judge_batch(self, path: str, lead_id: str) -> None:
-        """Store a doubt for each tick of a batch whose total is far below the counts of earlier single runs."""
+    async def _judge_batch(self, path: str, lead_id: str, counts: TickCounts) -> None:
+        """Store a doubt for each tick of a batch whose total is far below the sum of its ticks' baselines.
+
+        Tables with counts per tick are left to `_find_doubts`.
+        """
         table = self._context.replica.table
         seen_index = self._context.replica.applied_index
         lead = await self._runs.by_id(lead_id)
-        if lead is None:
+        totals = {} if lead is None else await counts.unsplit_totals(lead)
+        if lead is None or not totals:
             return
         compared_with = await self._compared_with(path, lead.batch_ticks)
         earlier = {*chain.from_iterable(compared_with.values())} - doubtful_ticks(table, *job_of(path))
-        counts = await self._counts(path, earlier)
-        baselines = [[counts[at_ms] for at_ms in times if at_ms in counts] for times in compared_with.values()]
-        for total in (await self._counts_of(path, {(path, lead.scheduled_at_ms): lead})).values():
-            found = batch_doubts(lead.batch_ticks, total, baselines)
-            if doubts := tuple(doubt for doubt in found if self._batch_of(path, doubt.tick_ms) == lead_id):
-                await self._context.propose(c.PutDoubts(self._context.now_ms(), path, doubts, seen_index))
+        known = await counts.baselines(earlier)
+        baselines = [[known[at_ms] for at_ms in times if at_ms in known] for times in compared_with.values()]
+        found = batch_doubts(lead.batch_ticks, totals, baselines)
+        if doubts := tuple(doubt for doubt in found if self._batch_of(path, doubt.tick_ms) == lead_id):
+            await self._context.propose(c.PutDoubts(self._context.now_ms(), path, doubts, seen_index))
 
     async def _is_checked(self, path: str) -> bool:
         """Return whether the row counts of a job are judged.
@@ -219,7 +240,7 @@ class Doubts:
         tasks = blob.job.steps or (blob.job.task,)
         return any(task.name not in dbt_tasks for task in tasks)
 
-    async def _find_doubts(self, path: str, times: Sequence[int]) -> list[Doubt]:
+    async def _find_doubts(self, path: str, times: Sequence[int], counts: TickCounts) -> list[Doubt]:
         """Return a doubt for each of some ticks of a job that has written far fewer rows than usual, oldest first.
 
         A doubtful tick is no measure for later ones, so the second empty Monday is noticed too. A dismissed one is.
@@ -231,66 +252,34 @@ class Doubts:
         compared_with = await self._compared_with(path, times)
         if not compared_with:
             return []
-        counts = await self._counts(path, {*compared_with, *chain.from_iterable(compared_with.values())})
+        current = {tick_ms: rows for tick_ms, rows in (await counts.current(compared_with)).items() if rows}
+        baselines = await counts.baselines({at_ms for tick_ms in current for at_ms in compared_with[tick_ms]})
 
         judged = {doubt.tick_ms for doubt in record.doubts}
         doubtful = {doubt.tick_ms for doubt in record.doubts if not doubt.dismissed}
         doubts = []
         for tick_ms, earlier in compared_with.items():
-            if tick_ms in judged or tick_ms not in counts:  # it has a doubt already, or no counts of its own
+            if tick_ms in judged or tick_ms not in current:  # it has a doubt already, or no counts of its own
                 continue
-            measures = [counts[at_ms] for at_ms in earlier if at_ms in counts and at_ms not in doubtful]
-            doubt = doubt_about(tick_ms, counts[tick_ms], measures)
+            measures = [baselines[at_ms] for at_ms in earlier if at_ms in baselines and at_ms not in doubtful]
+            doubt = doubt_about(tick_ms, current[tick_ms], measures)
             if doubt is not None:
                 doubts.append(doubt)
                 doubtful.add(tick_ms)
         return doubts
 
     async def _compared_with(self, path: str, times: Sequence[int]) -> dict[int, list[int]]:
-        """Return the earlier successes with which each tick is compared. Batches have no count for a single tick."""
+        """Return the earlier successes with which each tick is compared."""
         table = self._context.replica.table
         timeline = Timelines(table).of(path)
 
         @cache
-        def has_count(tick_ms: int) -> bool:
-            return state_of(table, *job_of(path), tick_ms) is TickState.SUCCESS and not self._batch_of(path, tick_ms)
+        def has_succeeded(tick_ms: int) -> bool:
+            return state_of(table, *job_of(path), tick_ms) is TickState.SUCCESS
 
         compared_with = {}
         async for tick_ms in in_slices(times):
             comparable = comparable_ticks(timeline, tick_ms)  # at the same time of earlier weeks
-            if earlier := list(filter(has_count, comparable)):
+            if earlier := list(filter(has_succeeded, comparable)):
                 compared_with[tick_ms] = earlier
         return compared_with
-
-    async def _counts(self, path: str, times: Iterable[int]) -> dict[int, Counts]:
-        """Return by tick the rows that its successful run has written to each table. An unreported count is 0.
-
-        Raises BlobError if outputs are out of reach, because they must not pass for an empty day.
-        """
-        project, name = job_of(path)
-        namespace = self._catalog.job(project, name).namespace
-        own_namespace = Reach(namespaces=frozenset({(project, namespace)}))
-        runs = await self._runs.runs([(path, tick_ms) for tick_ms in times], own_namespace)
-        return await self._counts_of(path, {tick: run for tick, run in runs.items() if not run.batch})
-
-    async def _counts_of(self, path: str, runs: Mapping[JobTick, Run]) -> dict[int, Counts]:
-        runs = {tick: run for tick, run in runs.items() if _has_done_its_work(run)}
-        for run in runs.values():
-            await self._context.fetch_missing({instance.outputs for instance in run.instances if instance.outputs})
-
-        names = written_by(self._context.replica.table, job_of(path))
-        tables = [Entry(table, identity(table)) for table in names]
-        is_only = len({table.identity for table in tables}) == 1
-        reports = await self._runs.written(runs)
-        counts: dict[int, Counts] = {}
-        async for (_path, tick_ms), written in in_slices(reports.items()):
-            counts[tick_ms] = {table.name: written.known_rows(table, is_only=is_only) for table in tables}
-        return counts
-
-
-def _has_done_its_work(run: Run) -> bool:
-    """Return whether a run has succeeded here, and no operator has marked one of its tasks."""
-    if run.state is not RunState.SUCCESS or run.origin not in _OWN_WORK:
-        return False
-    tasks = (instance for instance in run.instances if instance.plan.kind is InstanceKind.TASK)
-    return not any(task.reason is Reason.MARKED for task in tasks)

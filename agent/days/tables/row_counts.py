@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -36,6 +37,7 @@ from prime._dbt_contract import COLUMNS_MAX
 log = logging.getLogger("agent.service.tables.row_counts")
 
 KEPT_MAX: Final = 500_000  # P12: blobs of outputs, and their tables and columns, in memory
+SUCCESSES_MAX: Final = 20  # P12: runs of one tick that are searched for an earlier count
 DIGITS_MAX: Final = 15  # of a count
 
 JobTick = tuple[str, int]  # the path of a job, and the time of a tick
@@ -52,13 +54,15 @@ class _TableOutput(msgspec.Struct, frozen=True, gc=False):
 
     rows: int | str | None = None
     columns: tuple[_Column, ...] = ()
+    rows_by_time: object = None  # any other format is ignored
 
 
 class _TableReport(NamedTuple):
-    """What an attempt has reported about one table."""
+    """What an attempt has reported about one table. rows_by_time: its rows by ISO date or time."""
 
     rows: int | None
     columns: tuple[_Column, ...]
+    rows_by_time: Mapping[str, int] | None = None
 
 
 class _Report(NamedTuple):
@@ -107,6 +111,16 @@ class Written(NamedTuple):
             if reported:
                 return sum(reported)
         return 0
+
+    def rows_by_time(self, entry: Entry) -> Mapping[str, int] | None:
+        """Return the rows of a table by ISO date or time, from the step that `known_rows` uses. None if it has none."""
+        for step in reversed(self.steps):
+            reports = [report for report in _reports_about(entry, step) if report.rows is not None]
+            if not reports:
+                continue
+            parts = [Counter(report.rows_by_time) for report in reports if report.rows_by_time is not None]
+            return sum(parts, Counter[str]()) if parts else None
+        return None
 
     def _counts(self, entry: Entry, *, is_only: bool) -> list[list[int | None]]:
         """Return for each step the rows that its items have written to a table. None = the item has no count.
@@ -183,6 +197,22 @@ class TickRuns:
             return run
         row = await asyncio.to_thread(replica.history.get, run_id)
         return None if row is None else run_of(row)
+
+    async def by_ids(self, run_ids: Mapping[JobTick, str]) -> dict[JobTick, Run]:
+        """Return the finished runs with some IDs, unless they were deleted. Raises HistoryError."""
+        ended = {tick: _EndedTick(run_id, RunState.SUCCESS, ()) for tick, run_id in run_ids.items()}
+        return await asyncio.to_thread(self._from_history, ended)
+
+    async def successes(self, path: str, times: Collection[int]) -> dict[int, list[str]]:
+        """Return by tick the IDs of its newest successful runs in the history, newest first. Raises HistoryError."""
+        replica = self._context.replica
+        project, _job = job_of(path)
+        run_ids: dict[int, list[str]] = {tick_ms: [] for tick_ms in times}
+        for name in _names_of(replica.table, path) if times else ():
+            found = await asyncio.to_thread(replica.history.runs_of_ticks, project, name, times, RunState.SUCCESS)
+            for tick_ms, run_id in found:
+                run_ids[tick_ms].append(run_id)
+        return {tick_ms: of_tick[:SUCCESSES_MAX] for tick_ms, of_tick in run_ids.items()}
 
     def _from_history(self, ticks: Mapping[JobTick, _EndedTick]) -> dict[JobTick, Run]:
         """Return the runs of some ticks that the history still has. It reads the disk, so call it in a thread."""
@@ -322,13 +352,20 @@ def _report_in(project: str, data: bytes) -> _Report:
         except msgspec.ValidationError:  # the task means something else by `tables`
             continue
         columns = output.columns[: COLUMNS_MAX + 1]  # one more than is shown, to know that the list is cut
-        tables[identity(whole_name(name, project))] = _TableReport(_count(output.rows), columns)
+        tables[identity(whole_name(name, project))] = _TableReport(_count(output.rows), columns, _by_time(output))
     return _Report(_count(outputs.get("rows")), tables)
+
+
+def _by_time(output: _TableOutput) -> dict[str, int] | None:
+    """Return the valid counts in `rows_by_time`, or None if the output has no such mapping."""
+    if not isinstance(output.rows_by_time, dict):
+        return None
+    return {when: count for when, value in output.rows_by_time.items() if (count := _count(value)) is not None}
 
 
 def _weight(report: _Report) -> int:
     """Return roughly how much memory a report takes, in columns."""
-    of_tables = sum(4 + len(table.columns) for table in report.tables.values())
+    of_tables = sum(4 + len(table.columns) + len(table.rows_by_time or ()) for table in report.tables.values())
     return 4 + of_tables
 
 

@@ -22,13 +22,14 @@ _TEXTS: Final = (
 )
 ABSENT: Final[Mapping[str, object]] = {
     **dict.fromkeys(_TEXTS, ""),
-    **dict.fromkeys(("attempt", "exit_code", "item", "data", "missed", "problem")),
+    **dict.fromkeys(("attempt", "exit_code", "item", "data", "batch", "missed", "problem")),
     "tables": (),
     "table_count": 0,
 }
 """The fields of `.event`, each with its value in an event that lacks it. Functions of texts would fail on a null."""
 OBJECTS: Final[Mapping[str, Mapping[str, object]]] = {
     "data": dict.fromkeys(("label", "from", "to"), _TIME[:10]),
+    "batch": {**dict.fromkeys(("label", "from", "to"), _TIME[:10]), "ticks": 2},
     "missed": {"from": _TIME, "to": _TIME, "count": 1, "replay": ""},
     "problem": {
         **dict.fromkeys(("key", "kind", "why", "command"), ""),

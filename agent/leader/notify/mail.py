@@ -21,7 +21,7 @@ from yarl import URL
 
 from agent import outbound_http
 from agent.jobspec.render.notifications import MAIL_ADDRESS
-from agent.leader.notify.notice import Notice, details_of, explanation, for_people, summary
+from agent.leader.notify.notice import Notice, details_of, explanation, for_people, subject_of, summary
 from agent.leader.notify.post import DeliveryResult
 from agent.outbound_http import ReservedAddress, Resolver
 from agent.runtable.rows.notification_rows import EventKind
@@ -64,7 +64,7 @@ def payload(notice: Notice) -> Mail:
         lines += ["", notice.link]
     if event.run_id and event.kind not in {EventKind.REPLAY, EventKind.APPROVAL}:
         lines += ["", f"prime run explain {event.run_id}"]
-    subject = printable(summary(notice))
+    subject = printable(subject_of(notice))
     if len(subject) > SUBJECT_CHARACTERS:
         subject = f"{subject[:SUBJECT_CHARACTERS]}..."
     return Mail(notice.address.url, notice.rule.name, event.id, event.at_ms, subject, "\n".join(lines))

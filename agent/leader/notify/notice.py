@@ -30,6 +30,14 @@ _TEXTS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
+class Batch:
+    """The batch that an event is about: its number of ticks, and the data of all of them."""
+
+    ticks: int
+    data: DataDays
+
+
+@dataclass(frozen=True, slots=True)
 class Cause:
     """Why an event has happened, beyond what the run table knows.
 
@@ -41,6 +49,7 @@ class Cause:
         tables: the first of the `table_count` dbt models that a failed run affects, the failed ones first.
         approval: a sentence about the question that the run waits for, such as who may decide; "" = none.
         command: what runs the missed ticks of the event; "" = none is known.
+        batch: the batch that its run executes. `data` is then only that of the last tick.
     """
 
     error: str = ""
@@ -52,6 +61,7 @@ class Cause:
     command: str = ""
     exception: str = ""
     upstream_text: str = ""
+    batch: Batch | None = None
 
     @property
     def error_line(self) -> str:
@@ -127,6 +137,7 @@ def described(notice: Notice) -> dict[str, object]:
         "run": event.run_id or None,
         "scheduled_at": timestamp(event.scheduled_at_ms),
         "data": msgspec.to_builtins(cause.data),
+        "batch": None if cause.batch is None else {**msgspec.to_builtins(cause.batch.data), "ticks": cause.batch.ticks},
         "state": event.state,
         "reason": event.reason or None,
         "instance": event.instance or None,
@@ -184,7 +195,10 @@ def summary(notice: Notice) -> str:
         jobs = _names(notice, facts.jobs[:NAMES_MAX], facts.grouped_jobs[:NAMES_MAX], facts.job_count)
         return _problem_summary(facts, jobs, cause.data, gone=event.state == PROBLEM_GONE)
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
-    what += f" for {cause.data.label}" if cause.data is not None and event.kind is not EventKind.REPLAY else ""
+    if cause.batch is not None:
+        what += f" for {cause.batch.data.label} (a batch of {cause.batch.ticks} runs)"
+    elif cause.data is not None and event.kind is not EventKind.REPLAY:
+        what += f" for {cause.data.label}"
     if event.kind is EventKind.APPROVAL:
         return f"{what} is waiting for approval"
     if cause.upstream and event.kind is EventKind.FAILURE:
@@ -197,6 +211,11 @@ def summary(notice: Notice) -> str:
         text += f" for the item {event.item}"
     text += f": {event.message}" if event.message else ""
     return f"{what} {text}" + (f"; it waits for {cause.upstream}" if cause.upstream else "")
+
+
+def subject_of(notice: Notice) -> str:
+    """Return `summary` as an email subject. It names a batch by its last tick, because people filter on subjects."""
+    return summary(replace(notice, cause=replace(notice.cause, batch=None)))
 
 
 def _problem_summary(facts: ProblemFacts, jobs: str, data: DataDays | None, *, gone: bool) -> str:

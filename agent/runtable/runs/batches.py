@@ -11,8 +11,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.runtable.rows.base_row import COUNT_MAX
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Instance, Run
+from agent.runtable.rows.notification_rows import NotificationRule
 from agent.runtable.table import Table
 from agent.runtable.ticks import stale_ticks
 
@@ -32,6 +34,15 @@ def merged_gates(plans: Iterable[GatePlan]) -> tuple[GatePlan, ...]:
         awaited.setdefault(replace(plan, ticks_ms=(), timeout_ms=None), set()).update(plan.ticks_ms)
         timeout_ms = max(timeout_ms, plan.timeout_ms or 0)
     return tuple(replace(plan, ticks_ms=tuple(sorted(ticks)), timeout_ms=timeout_ms) for plan, ticks in awaited.items())
+
+
+def scaled_thresholds(lead: Run) -> tuple[NotificationRule, ...]:
+    """Return the lead's notification rules, with each learned threshold multiplied by the number of its ticks."""
+    ticks = len(lead.batch_ticks)
+    return tuple(
+        replace(rule, within_ms=min(rule.within_ms * ticks, COUNT_MAX)) if rule.per_tick and rule.within_ms else rule
+        for rule in lead.wants
+    )
 
 
 def passenger_of(lead: Run, run_id: str, tick_ms: int, previous_ms: int | None) -> Run:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sqlite3
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Final, NamedTuple
 
@@ -93,6 +93,18 @@ class SummaryReader(ABC):
                 (project, job, state, tick_ms),
             ).fetchone()
             return None if row is None else str(row[0])
+
+    def runs_of_ticks(self, project: str, job: str, times: Collection[int], state: str) -> list[tuple[int, str]]:
+        """Return the tick and the ID of each run of some ticks that ended in a state, newest first."""
+        with self._read() as sql:
+            rows = sql.execute(
+                "SELECT scheduled_at_ms, run_id FROM finished_run WHERE latest = 1 AND project = ? AND job = ? "
+                "AND state = ? AND scheduled_at_ms BETWEEN ? AND ? AND origin IN ('schedule', 'replay') "
+                "ORDER BY created_at_ms DESC, run_id DESC",
+                (project, job, state, min(times), max(times)),
+            )
+            wanted = set(times)
+            return [(tick_ms, run_id) for tick_ms, run_id in rows if tick_ms in wanted]
 
     def summaries_after(self, position: Position, limit: int) -> list[RunSummary]:
         """Return the runs that ended after a position, in order."""

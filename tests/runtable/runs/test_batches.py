@@ -45,6 +45,12 @@ def states(driver, job="a"):
     return [driver.state(job, hour) for hour in range(3)]
 
 
+def test_a_learned_threshold_is_multiplied_by_the_ticks_of_the_batch():
+    fixed = NotificationRule(EventKind.SLA_MISS, "hook", "hook", within_ms=HOUR_MS)
+    driver, _oldest, lead = started(wants=(fixed, replace(fixed, per_tick=True)))
+    assert [rule.within_ms for rule in driver.table.rows.runs[lead].wants] == [HOUR_MS, 3 * HOUR_MS]
+
+
 def test_limits_and_progress_count_a_batch_once():
     driver = cluster()
     driver.repair(batched("a", 0, 1, 2, 3, 5, 6, max_active=2, overlap=Overlap.QUEUE), parallel=2)
