@@ -68,12 +68,12 @@ class BatchJudge:
 
     def _of_replacement(self, change: Change) -> Iterator[Finding]:
         """Report a table that loses other days, or never receives them."""
-        advice = f"use DELETE and INSERT, both with {self._range}"
+        advice = f"create the table once, then use DELETE and INSERT, both with {self._range}"
         _earlier, later = self._around(change)
         if change.action is Action.REPLACE and any(map(_loads_window, [change, *later])):
             yield f"replaces all of {change.target}, which would keep only the last batch", advice
         elif change.action is Action.CREATE and _loads_window(change):
-            yield f"fills {change.target} only in the first batch", f"create the table without rows and {advice}"
+            yield f"fills {change.target} only in the first batch", advice
 
     def _of_rows(self, change: Change, statement: Statement) -> Iterator[Finding]:
         """Report a change that reaches beyond the window, unless the table is rebuilt from scratch."""

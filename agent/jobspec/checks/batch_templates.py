@@ -177,8 +177,7 @@ def _window_of_tick(bundle: Bundle) -> Interval:
 def _rejections(instance: _Instance) -> Iterator[str]:
     name = instance.planned.name
     for mark in (Mark.START, Mark.END):
-        for misuse in _misuses(instance.code, instance.variants[mark]):
-            yield f"{name} {misuse}, which is wrong for a batch of days; {_GROUP}"
+        yield from _misuses(instance.code, instance.variants[mark])
     writes = instance.planned.place is Place.TASK or instance.code.is_sql or instance.code.queries
     if writes and (only := _only_time_used(instance)):  # other hooks may just send a message
         yield f"{name} uses only {_NAMES[only]}, so a batch would skip days; use both ends of the window"
@@ -190,7 +189,8 @@ def _misuses(code: Code, other: Code) -> Iterator[str]:
         if query != other_query:
             from agent.jobspec.statements.bounds import rejected_misuse  # sqlglot is slow to import
 
-            yield from filter(None, [rejected_misuse(query, other_query, dialect)])
+            if misuse := rejected_misuse(query, other_query, dialect):
+                yield f"{name} {misuse}, which is wrong for a batch of days; {_GROUP}"
 
 
 def _only_time_used(instance: _Instance) -> Mark | None:

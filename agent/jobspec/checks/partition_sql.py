@@ -30,7 +30,7 @@ _WARNINGS_MAX: Final = 10
 _CALLS: Final = ("CALL", "EXEC", "EXECUTE")
 _CONDITION: Final = "`customer = {{ sqlQuote .partition }}`"
 _FILTER: Final = f"add a filter such as {_CONDITION}"
-_DELETE_AND_INSERT: Final = f"use DELETE and INSERT, both with a filter such as {_CONDITION}"
+_DELETE_AND_INSERT: Final = f"create the table once, then use DELETE and INSERT, both with a filter such as {_CONDITION}"
 _NO_BYPASS: Final = ", where no OR, UNION or outer join bypasses it"
 _OWN_TABLE: Final = "or put the key in the name"
 
@@ -120,7 +120,7 @@ class _Judge:
             yield message, f"{self._replacement}, {_OWN_TABLE}"
         elif change.action is Action.CREATE and writes_one_key:
             message = f"only the first key's run would create and fill {target}"
-            yield message, f"create the table without rows and {self._replacement}, {_OWN_TABLE}"
+            yield message, f"{self._replacement}, {_OWN_TABLE}"
         elif change.action in (Action.DELETE, Action.UPDATE) and Limit.KEY not in change.limits:
             yield f"each key's run would change the other keys' rows in {target}", f"{_FILTER} on that table"
         elif change.action is Action.BLIND_UPSERT and writes_one_key:
