@@ -28,10 +28,10 @@ from agent.service.context import Accepted
 from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
 from agent.service.schedules.status import ScheduleStatus
+from agent.util.error_lines import ERROR_FACTS
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 from consensus.messages import NONE
-from prime._contract import ERROR_FACT
 
 Report = InstanceStarted | InstanceEnded
 
@@ -188,7 +188,7 @@ def _attempt(row: Attempt) -> r.AttemptView:
         started_at=maybe(row.started_at_ms),
         finished_at=maybe(row.finished_at_ms),
         stop_wanted=row.stop_wanted,
-        facts={name: text for name, text in row.facts.items() if name != ERROR_FACT},  # tasks may not read it
+        facts={name: text for name, text in row.facts.items() if name not in ERROR_FACTS},
         outputs=row.outputs,
         waited=row.waited,
         lends_slot=row.open and row.slot is not Slot.TAKEN,

@@ -1,7 +1,7 @@
 """The gone values that the ticks of a repair or backfill would read (docs/design/data.md#values).
 
-A plan names them. With `stale` it has their producers too, which are marked as failed when it starts. A step whose
-value is gone is not kept of an earlier run.
+A plan names them. With `stale` it has their producers too, which are marked as failed when it starts, if they have a
+run to mark. A step whose value is gone is not kept of an earlier run.
 """
 
 from __future__ import annotations
@@ -13,11 +13,13 @@ from typing import NamedTuple
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.instances import tasks_of
+from agent.lineage.job_keys import applied_job
+from agent.lineage.times import Tick
 from agent.rendering.task_outputs import items_of
 from agent.runtable.commands import KeptInstance
-from agent.runtable.rows.model import Instance, InstancePlan, InstanceState, Run, RunState
+from agent.runtable.rows.model import Instance, InstancePlan, InstanceState, Origin, Reason, Run, RunState
 from agent.runtable.ticks.tick_runs import tick_run
-from agent.runtable.views.steps import last_steps
+from agent.runtable.views.steps import is_step, last_steps
 from agent.service.context import Context
 from agent.store.errors import BlobError, BlobLost
 from agent.store.run_records import run_of
@@ -27,9 +29,9 @@ from agent.worker.start.wanted import NoInput, Wanted, wanted_by
 
 
 class GoneValue(NamedTuple):
-    """The successful run whose value is gone, and why it is gone."""
+    """Why the value of a tick is gone. run: the success to mark as failed. None = the tick is simply rerun."""
 
-    run: Run
+    run: Run | None
     cause: str
 
 
@@ -41,6 +43,14 @@ def wanted_in(bundle: Bundle) -> dict[str, Wanted]:
             if (wanted := wanted_by(bundle.job, name)) is not None:
                 found[name] = wanted
     return found
+
+
+def inputs_of_others(bundle: Bundle) -> dict[str, Sequence[str]]:
+    """Return the `inputs` that each task or step of a job gets, if it is not a function."""
+    if not bundle.job.inputs:
+        return {}
+    others = set(tasks_of(bundle.job)) - wanted_in(bundle).keys()
+    return dict.fromkeys(others, bundle.job.inputs)
 
 
 async def cause_of(context: Context, instances: Sequence[Instance]) -> str:
@@ -73,15 +83,36 @@ async def successful_run(context: Context, project: str, job: str, tick_ms: int)
     return run_of(row)
 
 
-async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> GoneValue | None:
-    """Return the successful run of a tick and why its value is gone; None if it is not."""
-    if (run := await successful_run(context, project, job, tick_ms)) is None:
+async def gone_tick(context: Context, tick: Tick, namespace: str, *, for_function: bool) -> GoneValue | None:
+    """Return why a successful tick has no value for a reader in a namespace; None if it has one.
+
+    for_function: the reader needs the value itself. Other tasks get a note instead, and need only the run's outputs.
+    """
+    table = context.replica.table
+    if (tick_run(table, *tick) or ("", None))[1] is not RunState.SUCCESS:
+        return None
+    run = await successful_run(context, *tick)
+    if run is None:
+        job = applied_job(table, tick.key)
+        may_arrive = bool(context.replica.history.missing)  # this agent's history still lacks records
+        is_gone = job is not None and job.namespace == namespace and not may_arrive
+        return GoneValue(None, "the run is no longer in the history") if is_gone else None
+    if run.namespace != namespace:  # values pass only within a namespace
         return None
     if run.batch:
         return GoneValue(run, "a batch does not return a value per tick")
+    if run.origin is Origin.EXTERNAL:
+        return GoneValue(None, "the run was imported")
     last = last_steps(run)
-    cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""
+    instances = _with_items(run, *last) if len(last) == 1 else []
+    if any(map(_is_marked, instances)) and (for_function or not is_step(run, instances[0])):
+        return GoneValue(None, "the run was marked as successful")
+    cause = await cause_of(context, instances) if for_function else ""
     return GoneValue(run, cause) if cause else None
+
+
+def _is_marked(instance: Instance) -> bool:
+    return instance.state is InstanceState.SUCCESS and instance.reason is Reason.MARKED
 
 
 async def gone_steps(context: Context, run: Run, bundle: Bundle, done: Collection[str]) -> dict[str, str]:

@@ -10,14 +10,14 @@ from agent.jobspec.needed_ticks import PastKind
 from agent.lineage.job_keys import path_of, record_of, schedule_of
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import NEVER, FinishedRow
+from agent.runtable.rows.model import NEVER, RUN_SUCCESSFUL, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason, OnStale
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_data import Reading, changed_at, has_newer_data
 from agent.runtable.ticks.tick_record import state_of
-from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
+from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run, tick_run
 
 _SKIPPED: Final = frozenset({TickState.SKIPPED, TickState.INPUT_SKIPPED})
 _CHANGED: Final = WROTE | {TickState.MARKED_FAILED}
@@ -32,6 +32,19 @@ def has_data(table: Table, key: JobKey, tick_ms: int, state: TickState) -> bool:
         return state in WROTE
     row = finished_run(table, key, tick_ms)
     return row is not None and row.has_read
+
+
+def may_hide_success(table: Table, key: JobKey, state: TickState) -> bool:
+    """Return whether a tick in this state may have succeeded before its job's full record forgot it."""
+    return state is TickState.FORGOTTEN and record_of(table, key).at_limit
+
+
+def is_forgotten(table: Table, key: JobKey, tick_ms: int) -> bool:
+    """Return whether a full record has forgotten a tick, and no known run lets the tick's readers start."""
+    if not may_hide_success(table, key, state_of(table, *key, tick_ms)):
+        return False
+    _run_id, state = tick_run(table, *key, tick_ms) or ("", None)
+    return state not in RUN_SUCCESSFUL
 
 
 def finished_run(table: Table, key: JobKey, tick_ms: int) -> FinishedRow | None:

@@ -67,6 +67,7 @@ def test_a_restore_says_what_to_do_next_and_is_done_once(file: Path) -> None:
     assert "cluster c1 begins generation 2" in answer.out
     assert "prime cluster key new --out FILE" in answer.out
     assert "empty directories" in answer.out
+    assert "partition keys: none" in answer.out
     again = prime(*words)
     assert (again.code, "is not empty" in again.err) == (USAGE, True)
     without = prime(*RESTORE, file, "--data-dir", file.with_name("other"), "--secret-key", file.with_name("none"))

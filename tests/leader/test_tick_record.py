@@ -23,8 +23,9 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.replay_rows import ReplayPlan
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs import past
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedule_ticks, spared_runs, tick_record
+from agent.runtable.ticks import record_limits, schedule_ticks, spared_runs, tick_record
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.tick_results import state_of_row
 from agent.runtable.views.explain_gates import explain_gates
@@ -248,12 +249,18 @@ def test_later_ticks_do_not_pass_over_one_whose_retry_was_displaced() -> None:
 # -- limits ------------------------------------------------------------------------------------------------------------
 
 
+def keep_ranges(monkeypatch: pytest.MonkeyPatch, count: int) -> None:
+    monkeypatch.setattr(record_limits, "RANGES_MAX", count)
+    monkeypatch.setattr(record_limits, "TRIMMED_ABOVE", count)
+
+
 def test_beyond_the_limit_old_ticks_are_forgotten_and_never_count_as_a_success_p12(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(tick_record, "RANGES_MAX", 3)
+    keep_ranges(monkeypatch, 2)
     line = daily()
-    days(line, SUCCESS, FAILED, SUCCESS, FAILED)
+    days(line, SUCCESS, SUCCESS, SUCCESS, FAILED)
+    report(line, day(3), RunState.SKIPPED)
     assert shown(line) == [("03-02 02", 2, "forgotten"), ("03-04 02", 1, "success"), ("03-05 02", 1, "failed")]
     assert awaited_tick_states(line.driver.table, gate(day(2))) == ["success"]  # the table still has its run
     forget_runs(line)
@@ -284,11 +291,26 @@ def test_a_forgotten_past_holds_a_run_up_until_it_has_a_result_again(monkeypatch
 
 
 def test_a_forgotten_past_counts_by_its_run_while_the_table_knows_that(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tick_record, "RANGES_MAX", 2)
+    keep_ranges(monkeypatch, 1)
     line = daily(depends_on_past=True)
-    days(line, SUCCESS, None)
-    assert line.driver.table.rows.records["p/j"].states.at(day(2)) is TickState.FORGOTTEN
-    assert line.driver.run(run_of(line, day(3))).begun
+    days(line, SUCCESS, SUCCESS, SUCCESS, SUCCESS)
+    report(line, day(4), RunState.SKIPPED)
+    table = line.driver.table
+    assert table.rows.records["p/j"].states.at(day(3)) is TickState.FORGOTTEN
+    before = past.tick_before(table, "p", "j", day(4), day(3))
+    assert before is not None
+    assert (before.tick_ms, before.state) == (day(3), TickState.SUCCESS)
+
+
+def test_a_forgotten_failure_is_missing_until_it_has_a_new_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    keep_ranges(monkeypatch, 1)
+    monkeypatch.setattr(record_limits, "OLDER_MAX", 1)
+    line = daily()
+    days(line, FAILED, SUCCESS)
+    assert shown(line)[0] == ("03-02 02", 1, "forgotten")
+    assert line.driver.table.rows.records["p/j"].forgotten_missing.covers(day(2))
+    report(line, day(2))
+    assert line.driver.table.rows.records["p/j"].forgotten_missing.is_empty
 
 
 # -- timetables --------------------------------------------------------------------------------------------------------

@@ -21,10 +21,10 @@ from agent.days.findings import Question
 from agent.days.problems.dismissing import DismissalView, DismissRequest
 from agent.days.problems.problem_views import ProblemReport
 from agent.days.problems.scopes import Scope
-from agent.days.problems.survey.error_lines import SEARCHED_LINES
 from agent.errors import Refusal
 from agent.runtable.indexes import families
 from agent.service.data_days import DaySpan
+from agent.util.error_lines import SEARCHED_LINES
 from agent.util.timestamps import milliseconds
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]

@@ -275,11 +275,22 @@ def _print_next_steps(restored: NewCluster, data_dir: Path) -> None:
     click.echo("  3. start the other agents with the same key, --join, and empty directories (leave keep/ in them)")
     if rows.pause is not None:
         click.echo("  4. stop the original cluster permanently, then run: prime cluster resume")
+        _print_rolled_back(restored)
         return
     if rows.hold_ms:
         click.echo(f"work is assigned {rows.hold_ms / 1000:g} s after the start, once the old leases have expired")
     click.echo("schedules continue with their next tick. Do not restart the old agents")
     click.echo("later deployments and repairs are lost: run `prime job apply`, and then `prime repair --all`")
+    _print_rolled_back(restored)
+
+
+def _print_rolled_back(restored: NewCluster) -> None:
+    from agent.backup.rolled_back import rolled_back
+
+    click.echo("this state was rolled back too, and `prime job apply` cannot update it. Redo any later changes first:")
+    for state in rolled_back(restored.table.rows):
+        click.echo(f"  {state.kind}: {listed(state.names) or 'none'} (see `{state.command}`)")
+    click.echo("  secrets, tokens, the access file, cluster limits and dismissed problems")
 
 
 def _print_keys(summary: dict[str, Any]) -> None:

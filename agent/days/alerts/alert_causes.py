@@ -13,7 +13,6 @@ from typing import Final
 
 from agent.days.problems.outlooks import Outlooks
 from agent.days.problems.problems import Problems
-from agent.days.problems.survey.error_lines import ErrorLines
 from agent.days.tables.failed_models import FailedModels
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays, data_of
@@ -27,6 +26,7 @@ from agent.service.context import Context
 from agent.service.queries import Queries
 from agent.service.tick_commands import command_for_ticks
 from agent.store.errors import StoreError
+from agent.util.error_lines import ErrorLines
 from agent.util.table_names import short_name
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, moment, timestamp

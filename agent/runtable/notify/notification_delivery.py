@@ -33,6 +33,8 @@ BACKOFF_MAX_MS: Final = 900_000
 WAIT_MAX_MS: Final = 3_600_000  # the longest pause that an endpoint can ask for
 TEXT_MAX: Final = 500  # characters of a message or an error
 _HEALTHY: Final = Endpoint()
+_ROUTINE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SUCCESS})  # any run can send these
+_ALERTS: Final = frozenset({EventKind.PROBLEM, EventKind.STALE, EventKind.DOUBTFUL})
 _ENDS: Final = frozenset(
     {
         EventKind.FAILURE,
@@ -112,14 +114,28 @@ def backoff_ms(tries: int) -> int:
 
 
 def add(table: Table, event: Event) -> None:
-    """Add a notification. If too many wait, the oldest one is given up."""
+    """Add a notification. If too many wait, the least important one is given up, which may be the new one."""
     rows = table.rows
-    here = table.outbox.get(event.endpoint, {})
-    if len(here) >= ENDPOINT_EVENTS_MAX:
-        give_up(table, rows.events[next(iter(here))], f"more than {ENDPOINT_EVENTS_MAX} events wait for its endpoint")
-    elif len(rows.events) >= EVENTS_MAX:
-        give_up(table, next(iter(rows.events.values())), f"more than {EVENTS_MAX} events wait")
     table.add_event(event)
+    here = table.outbox[event.endpoint]
+    if len(here) > ENDPOINT_EVENTS_MAX:
+        least = _least_important(rows.events[event_id] for event_id in here)
+        give_up(table, least, f"more than {ENDPOINT_EVENTS_MAX} events wait for its endpoint")
+    elif len(rows.events) > EVENTS_MAX:
+        give_up(table, _least_important(rows.events.values()), f"more than {EVENTS_MAX} events wait")
+
+
+def _least_important(oldest_first: Iterable[Event]) -> Event:
+    """Return the oldest routine notification, or else the oldest that is not an alert, or else the oldest.
+
+    An alert is never sent again, and stands for many runs.
+    """
+    seen = []
+    for event in oldest_first:
+        if event.kind in _ROUTINE:
+            return event
+        seen.append(event)
+    return min(seen, key=lambda event: event.kind in _ALERTS)
 
 
 def delivered(table: Table, cmd: c.Delivered) -> str:

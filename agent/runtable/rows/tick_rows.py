@@ -16,7 +16,7 @@ from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.window_rows import Added, ReplacedWindow, WindowUntil
 
-RANGES_MAX: Final = 2000  # of one job; older ticks are forgotten (P12)
+RANGES_MAX: Final = 2000  # the newest of one job; `record_limits.py` says which older ones are forgotten (P12)
 PERIODS_MAX: Final = 100  # replaced timetables of one job; older ticks are forgotten (P12)
 NAMES_MAX: Final = 10  # former names of one job (P12)
 DISMISSED_MAX: Final = 2 * RANGES_MAX  # ranges of one job, with those between the dismissed ones (P12)
@@ -92,6 +92,7 @@ MISSED: Final = frozenset(
 FOLLOWED: Final = frozenset({TickState.FOLLOWING, TickState.DUE, TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
 WITHOUT_RUN: Final = MISSED | FOLLOWED | {TickState.NONE, TickState.BLOCKED}
 UNDER_WAY: Final = frozenset({TickState.RUNNING, TickState.FOLLOWING, TickState.DUE})
+ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open only with an incremental window
 WROTE: Final = frozenset({TickState.SUCCESS, TickState.FAILED_AFTER_TASK, TickState.CANCELLED_AFTER_TASK})
 
 
@@ -330,6 +331,9 @@ class TickRecord(FrozenRow, frozen=True):
         excluded: missed ticks that `backfill --except` left out, until they get a run.
         key_history: of a member: the ticks that it gained after they were due (`key_history.py`).
         lacked_keys: a run was once skipped because a key had no data, so skipped ticks can become stale.
+        trimmed: it has forgotten old ticks that needed no work.
+        forgotten_missing: the periods in which missing ticks were forgotten, until their state changes. They are
+            `overlap_skipped` if these were all left out on purpose, and otherwise `failed`.
     """
 
     states: Ranges = Ranges()
@@ -361,11 +365,13 @@ class TickRecord(FrozenRow, frozen=True):
     excluded: Ranges = Ranges()
     key_history: Ranges = Ranges()
     lacked_keys: bool = False
+    trimmed: bool = False
+    forgotten_missing: Ranges = Ranges()
 
     @property
     def at_limit(self) -> bool:
-        """Whether a limit has made it forget its oldest ticks. Else `FORGOTTEN` ticks are older than the record."""
-        return self.states.states[:1] == (TickState.FORGOTTEN,)
+        """Whether a limit has made it forget some ticks. Else `FORGOTTEN` ticks are older than the record."""
+        return self.trimmed or self.states.states[:1] == (TickState.FORGOTTEN,)
 
     @property
     def begun_ms(self) -> int:

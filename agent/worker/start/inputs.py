@@ -82,6 +82,10 @@ class _Marked(NoInput):
     """An operator has set the result, so there are no outputs."""
 
 
+class _Expired(NoInput):
+    """The history no longer has an upstream run."""
+
+
 class HistoryBehind(PrimeError):
     """This agent cannot read an upstream run yet."""
 
@@ -235,7 +239,13 @@ class Inputs:
                 continue
             if (run_id := await tick_run_id(self._replica, *key, tick_ms)) is None:
                 raise NoInput(Message.INPUT_WITHOUT_RUN.coded(what=tick))
-            results.append(await self._result(run_id, tick, lenient=lenient))
+            try:
+                results.append(await self._result(run_id, tick, lenient=lenient))
+            except _Expired:  # only a success has outputs, so the state of any other run is all that is needed
+                _run_id, state = tick_run(table, *key, tick_ms) or ("", RunState.SUCCESS)
+                if state is RunState.SUCCESS or not (lenient or state is RunState.SKIPPED):
+                    raise
+                results.append({"scheduled_at": timestamp(tick_ms), "run": run_id, "state": state.value, "outputs": {}})
         return results
 
     async def _awaited(self, key: JobKey, gate: GatePlan | None, reader: Reader) -> Sequence[int]:
@@ -269,7 +279,7 @@ class Inputs:
         if replica.history.missing and (row is None or known is None or row.index < known.index):
             raise HistoryBehind(f"the history lacks {what}")
         if row is None:
-            raise NoInput(Message.INPUT_FORGOTTEN.coded(what=what))
+            raise _Expired(Message.INPUT_FORGOTTEN.coded(what=what))
         return run_of(row)
 
     async def _result(self, run_id: str, what: str, *, lenient: bool) -> _Result:

@@ -208,6 +208,8 @@ class AlertOracle:
 
     def _is_known(self, root: str, message: Message) -> bool:
         days = self._days_of(root, message)
+        if _names_ticks(message.command):  # the job's other missing days may belong to another alert
+            days = days & self._days.closed or days
         for alert in self._alerts_in(message.namespace):
             if days <= self._days.closed and alert.last.command != message.command:
                 continue  # waiting for a dismissed or deleted day is a new cause, which needs another command

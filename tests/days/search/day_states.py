@@ -16,6 +16,7 @@ from tests.days.search.history import Fact, time_of
 from tests.days.search.stories import ITEMS, MINUTE, NEEDLESS_WORK, Broken, Job, date_of
 
 ABSENT, LOST, MARKED = "absent", "lost", "marked"  # the causes of missing days, apart from exit codes
+NO_VALUE: Final = "no value"
 HANDOVER: Final = MINUTE  # if no task has run for this long, no repair is making progress
 
 
@@ -349,6 +350,15 @@ class DayStates:
         """Runs are deleted with their values, so a repair of their readers may rerun them."""
         for day, state in self._states.items():
             state.is_requested |= any(self.jobs[reader].values for reader in self._readers[day.job])
+
+    def found_no_value(self, name: str, tick: float) -> None:
+        """A run fails before its task starts, because the value that it reads has expired."""
+        self._worked_at = self.now
+        for day in self._days(name, tick):
+            self[day].ran_at = self.now
+            self.missing[day] = NO_VALUE
+            self.closed.discard(day)
+            self.promised.discard(day)
 
     # The user
 

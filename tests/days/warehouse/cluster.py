@@ -217,7 +217,7 @@ class Cluster:
         self.leader: Host | None = None
         self.term = 0
         self.read_output: ReadOutput | None = None
-        self.on_commit: Callable[[], None] = lambda: None
+        self.on_commit: Callable[[Applied], None] = lambda _applied: None
 
     def now(self) -> int:
         """Return the time of all clocks."""
@@ -251,7 +251,7 @@ class Cluster:
             self.history.append(rows_of(index, applied.finished))
         if index % CHECKED_EVERY == 0:
             invariants.check(self.table)
-        self.on_commit()
+        self.on_commit(applied)
         self._wake()
         return applied
 

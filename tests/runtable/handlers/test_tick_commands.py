@@ -126,11 +126,16 @@ def test_beyond_the_limit_of_roots_no_tick_is_lost_p12() -> None:
     assert edited(record, StaleEdit("p/down", NEVER, at(30))) == TickRecord()
 
 
-def test_beyond_the_limit_of_ranges_the_oldest_ticks_are_no_longer_stale_p12() -> None:
+def test_beyond_the_limit_of_ranges_the_oldest_stale_ticks_are_joined_and_stay_stale_p12() -> None:
     full = every_other(RANGES_MAX, TickState.STALE)
-    record = edited(TickRecord(stale=full, stale_by=(StaleBy("p/up", full),)), stale(1, 1, "p/other"))
-    assert (len(record.stale.ends), hours(record.stale)) == (RANGES_MAX, [1])
-    assert [ranges.at(2) for ranges in (record.stale, record.stale_by[0].ticks)] == [TickState.NONE] * 2
+    record = TickRecord(stale=full, stale_by=(StaleBy("p/up", full),), inherited=full)
+    record = edited(record, stale(1, 1, "p/other"))
+    of_up, of_other = (entry.ticks for entry in record.stale_by)
+    assert len(record.stale.ends) <= RANGES_MAX
+    assert all(record.stale.covers(at_ms) and of_up.covers(at_ms) for at_ms in range(2, RANGES_MAX + 1, 2))
+    assert (record.stale.covers(3), of_up.covers(3)) == (True, True)
+    assert (of_other.covers(3), record.inherited.covers(2)) == (False, False)
+    assert not any(map(record.stale.covers, (1, RANGES_MAX - 1)))
 
 
 def doubt(driver: Hourly, *ticks: int, **fields: object) -> str:

@@ -24,14 +24,12 @@ def driver() -> Driver:
     return Driver().found()
 
 
-def tell(driver: Driver, count: int = 1, endpoint: str = "e") -> list[str]:
+def tell(driver: Driver, count: int = 1, endpoint: str = "e", kind: EventKind = EventKind.REPLAY) -> list[str]:
     """Let so many things happen that an endpoint wants to know. Returns the events' ids."""
     before = set(driver.table.rows.events)
     for number in range(count):
         subject = notifications.Subject(id=f"{endpoint}{number}", project="p", namespace="n", job="j", bundle="b")
-        notifications.notify(
-            driver.table, subject, (NotificationRule(EventKind.REPLAY, endpoint, "p"),), EventKind.REPLAY
-        )
+        notifications.notify(driver.table, subject, (NotificationRule(kind, endpoint, "p"),), kind)
     return [one for one in driver.table.rows.events if one not in before]
 
 
@@ -323,6 +321,27 @@ def test_the_oldest_event_of_an_endpoint_makes_room_and_is_shown_p12(
     assert runs_of(iter(driver.table.rows.events.values())) == ["other0", "other1", "e2", "e3", "e4"]
     lost = driver.table.rows.given_up.values()
     assert [(event.run_id, mentions(event.error, 3)) for event in lost] == [("e0", True), ("e1", True)]
+
+
+@pytest.mark.parametrize("limit", ["ENDPOINT_EVENTS_MAX", "EVENTS_MAX"])
+def test_a_flood_of_failures_never_evicts_an_alert_p12(
+    driver: Driver, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    def waiting() -> list[str]:
+        return [event.kind for event in driver.table.rows.events.values()]
+
+    monkeypatch.setattr(notification_delivery, limit, 3)
+    tell(driver, kind=EventKind.PROBLEM)
+    tell(driver, kind=EventKind.APPROVAL)
+    tell(driver, 5, kind=EventKind.FAILURE)
+    assert waiting() == ["problem", "approval", "failure"]
+    tell(driver, kind=EventKind.STALE)
+    tell(driver, kind=EventKind.DOUBTFUL)
+    tell(driver, kind=EventKind.SUCCESS)
+    assert waiting() == ["problem", "stale", "doubtful"]
+    tell(driver, 2, kind=EventKind.STALE)  # the first is a duplicate
+    assert waiting() == ["stale", "doubtful", "stale"]
+    assert driver.table.rows.events_given_up == 8
 
 
 def test_the_oldest_of_all_makes_room_and_what_is_shown_is_bounded_too_p12(

@@ -11,13 +11,12 @@ from agent.jobspec.bundle import preset_of, with_window_rules
 from agent.jobspec.intervals import has_length, is_incremental
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
-from agent.runtable.rows.tick_rows import UNDER_WAY, WROTE, TickRecord, TickState
+from agent.runtable.rows.tick_rows import ON_PURPOSE, UNDER_WAY, WROTE, TickRecord, TickState
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.schedules.windows import Presets
 from agent.util.pacing import in_slices
 
-ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open only with an incremental window
 _WROTE_OR_UNDER_WAY: Final = WROTE | UNDER_WAY
 _UNSUCCESSFUL_AFTER_TASK: Final = WROTE - {TickState.SUCCESS}
 
@@ -70,6 +69,8 @@ def _depends_on_needs(record: TickRecord) -> bool:
     """
     states = record.states.states  # one for each range of ticks, oldest first
     if not record.stale.is_empty or record.doubts or not ON_PURPOSE.isdisjoint(states):
+        return True
+    if not record.forgotten_missing.is_empty:
         return True
     # Such ticks have data but no success, and one can follow another within a single range.
     if not _UNSUCCESSFUL_AFTER_TASK.isdisjoint(states):

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from agent.days.problems.census.job_needs import ON_PURPOSE, Needs
-from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenTicks, as_open
-from agent.days.problems.tick_ranges import UNFINISHED, Ticks, Timelines, one_tick
+from agent.days.problems.census.job_needs import Needs
+from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenKind, OpenTicks, as_open
+from agent.days.problems.tick_ranges import FIRST_MS, UNFINISHED, Ticks, Timelines, one_tick
 from agent.days.stale.tick_links import parts
 from agent.lineage.changes import repeats_skips
 from agent.lineage.job_keys import applied_job, job_of
 from agent.lineage.times import TimeSpan
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, WROTE, Doubt, Ranges, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, ON_PURPOSE, WROTE, Doubt, Ranges, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.schedules.undecided_ticks import UNINTENDED, stopped
@@ -115,7 +115,7 @@ class RecordedTicks:
 
         The first list has the ranges that have ended. The second has the unfinished ticks, one by one.
         """
-        ended: list[OpenTicks] = []
+        ended = self._forgotten_missing(path, record)
         unfinished: list[Ticks] = []
         states = record.states.states
         if _WITHOUT_SUCCESS.isdisjoint(states):
@@ -152,7 +152,27 @@ class RecordedTicks:
                     unfinished += reversed(self._one_by_one(ticks))
                 else:
                     ended.append(as_open(ticks, KIND_BY_ENDED_STATE[state]))
+        if record.forgotten_missing.ends:
+            ended.sort(key=FIRST_MS)
         return ended, unfinished
+
+    def _forgotten_missing(self, path: str, record: TickRecord) -> list[OpenTicks]:
+        """Return the forgotten ticks of which some were missing. A full record no longer knows which ones."""
+        found: list[OpenTicks] = []
+        if record.forgotten_missing.is_empty:
+            return found
+        needs = self.needs(path)
+        closed_ms = self.superseding_ms(path) if needs.kind.closes_earlier else NEVER
+        for period in record.forgotten_missing.within(closed_ms):
+            if period.state is TickState.NONE or (period.state in ON_PURPOSE and not needs.incremental):
+                continue
+            for span in record.states.within(period.after_ms, period.through_ms):
+                if span.state is not TickState.FORGOTTEN:
+                    continue
+                needed = _unclosed_parts(record, needs, span.after_ms, span.through_ms)
+                ranges = (self._timelines.within(path, *part, span.state) for part in needed)
+                found += (as_open(ticks, OpenKind.MISSED) for ticks in ranges if ticks is not None)
+        return found
 
     def _without_fetched_later(self, path: str, needed: list[TimeSpan]) -> list[TimeSpan]:
         """Return some periods of a job that runs after a job with state, without the ticks that never get rows.

@@ -55,8 +55,10 @@ def _dismissed_within(graph: WaitGraph, path: str, after_ms: int, through_ms: in
     record = finder.records.of_applied_job(path)
     if record is None or record.dismissed.is_empty:
         return
-    for ticks in finder.records.unsuccessful(path, after_ms + 1, through_ms):
-        if ticks.state not in ENDED_BY_RUN:
+    for span in record.states.within(after_ms, through_ms):
+        has_ended = span.state in ENDED_BY_RUN or span.state is TickState.FORGOTTEN
+        ticks = finder.timelines.within(path, *span) if has_ended else None
+        if ticks is None:
             continue
         for tick_ms in finder.timelines.newest(ticks, APART_MAX):
             if finder.records.is_only_dismissed(path, tick_ms):

@@ -186,6 +186,8 @@ def _add_work(work: _Work, finder: OpenTickFinder, number: int, node: Node) -> N
     work.to_run[number] = node.ticks
     work.options.update(needed_options(finder, node.ticks))
     ending = node.ending
+    if ending is not None and ending.lacked_input:  # its upstream tick must run again first
+        work.options.add("stale")
     if ending is not None and ending.in_batch:
         work.has_failed_batch |= node.ticks.state is TickState.FAILED
         if ending.has_written:  # a batch's steps are never reused, so they would run again

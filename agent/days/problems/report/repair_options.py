@@ -8,7 +8,9 @@ from typing import Final
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.tick_ranges import Ticks
-from agent.lineage.changes import needs_older
+from agent.lineage import job_links
+from agent.lineage.changes import is_forgotten, may_hide_success, needs_older
+from agent.lineage.job_keys import path_of, record_of
 from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.data_days import JobWindows
@@ -61,12 +63,29 @@ class Remedy:
 def needed_options(finder: OpenTickFinder, ticks: Ticks) -> Iterator[str]:
     """Yield the options without which a repair leaves out some ticks.
 
-    A tick that was marked as failed needs `stale`, because its task has succeeded.
+    A tick that was marked as failed needs `stale`, because its task has succeeded. So does a forgotten tick, which may
+    have succeeded, and a tick whose input must be rerun because it is forgotten.
     """
     if needs_older(finder.table, finder.needs(ticks.path).kind, Tick(*ticks.key, ticks.first_ms)):
         yield "older"
-    if ticks.state is TickState.MARKED_FAILED:
+    may_have_succeeded = may_hide_success(finder.table, ticks.key, ticks.state)
+    if ticks.state is TickState.MARKED_FAILED or may_have_succeeded or _has_forgotten_input(finder, ticks):
         yield "stale"
+
+
+def _has_forgotten_input(finder: OpenTickFinder, readers: Ticks) -> bool:
+    """Return whether nothing is known of an upstream tick in the period of some ticks, so that they cannot start."""
+    table = finder.table
+    for key in job_links.upstreams(table, readers.key):
+        record = record_of(table, key)
+        if not record.at_limit:
+            continue
+        after_ms = finder.timelines.span_start_ms(readers.path, readers.first_ms)
+        for span in record.states.within(after_ms, readers.last_ms):
+            ticks = finder.timelines.within(path_of(key), *span) if span.state is TickState.FORGOTTEN else None
+            if ticks and any(is_forgotten(table, key, at_ms) for at_ms in (ticks.first_ms, ticks.last_ms)):
+                return True
+    return False
 
 
 def stale_options(finder: OpenTickFinder, ranges: Iterable[Ticks]) -> Steps[list[str]]:

@@ -18,13 +18,12 @@ from msgspec.structs import replace
 from agent.days.problems.census.waits import strict_gates
 from agent.days.problems.freshness import patience_for_causes
 from agent.days.problems.survey.causes import Cause
-from agent.days.problems.survey.error_lines import ErrorLines, exception_in, has_only_progress, last_line, later_error
 from agent.days.problems.survey.run_causes import first_failed, how_it_failed, is_unapproved, why_failed
 from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
 from agent.runtable.rows.audit import Action
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan, GateState
-from agent.runtable.rows.messages import message_of, sentence_of
+from agent.runtable.rows.messages import AnyMessage, Message, MessageCode, message_of, sentence_of
 from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Reason, Run, RunState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.approvals import step_of
@@ -37,6 +36,7 @@ from agent.service.context import Context
 from agent.store.errors import HistoryError, LogsError
 from agent.store.run_records import run_of
 from agent.util.clock import loop_time
+from agent.util.error_lines import ErrorLines, LogLines, has_only_progress, lines_in
 from agent.util.error_text import LENGTH_MAX
 from agent.util.phrases import Phrase, Sentence
 from prime._contract import ERROR_FACT
@@ -49,6 +49,7 @@ AT_ONCE: Final = 4
 READ_S: Final = 10.0  # for the logs of one run
 PAUSE_S: Final = 0.05  # after each run, while no request waits
 AGAIN_S: Final = 60.0  # until a run is read again that was out of reach
+_NO_INPUT: Final = {Message.INPUT_FORGOTTEN.name, Message.INPUT_IMPORTED.name, Message.INPUT_MARKED.name}
 
 
 class RunEnd(msgspec.Struct, frozen=True, gc=False):
@@ -99,6 +100,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         unapproved: an approval was rejected or has timed out.
         shut_by: the gate that has ended the run.
         in_batch: it failed as part of a batch. has_written: one of its steps or items succeeded.
+        lacked_input: an upstream run had no outputs for it, because that run was deleted, imported or marked.
     """
 
     why: str = ""
@@ -126,6 +128,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     has_written: bool = False
     group_line: str = ""
     why_text: str = ""
+    lacked_input: bool = False
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
@@ -135,6 +138,10 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     def worded(self, why: Sentence) -> Ending:
         """Return this ending with a more detailed sentence. It is still grouped by the same key."""
         return replace(self, why=why.released, why_text=why.text)
+
+    def with_lines(self, lines: ErrorLines) -> Ending:
+        """Return this ending with the lines of its failed attempt."""
+        return replace(self, output=lines.output, exception=lines.exception, group_line=lines.group_line)
 
     @property
     def sentence(self) -> Sentence:
@@ -283,16 +290,11 @@ class Endings:
         ending = _from_record(run)
         try:
             async with asyncio.timeout(patience_s):
-                lines = await self._error_lines_of_run(run)
-                return replace(ending, output=lines.output, exception=lines.exception, group_line=lines.group_line)
+                return ending.with_lines(await self._error_lines_of_run(run))
         except (Refusal, LogsError, OSError, TimeoutError) as error:
             log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
             is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
-            failed = run.instance(ending.instance)
-            reported = (
-                failed.last.facts.get(ERROR_FACT, "") if failed and failed.last and ending.output_explains else ""
-            )
-            return replace(ending, exception=reported, read_again_at_s=None if is_gone else later_s)
+            return replace(ending.with_lines(_recorded_lines(run)), read_again_at_s=None if is_gone else later_s)
 
     async def _find_run(self, wanted: EndedRun) -> Run | None:
         """Return a run from memory or from the history, or None if neither has it."""
@@ -314,11 +316,8 @@ class Endings:
 
     async def _error_lines_of_run(self, run: Run) -> ErrorLines:
         """Return the lines of the attempt that made a run fail, if one did."""
-        failed = first_failed(run)
-        # No instance has failed, it had no attempt, or only an operator has marked it as failed.
-        if failed is None or failed.last is None or failed.reason is Reason.MARKED:
-            return ErrorLines()
-        return await self.error_lines(run, failed, failed.last)
+        failed = _failed_attempt(run)
+        return ErrorLines() if failed is None else await self.error_lines(run, *failed)
 
     async def error_lines(self, run: Run, instance: Instance, attempt: Attempt) -> ErrorLines:
         """Return the last line of an attempt's log and the cause of its failure. Raises as `ReadOutput`.
@@ -330,18 +329,39 @@ class Endings:
         read = partial(self.read_output, run, instance.plan.name, attempt.number)
         stderr = await read("stderr")
         is_quiet = has_only_progress(stderr)
-        text = await read("stdout") if is_quiet else stderr
-        output = last_line(stderr) or last_line(text)
-        if attempt.reason in {Reason.TIMEOUT, Reason.OOM} and output:  # the log has nothing to do with the cause
-            return ErrorLines(output, ": ".join(filter(None, (attempt.reason.value, attempt.message))), output)
-        if attempt.reason is not Reason.EXIT_CODE:  # it was stopped, and an exception is only the effect
-            return ErrorLines(output, "", output)
-        exception = exception_in(text, attempt.exit_code)
-        group_line = exception or output
-        cause = attempt.facts.get(ERROR_FACT, "")
-        if not cause and not is_quiet:
-            cause = later_error(stderr, await read(None), attempt.exit_code)
-        return ErrorLines(output, exception if cause in {"", group_line} else cause, group_line)
+        needs_order = not is_quiet and attempt.reason is Reason.EXIT_CODE and ERROR_FACT not in attempt.facts
+        stdout = await read("stdout") if is_quiet else ""
+        both_streams = await read(None) if needs_order else ""
+        return _explained(attempt, lines_in(stderr, stdout, both_streams, attempt.exit_code))
+
+
+def _failed_attempt(run: Run) -> tuple[Instance, Attempt] | None:
+    """Return the attempt that made a run fail. None = no instance failed, it had no attempt, or it was only marked."""
+    failed = first_failed(run)
+    if failed is None or failed.last is None or failed.reason is Reason.MARKED:
+        return None
+    return failed, failed.last
+
+
+def _recorded_lines(run: Run) -> ErrorLines:
+    """Return the lines of the attempt that made a run fail, without reading its log."""
+    failed = _failed_attempt(run)
+    if failed is None:
+        return ErrorLines()
+    _instance, attempt = failed
+    return _explained(attempt, LogLines.in_facts(attempt.facts))
+
+
+def _explained(attempt: Attempt, lines: LogLines) -> ErrorLines:
+    """Return which lines explain the failure of an attempt, and by which one it is grouped."""
+    output = lines.last_line
+    if attempt.reason in {Reason.TIMEOUT, Reason.OOM} and output:  # the log has nothing to do with the cause
+        return ErrorLines(output, ": ".join(filter(None, (attempt.reason.value, attempt.message))), output)
+    if attempt.reason is not Reason.EXIT_CODE:  # it was stopped, and an exception is only the effect
+        return ErrorLines(output, "", output)
+    group_line = lines.exception or output
+    cause = attempt.facts.get(ERROR_FACT, "") or lines.later_error
+    return ErrorLines(output, lines.exception if cause in {"", group_line} else cause, group_line)
 
 
 def _from_record(run: Run) -> Ending:
@@ -400,9 +420,17 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
         Ending.because(how).worded(why_failed(run)),  # adds the value of a failed item
         instance=name,
         output_explains=failed.reason is Reason.EXIT_CODE,
+        lacked_input=_says_no_input(failed.message_code),
         hook=name if is_hook else "",
         step=failed.plan.in_job if is_step(run, failed) else "",
     )
+
+
+def _says_no_input(message: AnyMessage | None) -> bool:
+    """Return whether a message, or one that it quotes, says that an upstream tick must be rerun for its outputs."""
+    if not isinstance(message, MessageCode):
+        return False
+    return message.name in _NO_INPUT or any(map(_says_no_input, message.facts.values()))
 
 
 def _cause_at_gate(run: Run, shut_by: Gate) -> Ending:

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import filterfalse
 from typing import Final, NamedTuple
 
-from agent.days.problems.census.job_needs import ON_PURPOSE
 from agent.days.problems.census.waits import ended_without_success, strict_gates
 from agent.days.problems.survey.endings import Ending
 from agent.days.problems.survey.wait_nodes import Node, WaitNodes
@@ -15,7 +14,7 @@ from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.lineage import job_links
 from agent.lineage.job_keys import path_in, path_of
 from agent.runtable.rows.model import Run
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import ON_PURPOSE, TickState
 from agent.runtable.runs import past
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.job_names import followed_jobs

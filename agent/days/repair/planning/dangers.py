@@ -170,4 +170,6 @@ def _why_repeated(state: TickState) -> str:
         return "it is out of date"
     if state is TickState.MARKED_FAILED:
         return "it was marked as failed, and may have written data"
+    if state is TickState.FORGOTTEN:
+        return "its result has expired, and it may have succeeded"
     return "it partly succeeded, and that work would be repeated"

@@ -8,25 +8,30 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from agent.days.gone_values import GoneValue, gone_steps, gone_tick, successful_run, wanted_in
+from agent.days.gone_values import GoneValue, gone_steps, gone_tick, inputs_of_others, successful_run, wanted_in
 from agent.days.repair.planning.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.days.repair.reuse.inheritance import EarlierRuns
 from agent.days.repair.selection.request import Rules, Selection
 from agent.errors import Refusal
 from agent.jobspec.reads import Reader, reads, value_ticks
+from agent.lineage import job_links
 from agent.lineage.builds import value_ticks_of_build
+from agent.lineage.changes import is_forgotten
+from agent.lineage.job_keys import record_of
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import INSTANCE_SUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.gates import TICKS_MAX
+from agent.runtable.ticks.tick_data import awaited
 from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.submit.gates import upstreams_of
+from agent.service.submit.gates import gates_at, upstreams_of
 from agent.util.pacing import in_slices
 from agent.util.text import listed
+from agent.util.timestamps import moment
 from agent.util.value_file import Held
 
 REASON: Final = "its value is gone, and a repair runs it again"
@@ -36,13 +41,17 @@ MakePlan = Callable[[], Awaitable[RepairPlan]]
 
 
 class Producers:
-    """The successful ticks whose values are gone, although ticks in the plans of one request would read them."""
+    """The successful ticks whose values are gone, although ticks in the plans of one request would read them.
+
+    An input whose result is forgotten is rerun in the same way, because its readers cannot start without one.
+    """
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
         self._reader_namespaces: dict[Tick, str] = {}  # for each examined producer, that of its first reader
         self._gone: dict[Tick, GoneValue] = {}
+        self._forgotten: set[Tick] = set()  # awaited ticks whose results are no longer known
         self._marked: set[Tick] = set()
         self._has_estimated_room = False
 
@@ -62,17 +71,45 @@ class Producers:
     async def _plan_with_producers(self, make: MakePlan, selection: Selection, parallel: int) -> RepairPlan:
         """Add the producers of gone values to the selection and plan again, until no planned tick lacks a value."""
         while True:
-            for tick in self._gone:
+            for tick, gone in self._gone.items():
                 selection.named_ticks.setdefault(tick.key, set()).add(tick.tick_ms)
-                selection.with_gone_values.add((tick.key, tick.tick_ms))
+                if gone.run is None:
+                    selection.extra.setdefault(tick.key, {})[tick.tick_ms] = gone.cause
+                else:
+                    selection.with_gone_values.add((tick.key, tick.tick_ms))
+            for tick in self._forgotten:
+                selection.named_ticks.setdefault(tick.key, set()).add(tick.tick_ms)
             plan = await make()
-            count_before = len(self._gone)
+            count_before = self._count
             await self._find_gone(plan)
-            if len(self._gone) == count_before:
+            await self._find_forgotten(plan)
+            if self._count == count_before:
                 # Values that the plan's own runs would push out of the store.
                 await self._find_displaced(plan, parallel)
-            if len(self._gone) == count_before:
+            if self._count == count_before:
                 return plan
+
+    @property
+    def _count(self) -> int:
+        """The number of upstream ticks that must be rerun."""
+        return len(self._gone) + len(self._forgotten)
+
+    async def _find_forgotten(self, plan: RepairPlan) -> None:
+        """Record the inputs that keep ticks out of a plan, because a full tick record has forgotten their results."""
+        table = self._context.replica.table
+        async for job in in_slices(list(plan.jobs.values())):
+            waiting = [tick for tick in job.ticks.values() if tick.why_left_out is LeftOut.BELOW]
+            if job.prepared is None or not waiting:
+                continue
+            if not any(record_of(table, key).at_limit for key in job_links.upstreams(table, job.key)):
+                continue
+            upstreams = await upstreams_of(self._catalog, job.prepared.bundle)
+            async for tick in in_slices(waiting):
+                gates = await gates_at(upstreams, moment(tick.tick_ms), strict=False, scheduled=True)
+                for upstream in map(Tick._make, awaited(gates)):
+                    is_dismissed = record_of(table, upstream.key).dismissed.covers(upstream.tick_ms)
+                    if is_forgotten(table, upstream.key, upstream.tick_ms) and not is_dismissed:
+                        self._forgotten.add(upstream)
 
     async def _find_gone(self, plan: RepairPlan) -> None:
         """Record the gone values that the ticks of a plan would read."""
@@ -80,27 +117,30 @@ class Producers:
             if job.prepared is None:  # the job cannot run
                 continue
             bundle = job.prepared.bundle
-            by_step = wanted_in(bundle)  # the values that each of its functions takes
-            if not any(wanted.jobs for wanted in by_step.values()):  # none comes from another job
+            of_functions = {step: wanted.jobs for step, wanted in wanted_in(bundle).items()}
+            by_step = {**inputs_of_others(bundle), **of_functions}  # the jobs whose values each step takes
+            if not any(by_step.values()):
                 continue
             upstreams = await upstreams_of(self._catalog, bundle)
             ticks = [tick for tick in job.ticks.values() if _may_run(tick)]
             async for tick in in_slices(ticks):
                 running_steps = by_step.keys() - tick.keeps
-                jobs_read = {(bundle.project, name) for step in running_steps for name in by_step[step].jobs}
+                jobs_read = {(bundle.project, name) for step in running_steps for name in by_step[step]}
+                for_function = not running_steps.isdisjoint(of_functions)
                 for producer in self._producers_of(upstreams.reader, tick, jobs_read):
-                    await self._examine(plan, producer, bundle.namespace)
+                    await self._examine(plan, producer, bundle.namespace, for_function=for_function)
 
-    async def _examine(self, plan: RepairPlan, producer: Tick, namespace: str) -> None:
+    async def _examine(self, plan: RepairPlan, producer: Tick, namespace: str, *, for_function: bool) -> None:
         """Record if the value of a tick is gone, unless the plan runs that tick anyway. namespace: of its reader."""
-        if producer in self._reader_namespaces:  # it was examined before
+        if producer in self._reader_namespaces or producer in self._gone:  # it was examined before
             return
         planned = plan.find(*producer)
         if planned is not None and planned.writes:
             return
-        self._reader_namespaces[producer] = namespace
-        found = await gone_tick(self._context, *producer)
-        if found is not None and found.run.namespace == namespace:  # only the reader's own namespace counts
+        if for_function:  # other readers need less, so a function's needs may have to be examined later
+            self._reader_namespaces[producer] = namespace
+        found = await gone_tick(self._context, producer, namespace, for_function=for_function)
+        if found is not None:
             self._gone[producer] = found
 
     def _producers_of(self, reader: Reader, tick: PlannedTick, jobs: Container[JobKey]) -> Iterator[Tick]:
@@ -147,13 +187,17 @@ class Producers:
     def _explain(self, plan: RepairPlan, rules: Rules) -> None:
         """Give the producers that a plan runs their reason, and name the others in its notes."""
         by_cause = defaultdict[str, list[str]](list)
+        for tick in self._forgotten:
+            if (planned := plan.find(*tick)) is not None and planned.runs:
+                planned.why = "its result has expired, and a downstream run needs it"
         for tick, gone in self._gone.items():
             planned = plan.find(*tick)
             if planned is not None and planned.runs:
-                planned.why = f"its return value is gone, so it is marked as failed and rerun: {gone.cause}"
+                how = "rerun" if gone.run is None else "marked as failed and rerun"
+                planned.why = f"its return value is gone, so it is {how}: {gone.cause}"
             else:
                 by_cause[gone.cause].append(f"{tick.job} {plan.day_in_words(tick.key, tick.tick_ms)}")
-        cure = "they are left out" if rules.stale else "--stale marks them as failed and runs them first"
+        cure = "they are left out" if rules.stale else "--stale reruns them first"
         for cause, names in by_cause.items():
             plan.notes.append(f"return values of {listed(names)} are gone, so downstream runs fail: {cause}; {cure}")
 
@@ -186,20 +230,20 @@ class Producers:
             for step, cause in causes.items():
                 yield tick, step, cause
 
-    def unmarked(self, plan: RepairPlan) -> list[Tick]:
-        """Return the producers that a plan runs, and that have yet to be marked as failed."""
-        found = []
-        for tick in self._gone:
+    def unmarked(self, plan: RepairPlan) -> dict[Tick, Run]:
+        """Return the producers that a plan runs, and whose runs have yet to be marked as failed."""
+        found = {}
+        for tick, gone in self._gone.items():
             planned = plan.find(*tick)
             runs = planned is not None and planned.runs
-            if runs and tick not in self._marked:
-                found.append(tick)
+            if runs and gone.run is not None and tick not in self._marked:
+                found[tick] = gone.run
         return found
 
     async def mark(self, plan: RepairPlan, actions: RunActions, caller: Caller) -> None:
         """Mark the producers that a plan runs as failed. The caller must then plan again. Raises Refusal."""
-        for tick in self.unmarked(plan):
-            await actions.mark(self._gone[tick].run.id, None, "failed", replace(caller, why=REASON))
+        for tick, run in self.unmarked(plan).items():
+            await actions.mark(run.id, None, "failed", replace(caller, why=REASON))
             self._marked.add(tick)
 
     @contextmanager

@@ -9,16 +9,18 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.errors import Refusal
+from agent.runtable.apply import Applied
 from agent.runtable.notify import notification_delivery
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Reason, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import replays
-from agent.runtable.ticks import tick_record
+from agent.runtable.ticks import record_limits
 from tests.chaos.mutants import Patch, patched
+from tests.days.data import DAY
 from tests.days.project import FIRST_MS
 from tests.days.search.aged.stories import AgedStory, Bounds
 from tests.days.search.play import Player
-from tests.days.search.stories import MINUTE, SILENCE, Action, Broken
+from tests.days.search.stories import MINUTE, SILENCE, Action, Broken, date_of
 from tests.days.search.tasks import exception_of
 from tests.days.warehouse.timetables import HOUR
 
@@ -33,6 +35,7 @@ class AgedPlayer(Player):
         super().__init__(story)
         self._bounds = story.bounds
         self._forgotten: set[tuple[str, float]] = set()
+        self._has_lost_runs = False
         self._logs_since_ms = 0
         self._given_up = 0  # the abandoned notifications that were checked
         cluster = self.simulation.cluster
@@ -65,9 +68,8 @@ class AgedPlayer(Player):
             return
         simulation.note("the cluster is restored from a snapshot without history")
         simulation.record("down", RESTORE_TAKES)
-        simulation.record("expired")
         simulation.cluster.restore()
-        simulation.restart_front()
+        self._note_lost_runs()
         simulation.until(simulation.now + RESTORE_TAKES)
 
     def _expire_history(self) -> None:
@@ -75,8 +77,12 @@ class AgedPlayer(Player):
         hours = self._bounds.history_hours
         if hours is not None and (count := cluster.history.prune(cluster.now(), hours * HOUR)):
             self.simulation.note(f"{count} runs expire")
-            self.simulation.record("expired")
-            self.simulation.restart_front()
+            self._note_lost_runs()
+
+    def _note_lost_runs(self) -> None:
+        self._has_lost_runs = True
+        self.simulation.record("expired")
+        self.simulation.restart_front()
 
     def _expire_logs(self) -> None:
         """Raise Broken if an agent finds other problems once their logs are gone."""
@@ -100,13 +106,26 @@ class AgedPlayer(Player):
             raise Refusal("gone", "the log has expired", HTTPStatus.GONE)
         return f'Traceback (most recent call last):\n  File "job.py", line 1, in job\n{exception_of(run.job)}\n'
 
-    def _watch(self) -> None:
+    def _watch(self, applied: Applied) -> None:
         """Follow each change of the run table."""
+        for finished in applied.finished:
+            self._note_missing_value(finished.run)
+            self._forgotten.discard((finished.run.job, _tick_of(finished.run)))  # its new result may be forgotten too
         self._note_forgotten_ticks()
         rows = self.simulation.cluster.table.rows
         if rows.events_given_up > self._given_up:
             self._check_abandoned(rows.events_given_up - self._given_up)
             self._given_up = rows.events_given_up
+
+    def _note_missing_value(self, run: Run) -> None:
+        """Tell the oracle about a run that failed before its task started, because the value it reads has expired."""
+        if any(instance.reason is Reason.EXECUTOR_ERROR for instance in run.instances) and self._has_lost_runs:
+            simulation = self.simulation
+            tick = _tick_of(run)
+            simulation.note(f"{run.job} {date_of(int(tick // DAY) - 1)} finds no value")
+            simulation.record("found_no_value", run.job, tick)
+            self._disturb()
+            self._tasks.failed_at = simulation.now
 
     def _note_forgotten_ticks(self) -> None:
         """Tell the oracle which results prime says that it no longer knows."""
@@ -140,9 +159,16 @@ class AgedPlayer(Player):
         self._warehouse.excused |= self._alert_oracle.forgotten
 
 
+def _tick_of(run: Run) -> float:
+    return (run.scheduled_at_ms - FIRST_MS) / HOUR
+
+
 def _patches(bounds: Bounds) -> Iterator[Patch]:
     if bounds.tick_ranges is not None:
-        yield tick_record, "RANGES_MAX", bounds.tick_ranges
+        yield record_limits, "RANGES_MAX", bounds.tick_ranges
+        yield record_limits, "TRIMMED_ABOVE", bounds.tick_ranges
+    if bounds.older_ranges is not None:
+        yield record_limits, "OLDER_MAX", bounds.older_ranges
     if bounds.replays is not None:
         yield replays, "KEPT_MAX", bounds.replays
     if bounds.events is not None:

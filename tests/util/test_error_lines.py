@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from agent.days.problems.survey.error_lines import exception_in, later_error
+from agent.util.error_lines import exception_in, later_error
 from agent.util.error_text import LENGTH_MAX
 from prime._contract import NO_RETRY
 

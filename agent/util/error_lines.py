@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
 
 from agent.util.error_text import ESCAPE, shortened
-from prime._contract import NO_RETRY
+from prime._contract import ERROR_FACT, NO_RETRY
 
 SEARCHED_LINES: Final = 200  # at the end of each stream
 UNCAUGHT: Final = 1  # Python's exit code after an uncaught exception
+_LOG_FACTS: Final = ("log_last_line", "log_exception", "log_later_error")  # the fields of `LogLines`
+ERROR_FACTS: Final = frozenset({ERROR_FACT, *_LOG_FACTS})  # views omit them, because tasks may not read logs
 _REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
 _HEADER: Final = "Traceback (most recent call last):"
 _GROUP_MARGIN: Final = re.compile(r"^ +\| ")  # before each line of an ExceptionGroup
@@ -31,6 +33,24 @@ class ErrorLines(NamedTuple):
     group_line: str = ""
 
 
+class LogLines(NamedTuple):
+    """What a failed attempt's log says: the results of `last_line`, `exception_in` and `later_error`."""
+
+    last_line: str = ""
+    exception: str = ""
+    later_error: str = ""
+
+    @classmethod
+    def in_facts(cls, facts: Mapping[str, str]) -> LogLines:
+        """Return the lines that an attempt has recorded. Before 0.29.0, only a function recorded its exception."""
+        lines = cls(*(facts.get(name, "") for name in _LOG_FACTS))
+        return lines if lines.last_line else cls(exception=facts.get(ERROR_FACT, ""))
+
+    def as_facts(self) -> dict[str, str]:
+        """Return the facts with which an attempt records these lines."""
+        return {name: line for name, line in zip(_LOG_FACTS, self, strict=True) if line}
+
+
 class _Line(NamedTuple):
     text: str
     is_redrawn: bool
@@ -42,6 +62,13 @@ class _Traceback(NamedTuple):
     before: str
     first_frame: str
     rest: Sequence[_Line]
+
+
+def lines_in(stderr: str, stdout: str, both_streams: str, exit_code: int | None) -> LogLines:
+    """Return what the ends of a log's streams say. stdout matters only if stderr `has_only_progress`."""
+    if has_only_progress(stderr):
+        return LogLines(last_line(stderr) or last_line(stdout), exception_in(stdout, exit_code))
+    return LogLines(last_line(stderr), exception_in(stderr, exit_code), later_error(stderr, both_streams, exit_code))
 
 
 def last_line(log: str) -> str:
