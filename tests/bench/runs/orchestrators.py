@@ -47,7 +47,7 @@ class Orchestrator:
 
     def measure(self, order: Order) -> dict[str, float]:
         """Run the driver, and return the seconds of each pipeline. Raises Missing."""
-        programs = self._install() / "bin"
+        programs = self.install() / "bin"
         # Only these variables: the user's own settings could name a real installation.
         environment = {
             "DO_NOT_TRACK": "1",
@@ -86,7 +86,7 @@ class Orchestrator:
         took_s: dict[str, float] = json.loads(Path(order.folder, RESULT).read_text())
         return took_s
 
-    def _install(self) -> Path:
+    def install(self) -> Path:
         """Return its environment, which the first call creates."""
         home = ENVIRONMENTS / f"{self.peer}-{self.version}"
         if not (home / ".installed").exists():

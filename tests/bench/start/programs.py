@@ -1,0 +1,58 @@
+"""The same three functions for each system. The last one writes a file, which proves that all have run."""
+
+from __future__ import annotations
+
+from typing import Final
+
+RESULT: Final = "BENCH_RESULT"  # the environment variable with that file's path
+EXPECTED: Final = "3"
+
+PRIME: Final = {
+    "optimus.yaml": "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n",
+    "jobs/jobs.py": """\
+import os, pathlib, prime
+
+def first(): return 1
+def second(first): return first + 1
+
+@prime.job(steps=[first, second])
+def third(second): pathlib.Path(os.environ["BENCH_RESULT"]).write_text(str(second + 1))
+""",
+    "jobs/jobs.test.yaml": """\
+version: 1
+tests:
+  - {name: it runs, job: third, at: 2026-03-02, given: {all: real}, expect: {state: success}}
+""",
+}
+PREFECT: Final = {
+    "flow.py": """\
+import os, pathlib
+from prefect import flow, task
+
+@task
+def first(): return 1
+@task
+def second(first): return first + 1
+@task
+def third(second): pathlib.Path(os.environ["BENCH_RESULT"]).write_text(str(second + 1))
+
+@flow
+def main(): third(second(first()))
+
+main()
+"""
+}
+DAGSTER: Final = {
+    "assets.py": """\
+import os, pathlib
+from dagster import asset
+
+@asset
+def first(): return 1
+@asset
+def second(first): return first + 1
+@asset
+def third(second): pathlib.Path(os.environ["BENCH_RESULT"]).write_text(str(second + 1))
+""",
+    "dagster.yaml": "telemetry: {enabled: false}\n",
+}
