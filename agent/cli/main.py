@@ -78,7 +78,7 @@ SECTIONS: Final = {
     },
 }
 COMMANDS: Final = {name: place for section in SECTIONS.values() for name, (place, _text) in section.items()}
-LONG_LIVED: Final = frozenset({"agent", "dev", "mcp", "test"})  # these keep the default garbage collection
+LONG_LIVED: Final = frozenset({"agent", "dev", "mcp"})  # these keep the default garbage collection
 
 FOREIGN: Final = frozenset({"help", "init"})  # commands of Optimus that do something else than those of prime
 EQUIVALENTS: Final = {

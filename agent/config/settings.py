@@ -362,6 +362,9 @@ class AgentConfig:
     fallback: tuple[tuple[str, str], ...] = _setting(
         (), kinds.PAIRS, "Executors to use instead of others that are not available (development).", hidden=True
     )
+    private: bool = _setting(
+        False, kinds.YES, "Only execute requested runs, without schedules or alerts (development).", hidden=True
+    )
     plain: bool = _setting(False, kinds.YES, "Run without supervisor and watchdog (development).", hidden=True)
 
     def __post_init__(self) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from agent.days.reconciler.headway import Stock
 from agent.days.reconciler.reconciler import run_repairs
@@ -24,6 +24,7 @@ from agent.replication.replica import Replica
 from agent.services import Service
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
+OF_REQUESTED_RUNS: Final = ("http gates", "planner", "replays", "worker updates")  # a private agent has only these
 
 
 def leader_loops(

@@ -33,7 +33,7 @@ from agent.config.settings import AgentConfig, host_port, is_loopback
 from agent.daemon.bootstrap import enter, secret_key
 from agent.daemon.components import Components, build
 from agent.daemon.departure import Departure
-from agent.daemon.leader_loops import Loop, leader_loops, unless_paused
+from agent.daemon.leader_loops import OF_REQUESTED_RUNS, Loop, leader_loops, unless_paused
 from agent.errors import AgentRemoved, ConfigError, PrimeError
 from agent.executor_registry import check_kernel
 from agent.leases.first_terms import commit_first_terms, refuse_short_terms
@@ -191,8 +191,7 @@ async def _run(
         go("log packer", daemon.log_packer.run_forever())
         go("worker", daemon.worker.run_forever())
         go("engines", daemon.engines.watch(lambda: _engines_changed(daemon, stack)))
-        loops = leader_loops(daemon.service, daemon.notifier, daemon.membership.unreachable)
-        for name, loop in (loops | unless_paused(daemon.replica, _acting_loops(daemon))).items():
+        for name, loop in (_leader_loops(daemon) | unless_paused(daemon.replica, _acting_loops(daemon))).items():
             go(name, loop())
         daemon.starting = None
         link.calls.phase = ""
@@ -231,6 +230,11 @@ async def _register(daemon: Components, registration: AgentRegistration) -> None
     await commit_first_terms(daemon.replica, round(1000 * daemon.config.lease_ttl_s))
     await refuse_short_terms(daemon.replica)
     await registration.run_forever()
+
+
+def _leader_loops(daemon: Components) -> dict[str, Loop]:
+    loops = leader_loops(daemon.service, daemon.notifier, daemon.membership.unreachable)
+    return {name: loops[name] for name in OF_REQUESTED_RUNS} if daemon.config.private else loops
 
 
 def _acting_loops(daemon: Components) -> dict[str, Loop]:

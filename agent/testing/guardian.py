@@ -1,7 +1,7 @@
-"""The process between `prime test` and its agent. It leaves nothing, however the command ends.
+"""The process between a command and its private agent. It leaves nothing, however the command ends.
 
 It starts the agent, and waits until its own stdin is closed: by the command, or by the kernel once the command is dead.
-Then it ends the tests that are left, the agent, and every process below it, and deletes the agent's folder.
+Then it cancels the unfinished runs, ends the agent and every process below it, and deletes the agent's folder.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from agent.client.client import Client, ClientError
+from agent.client.client import Client, ClientError, Refused
+from agent.testing.processes import start_module
 from agent.util.files import remove_tree
 
 AGENT_FILE: Final = "agent/agent.json"  # below the folder: where the agent responds
@@ -27,11 +29,17 @@ PLAIN: Final = "--plain"  # the option of an agent whose tasks end with it
 LOOK_S: Final = 0.1
 STOP_S: Final = 10.0  # for the end of the agent, and of all processes
 ATTEMPTS_S: Final = 13.0  # for the end of all attempts, which have 10 s after SIGTERM
-DONE: Final = b"done"  # what the command writes at its end, when it has deleted all tests
-KEEP: Final = b"keep"  # the same, if agent and folder must stay
+KEEP: Final = b"keep"  # what the command writes at its end if the agent and its folder must stay
+UNFINISHED: Final = ("queued", "running")  # states of runs
 
 
-def main(folder: Path, command: list[str]) -> int:
+def main() -> None:
+    """Guard an agent. The arguments are its folder and the options of `prime agent start`."""
+    folder, *options = sys.argv[1:]
+    sys.exit(guard(Path(folder), options))
+
+
+def guard(folder: Path, options: list[str]) -> int:
     """Run an agent until stdin is closed. Return 1 if the agent ends by itself; its folder stays then.
 
     folder: everything in it is deleted at the end.
@@ -40,25 +48,23 @@ def main(folder: Path, command: list[str]) -> int:
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore)  # the end of the command is the only signal
-    plain = PLAIN in command
+    plain = PLAIN in options
     if not plain:
-        prctl(PR_SET_CHILD_SUBREAPER, 1)  # processes of tests outlive their agent, and then belong to this one
-    with (folder / LOG_FILE).open("ab") as log:
-        agent = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    end_all = agent.kill if plain else _end_children
+        prctl(PR_SET_CHILD_SUBREAPER, 1)  # processes of tasks outlive their agent, and then belong to this one
+    with Path(os.devnull).open() as nothing:
+        words = ["agent", "start", *options]
+        log = sys.stderr.fileno()
+        agent = start_module("agent.cli.main", words, os.environ, stdin=nothing.fileno(), log=log, plain=plain)
+    end_all = partial(agent.send_signal, signal.SIGKILL) if plain else _end_children
     while not select.select([sys.stdin], [], [], LOOK_S)[0]:
         if agent.poll() is not None:
             end_all()
             return 1
-    last_word = sys.stdin.buffer.read()
-    if last_word == KEEP:
+    if sys.stdin.buffer.read() == KEEP:
         return 0
     with suppress(ClientError, OSError, ValueError):
-        client = Client([json.loads((folder / AGENT_FILE).read_text())["http"]], limit_s=STOP_S)
-        if last_word != DONE:
-            _delete_tests(client)
-        _wait_for_attempts(client)
-    agent.terminate()  # at its end it removes the containers and pods of ended attempts
+        _stop_runs(Client([json.loads((folder / AGENT_FILE).read_text())["http"]], limit_s=STOP_S))
+    agent.send_signal(signal.SIGTERM)  # at its end it removes the containers and pods of ended attempts
     with suppress(subprocess.TimeoutExpired):
         agent.wait(STOP_S)
     end_all()
@@ -70,18 +76,17 @@ def _ignore(_number: int, _frame: FrameType | None) -> None:
     """Do nothing. Unlike SIG_IGN, a handler is not inherited by the agent."""
 
 
-def _delete_tests(client: Client) -> None:
-    """Delete the projects of tests that the command has left. The agent then stops their attempts."""
-    for project in client.get(["projects"])["projects"]:
-        client.delete(["tests", project["name"]])
-
-
-def _wait_for_attempts(client: Client) -> None:
-    """Return when no attempt runs. Containers and pods would outlive the agent."""
+def _stop_runs(client: Client) -> None:
+    """Cancel the unfinished runs, and return when no attempt runs. Containers and pods would outlive the agent."""
     until_s = time.monotonic() + ATTEMPTS_S
+    cancelled: set[str] = set()
     while time.monotonic() < until_s:
-        lines = b"".join(client.text("/metrics")).decode().splitlines()
-        if not any(float(line.split()[-1]) for line in lines if line.startswith("prime_attempts{")):
+        unfinished = {run["id"] for state in UNFINISHED for run in client.get(["runs"], state=state)["runs"]}
+        for run_id in unfinished - cancelled:
+            with suppress(Refused):  # it has just finished
+                client.post(["runs", run_id, "cancel"], {})
+        cancelled |= unfinished
+        if not unfinished and not any(agent["running"] for agent in client.get(["cluster"])["agents"]):
             return
         time.sleep(LOOK_S)
 
@@ -102,4 +107,4 @@ def _end_children() -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]), sys.argv[2:]))
+    main()

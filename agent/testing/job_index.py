@@ -13,7 +13,7 @@ from agent.jobspec.errors import Position, SpecError, has_errors
 from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.partitions import member_spec, split_member
+from agent.jobspec.partitions import member_name, member_spec, split_member
 from agent.project.checks.offline_checks import bundle_of, graph_of, resources_of_job
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import JOB_FILE
@@ -71,6 +71,13 @@ class JobIndex:
         """Return a family's set or keys, and () for any other name."""
         spec = self._by_name[name].file.parsed.draft if name in self and name in self._by_name else None
         return (spec.partitions or ()) if spec else ()
+
+    def members(self, name: str, key: str) -> list[str]:
+        """Return a family's member for a key. Without a key, return its listed members. Any other job is its own."""
+        partitions = self.partitions(name)
+        listed = () if isinstance(partitions, str) else partitions
+        keys = [key] if key and partitions else listed
+        return [member_name(name, one) for one in keys] or [name]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.names)

@@ -17,13 +17,12 @@ from agent.testing.case import Case, Scope, World
 from agent.testing.compiled_tests import run_compiled
 from agent.testing.job_index import JobIndex
 from agent.testing.outcome import Outcome
-from agent.testing.private_agent import PrivateAgent
+from agent.testing.private_agent import KUBERNETES, PROCESS, PrivateAgent, only_executor
 from agent.testing.run_tests import Engine, run_case
 from agent.testing.sandbox import given_for, jobs_of
 from executors.docker_engine.docker_context import DEFAULT_SOCKET, adopt_context
 
-PROCESS: Final = "process"
-KUBERNETES: Final = "kubernetes"
+SLOTS_PER_CORE: Final = 16  # tests get a quarter of them, and so as many as other work gets elsewhere
 
 
 def running(environment: Environment, cases: Sequence[Case]) -> list[Case]:
@@ -40,11 +39,6 @@ def _in_environment(case: Case, environment: Environment) -> Case:
     variables = {**environment.variables, **values.variables}
     secrets = {**environment.secrets, **values.secrets}
     return replace(case, with_=replace(values, variables=variables, secrets=secrets))
-
-
-def only_executor(executor: str) -> tuple[tuple[str, str], ...]:
-    """Return the setting `fallback` by which one executor runs the instances of all others."""
-    return tuple((other, executor) for other in sorted({PROCESS, DEFAULT_EXECUTOR, KUBERNETES} - {executor}))
 
 
 @dataclass(eq=False)
@@ -96,12 +90,15 @@ class Runner:
             yield lambda: Engine(self.clients(self.environment.host), keep=self.keep)
             return
         adopt_context(os.environ)
-        with PrivateAgent(*self._executors(cases), plain=self.plain) as agent:
+        options = ["--tests", "--slots", str(SLOTS_PER_CORE * (os.cpu_count() or 1))]
+        with PrivateAgent(*self._executors(cases), purpose="test", options=options, plain=self.plain) as agent:
             engine: Engine | None = None
 
             def ready() -> Engine:
                 nonlocal engine
                 engine = Engine(Client([agent.url]), keep=self.keep)
+                # Tests compare what a task has printed. Only this user reads these logs, and reports hide real secrets.
+                engine.client.put("/api/v1/cluster/limits", {"mask_secrets": False})
                 return engine
 
             yield ready

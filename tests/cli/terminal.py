@@ -6,7 +6,7 @@ import json
 import os
 import pty
 import sys
-from contextlib import chdir, nullcontext, suppress
+from contextlib import chdir, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Thread
@@ -15,7 +15,7 @@ from typing import Any
 from click.testing import CliRunner
 
 from agent.cli.main import cli
-from tests.e2e.preloaded_guardian import forking
+from tests.e2e.preloaded_guardian import forking, spawning
 
 DATA = Path(__file__).parent / "data"
 SHOP = DATA / "shop"
@@ -48,11 +48,10 @@ def prime(
 ) -> Answer:
     """Run a command. Whatever else is raised than what a terminal would be told is a failure of the test.
 
-    is_cold: `prime test` starts its agent as a new program, as it does for users.
+    is_cold: the guardian of a private agent is a new program, as it is for a command with threads.
     """
     environment = {"PRIME_HOST": None, "PRIME_ENVIRONMENT": None, "NO_COLOR": None, **(env or {})}
-    forks = "test" in words and not is_cold
-    with chdir(folder or Path.cwd()), forking() if forks else nullcontext():
+    with chdir(folder or Path.cwd()), spawning() if is_cold else forking():
         done = CliRunner().invoke(
             cli, [os.fspath(word) for word in words], input=stdin, env=environment, prog_name="prime"
         )

@@ -33,7 +33,6 @@ class Forked:
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self.returncode: int | None = None
-        self.stdin: IO[bytes] | None = None  # of a guardian
         self.ended = threading.Event()
 
     def poll(self) -> int | None:
@@ -91,21 +90,12 @@ class Nursery:
                 self._changed.notify_all()
 
 
-_nursery = functools.cache(Nursery)
+nursery_for = functools.cache(Nursery)
 
 
-def start(
-    arguments: Sequence[str], out: IO[bytes], env: Mapping[str, str], cwd: Path, *, is_guardian: bool = False
-) -> Forked:
-    """Start `prime` with these arguments, or the guardian of `prime test` with a pipe as its input."""
-    nursery = _nursery(env.get("LD_PRELOAD", ""))
-    if not is_guardian:
-        return nursery.start(arguments, [out.fileno()], env, cwd)
-    reading, writing = os.pipe()
-    guardian = nursery.start(arguments, [out.fileno(), reading], env, cwd)
-    os.close(reading)
-    guardian.stdin = os.fdopen(writing, "wb")
-    return guardian
+def start(arguments: Sequence[str], out: IO[bytes], env: Mapping[str, str], cwd: Path) -> Forked:
+    """Start `prime` with these arguments."""
+    return nursery_for(env.get("LD_PRELOAD", "")).start(arguments, [out.fileno()], env, cwd)
 
 
 # -- in the process that forks -----------------------------------------------------------------------------------------
@@ -181,12 +171,13 @@ def _become(orders: socket.socket, streams: list[int], arguments: list[str], env
         time.tzset()
         signal.signal(signal.SIGINT, signal.default_int_handler)
         if inputs:
-            from tests.e2e.preloaded_guardian import guard
+            from agent.testing.guardian import guard
 
+            os.setsid()
             os.dup2(inputs[0], 0)
             os.close(inputs[0])
             sys.stdin = os.fdopen(0, closefd=False)
-            sys.exit(guard(*arguments))
+            sys.exit(guard(Path(arguments[0]), arguments[1:]))
         sys.argv = ["prime", *arguments]
         from agent.cli.main import main
 

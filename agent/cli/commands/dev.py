@@ -159,7 +159,7 @@ def _with_executor(config: AgentConfig, root: Path) -> AgentConfig:
     from agent.project.environments import DEV, read_environments
     from agent.project.folder import Folder
     from agent.project.layout import PROJECT_FILE
-    from agent.testing.runner import only_executor
+    from agent.testing.private_agent import only_executor
 
     folder = Folder(root, is_project=(root / PROJECT_FILE).exists())
     environment = environment_of(folder) or read_environments(folder)[0].get(DEV)

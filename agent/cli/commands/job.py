@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
+from functools import partial, wraps
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Final
+from typing import IO, TYPE_CHECKING, Any, Final, cast
 
 import click
 
@@ -38,6 +38,7 @@ from agent.cli.common import (
     REFUSED,
     RUN_FAILED,
     USAGE,
+    F,
     count,
     environment_name,
     fail,
@@ -94,6 +95,26 @@ _IMPORTED_ON_USE: Final = {
 }
 
 
+def _online_or_local(command: F) -> F:
+    """Do as `online`, and add --local, with which the command gets the client of a private agent instead."""
+    on_cluster = online(command)
+
+    @click.option("--local", is_flag=True, help="Run the job from this folder without a cluster, and follow it.")
+    @click.option("--state", help="With --local, the state to start with. Default: the initial values.", metavar="JSON")
+    @wraps(on_cluster)
+    def wrapped(*, local: bool, state: str | None, **options: Any) -> None:
+        if local:
+            from agent.cli.commands.local_run import run_locally
+
+            run_locally(partial(command, is_local=True), options, state)
+        elif state is not None:
+            fail("--state requires --local", USAGE, hint="to change a job's state on a cluster, use `prime job state`")
+        else:
+            on_cluster(**options)
+
+    return cast("F", wrapped)
+
+
 @click.group(cls=LazyGroup, lazy=_IMPORTED_ON_USE)
 def job() -> None:
     """Check, apply and run jobs."""
@@ -136,7 +157,7 @@ def job() -> None:
 @project_option
 @environment_option
 @format_option
-@online
+@_online_or_local
 def run(
     client: api.Client,
     name: str | None,
@@ -161,6 +182,8 @@ def run(
     wait: bool,  # noqa: FBT001
     follow: bool,  # noqa: FBT001
     project: str | None,
+    *,
+    is_local: bool = False,
 ) -> None:
     """Run a job on demand, alone or in a pipeline. Prints the ID and exits, unless you pass --wait or --follow."""
     from agent.cli.commands import pipeline as pipelines
@@ -211,7 +234,8 @@ def run(
     job_url: Final = ("projects", project_name(project), "jobs", name)
     body |= data_of(since, until, asset, zones_of_job(client, job_url[1], name, "window"))
     body["params"] = applied_params(client, job_url[1], name, param)
-    note_difference(client, project_name(project), name)
+    if not is_local:
+        note_difference(client, project_name(project), name)
     body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}
     body |= {"scheduled_at": applied_time(client, job_url[1], name, None, day)} if day else {}
     body |= {"check_dependencies": True} if check_dependencies else {}

@@ -1,4 +1,4 @@
-"""`prime job state`, and the state of `prime job exec`."""
+"""`prime job state`, and the state of `prime job exec` and of local runs."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from agent.cli.terminal.streams import plain
 if TYPE_CHECKING:
     from agent.cli import api
     from agent.jobspec.bundle import Bundle
+    from agent.jobspec.jobspec import JobSpec
     from agent.worker.results.output_collector import CollectedOutputs
 
 
@@ -65,15 +66,20 @@ def _object(option: str, text: str | None) -> dict[str, Any]:
 
 def starting_from(bundle: Bundle, loaded: dict[str, Any], text: str | None) -> Bundle:
     """Return the bundle of `job exec`, whose job begins with the state of --from-run and --state."""
+    first = first_state(bundle.job, loaded, text)
+    return replace(bundle, job=replace(bundle.job, state=first)) if bundle.job.state else bundle
+
+
+def first_state(job: JobSpec, loaded: dict[str, Any], text: str | None) -> dict[str, Any]:
+    """Return a job's initial state, updated with a loaded state and then with --state. Exits if --state is invalid."""
     from agent.jobspec import state
 
-    if not bundle.job.state:
-        return bundle if text is None else fail(f"--state: job {bundle.job.name} declares no `state`", USAGE)
+    if not job.state:
+        return {} if text is None else fail(f"--state: job {job.name} declares no `state`", USAGE)
     try:
-        first = state.changed(state.present(bundle.job, loaded), _object("--state", text))
+        return state.changed(state.present(job, loaded), _object("--state", text))
     except ValueError as error:
         fail(plain(f"--state: {error}"), USAGE)
-    return replace(bundle, job=replace(bundle.job, state=first))
 
 
 def show_new_state(before: dict[str, Any], written: CollectedOutputs, *, is_item: bool) -> None:

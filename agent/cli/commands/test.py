@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import tempfile
 import time
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from agent.cli.commands.private_agents import is_plain
 from agent.cli.common import (
     REFUSED,
     RUN_FAILED,
@@ -22,7 +22,6 @@ from agent.cli.common import (
     client_of,
     count,
     environment_name,
-    exit_on,
     fail,
     format_option,
     no_environment,
@@ -32,7 +31,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
-from agent.cli.systems import refuse_windows, suggest_container, typed_words
+from agent.cli.systems import suggest_container, typed_words
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
@@ -44,6 +43,7 @@ if TYPE_CHECKING:
     from agent.testing.runner import Runner
     from agent.testing.selection import Selected, Selection
 
+NEEDS_AGENT: Final = "a test that runs its job (`--level render` selects the others)"
 WIDTH: Final = 78  # of the first line of a result
 COLOURS: Final = {"failed": "red", "error": "red", "skipped": "yellow", "passed": "green"}
 WORDS: Final = {"failed": "FAIL", "error": "ERROR", "skipped": "SKIP", "passed": "PASS"}
@@ -108,7 +108,7 @@ def test(
     if listing:
         _list(folder, chosen.cases)
         return
-    plain = not place.host and bool(running(place, chosen.cases)) and _is_plain()
+    plain = not place.host and bool(running(place, chosen.cases)) and is_plain(NEEDS_AGENT)
     if junit is not None:
         _make_room(junit)
     begin_s = time.monotonic()
@@ -132,19 +132,6 @@ def test(
             fail(f"cannot write {junit}: {error.strerror}", USAGE)
     if any(outcome.state in ("failed", "error") for outcome in outcomes):
         raise SystemExit(RUN_FAILED)
-
-
-def _is_plain() -> bool:
-    """Return whether the private agent runs in plain mode, and note it. Exits if no agent can run here."""
-    refuse_windows("a test that runs its job (`--level render` selects the others)")
-    from agent.config.plain_mode import why_plain
-    from agent.errors import ConfigError
-
-    with exit_on(ConfigError):
-        why = why_plain(os.environ)
-    if why:
-        formatting.note(f"plain mode, because {why}: memory limits have no effect")
-    return bool(why)
 
 
 @contextmanager

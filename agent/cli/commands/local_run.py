@@ -1,0 +1,212 @@
+"""`prime job run --local`: runs a job of the project folder on a private agent, which ends with the command."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import click
+
+from agent.cli.commands import follow
+from agent.cli.commands.job_state import first_state
+from agent.cli.commands.local_job import checked, find
+from agent.cli.commands.pipeline import scope_of
+from agent.cli.commands.private_agents import is_plain
+from agent.cli.common import FOLDER, REFUSED, USAGE, client_errors, environment_of, fail, user_name
+from agent.cli.project.environment import take_dev_environment
+from agent.cli.project.local_secrets import secret_values, with_local_advice
+from agent.cli.terminal import formatting
+from agent.client.client import Client
+from agent.client.errors import Refused
+from agent.jobspec.bundle import DEFAULT_EXECUTOR, approvals_of
+from agent.jobspec.errors import PluginError, SpecError
+from agent.project.environments import Environment
+from agent.project.requests import APPLY_S, job_body, project_body, send_jobs
+from agent.runtable.indexes.dependencies import JobKey, reached
+from agent.testing.job_index import JobIndex
+from agent.testing.private_agent import KUBERNETES, PROCESS, PrivateAgent, only_executor
+from executors.docker_engine.docker_context import adopt_context
+from executors.local import cloud_identity
+
+if TYPE_CHECKING:
+    from agent.cli import api
+    from agent.jobspec.jobspec import JobSpec
+
+NEED_A_CLUSTER: Final = {
+    "file": ("--file", "put the spec in a namespace folder, and pass the job's name"),
+    "namespace": ("--namespace", "omit it, because the job's folder determines its namespace"),
+    "request_id": ("--request-id", "omit it, because a local run cannot see earlier runs"),
+    "check_dependencies": ("--check-dependencies", "use --upstream to run the dependencies first"),
+}
+"""The flag and a hint for each option of `job run` that makes no sense in a local run."""
+
+
+def run_locally(command: Callable[..., None], options: Mapping[str, Any], state: str | None) -> None:
+    """Apply a job to a private agent, run it there and follow it. Exits with the run's result.
+
+    Args:
+        command: the function of `job run`, which takes a client and its options.
+        state: the value of --state.
+    """
+    _check_options(options)
+    take_dev_environment()
+    folder, _source, spec = find(options["name"])
+    click.get_current_context().meta[FOLDER] = folder
+    if options["project"] not in (None, folder.valid_project.name):
+        text = f"--project {options['project']}: --local runs jobs of the current project, {folder.valid_project.name}"
+        fail(text, USAGE, hint="omit --project, or change to that project's folder")
+    if spec.partitions and not spec.partition:
+        fail(f"{spec.name} is partitioned", USAGE, hint="choose a key with --partition KEY")
+    given = first_state(spec, {}, state)
+    environment = environment_of(folder) or Environment(name="")
+    index = JobIndex(folder)
+    running = checked(folder, lambda: _jobs_to_run(index, spec, options))
+    applied = checked(folder, lambda: _jobs_to_apply(index, running))
+    checked(folder, lambda: _reject_approvals(index, running))
+    executors, fallback = checked(folder, lambda: _executors(index, applied, environment))
+    plain = is_plain("`prime job run --local`")
+    adopt_context(os.environ)
+    agent = PrivateAgent(executors, fallback, purpose="local", passed=[cloud_identity.IDENTITY], plain=plain)
+    with client_errors(), agent, _advice_about_secrets(environment), follow.runs_ending_with_command():
+        secrets = secret_values(index, applied, environment)
+        client = Client([agent.url], user_name())
+        _check_docker(client, index, running, environment)
+        _apply(client, index, applied, secrets, spec.partition or "")
+        with_state = [name for name in running if _has_own_state(index.job(name).spec)]
+        _start_states(client, index.project, with_state, {spec.name: given} if state is not None else {})
+        command(client=cast("api.Client", client), **{**options, "follow": True})
+        _show_states(client, index.project, with_state, spec.name)
+
+
+def _check_options(options: Mapping[str, Any]) -> None:
+    for key, (flag, hint) in NEED_A_CLUSTER.items():
+        if options[key]:
+            fail(f"{flag} cannot be combined with --local", USAGE, hint=hint)
+    if options["name"] is None:
+        fail("--local requires the name of a job", USAGE)
+
+
+def _jobs_to_run(index: JobIndex, spec: JobSpec, options: Mapping[str, Any]) -> list[str]:
+    """Return the requested job, followed by the other jobs of its pipeline."""
+    scope = scope_of(upstream=options["upstream"], downstream=options["downstream"], pipeline=options["pipeline"])
+    family = index.family_of(spec.name)
+    found = [family]
+    if scope in ("upstream", "pipeline"):
+        found += _reached(index, index.graph.upstreams, family, options["depth"])
+    if scope in ("downstream", "pipeline"):
+        found += _reached(index, index.graph.downstreams, family, options["depth"])
+    return [name for family in dict.fromkeys(found) for name in index.members(family, spec.partition or "")]
+
+
+def _jobs_to_apply(index: JobIndex, running: Sequence[str]) -> list[str]:
+    """Return the jobs that will run, those whose schedules they follow, and those that their tasks can start."""
+    found = list(running)
+    for name in found:  # grows in the loop
+        spec = index.job(name).spec
+        more = [followed] if (followed := spec.schedule.after.removeprefix(f"{index.project}/")) in index else []
+        if spec.api:
+            more += [other for other in index.names if _is_valid(index, other)]
+        found += [other for other in dict.fromkeys(more) if other not in found]
+    return found
+
+
+def _reached(index: JobIndex, edges: Callable[[JobKey], Sequence[JobKey]], name: str, depth: int | None) -> list[str]:
+    """Return a job and the jobs of its project that can be reached from it."""
+
+    def own_edges(key: JobKey) -> list[JobKey]:
+        return [(project, other) for project, other in edges(key) if project == index.project and other in index]
+
+    return [other for _project, other in reached(own_edges, (index.project, name), len(index), depth)]
+
+
+def _is_valid(index: JobIndex, name: str) -> bool:
+    try:
+        index.instances(name)
+    except (SpecError, PluginError):
+        return False
+    return True
+
+
+def _reject_approvals(index: JobIndex, names: Sequence[str]) -> None:
+    for name in names:
+        if approvals_of(index.instances(name)):
+            text = f"job {name} requires an approval, which nobody can give in a local run"
+            fail(text, USAGE, hint="run it with `prime dev` or on a cluster")
+
+
+def _executors(index: JobIndex, names: Sequence[str], environment: Environment) -> tuple[list[str], str]:
+    """Return the executors of the private agent, and its `fallback` setting.
+
+    Pods run in Docker, because the user's Kubernetes context may be production.
+    """
+    if environment.executor:
+        return [environment.executor], ",".join(map("=".join, only_executor(environment.executor)))
+    wanted = {planned.executor for name in names for planned in index.instances(name)}
+    if KUBERNETES in wanted:
+        return sorted({PROCESS, DEFAULT_EXECUTOR, *wanted} - {KUBERNETES}), f"{KUBERNETES}={DEFAULT_EXECUTOR}"
+    return sorted({PROCESS, *wanted}), ""
+
+
+def _check_docker(client: Client, index: JobIndex, names: Sequence[str], environment: Environment) -> None:
+    """Exit if a job needs Docker and no engine answers. The run would wait for one until its queue timeout."""
+    for name in names:
+        executors = {environment.executor or planned.executor for planned in index.instances(name)}
+        if executors.isdisjoint((DEFAULT_EXECUTOR, KUBERNETES)):
+            continue
+        [agent] = client.get(["cluster"])["agents"]
+        if DEFAULT_EXECUTOR not in agent["executors"]:
+            hint = "start Docker, or select an environment with `executor: process` to run without the image"
+            fail(f"job {name} runs in a container, but Docker is not available", REFUSED, hint=hint)
+
+
+@contextmanager
+def _advice_about_secrets(environment: Environment) -> Iterator[None]:
+    try:
+        yield
+    except Refused as error:
+        raise with_local_advice(error, environment) from None
+
+
+def _apply(client: Client, index: JobIndex, names: Sequence[str], secrets: Mapping[str, str], key: str) -> None:
+    """Send the project's settings and plugins, the secrets and the jobs. key: the partition key of the run, or ""."""
+    folder = index.folder
+    project = ["projects", index.project]
+    client.put(project, project_body(folder) | ({"environment": folder.environment} if folder.environment else {}))
+    if folder.plugin_files:
+        plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files]
+        client.post([*project, "plugins"], {"plugins": plugins})
+    for name, value in secrets.items():
+        client.put([*project, "secrets", name], {"value": value})
+    jobs = [index.job(family) for family in dict.fromkeys(map(index.family_of, names))]
+    for namespace in dict.fromkeys(job.source.namespace for job in jobs):
+        place = [*project, "namespaces", namespace]
+        own = [job for job in jobs if job.source.namespace == namespace]
+        post = partial(client.post, [*place, "jobs"], read_s=APPLY_S)
+        send_jobs(post, {"specs": [job_body(job.source) for job in own]})
+        for key_set in sorted({job.spec.partitions for job in own if key and isinstance(job.spec.partitions, str)}):
+            client.post([*place, "partitions", key_set], {"add": [{"key": key}]})
+
+
+def _has_own_state(spec: JobSpec) -> bool:
+    return bool(spec.state) and not (spec.partitions and not spec.partition)
+
+
+def _start_states(client: Client, project: str, names: Sequence[str], given: Mapping[str, dict[str, Any]]) -> None:
+    """Store the state that --state gives, and warn about each other job with state."""
+    for name in names:
+        if name in given:
+            body = {"value": given[name], "version": 0, "reason": "--state"}
+            client.put(["projects", project, "jobs", name, "state"], body)
+        else:
+            formatting.note(f"warning: {name} starts from its initial state, because local runs do not keep state")
+
+
+def _show_states(client: Client, project: str, names: Sequence[str], requested: str) -> None:
+    """Print the state of each job after its run, in the form that --state accepts."""
+    for name in names:
+        value = client.get(["projects", project, "jobs", name, "state"])["value"]
+        label = "state" if name == requested else f"state of {name}"
+        click.echo(f"{label}: {formatting.inline_json(value)}", err=formatting.wants_document())
