@@ -196,6 +196,13 @@ def test_a_story_that_the_search_has_found_passes(name):
     assert not outcome.check, outcome
 
 
+def test_a_plan_names_the_input_without_which_a_refresh_would_be_skipped():
+    actions = (*OUTAGE, KeyAction(81, "refresh", how="shop/total shop/share --stale"))
+    outcome = played(KeyStory(WITH_MODEL, actions, nights=2))
+    left_out = [line.split()[0] for line in outcome.transcript if "skipped without load.k0 for 2026-03-04" in line]
+    assert (outcome.check, left_out) == ("", ["shop/total", "shop/share.k0"]), outcome
+
+
 @pytest.mark.parametrize("seed", range(5, effort(short=11, long=200)))  # seed 10 has more than 20 keys
 def test_the_data_stays_correct_while_keys_come_and_go_p13(seed):
     outcome = outcome_of(seed, "keys")

@@ -316,7 +316,7 @@ class KeyPlayer:
         return not (has_faults or has_lost_days or self._tasks.delays) and self._is_well()
 
     def refresh(self, action: KeyAction) -> None:
-        """The user refreshes the out-of-date model, and waits for the repair. With `how`, it has all other jobs too."""
+        """The user refreshes the out-of-date model, and waits for the repair. `how` can select other jobs too."""
         since, succeeded = self.simulation.now, set(self._runs.succeeded)
         if not self.simulation.cluster.world.running:
             self.simulation.follow(f"prime repair {action.how or 'shop/total --stale'} --full-refresh")
