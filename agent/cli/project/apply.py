@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from agent.cli.common import count, listed, problem_view, show_applied
 from agent.cli.families import applied_families
 from agent.cli.project.environment import refuse_other, show_unexpanded
+from agent.cli.project.positions import names_by_position
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
     from agent.cli import api
     from agent.cli.connection.own_namespaces import Own
     from agent.cli.project.job_selection import Selection
-    from agent.jobspec.jobspec import JobSpec
     from agent.project.folder import Folder, FolderJob
     from agent.project.sent_files import Packed
 
@@ -226,38 +226,14 @@ def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Seque
     """Return the refusal, with advice about the plugins that are not applied yet."""
     if not error.problems:
         return error
+    from agent.cli.project.plugin_files import with_plugin_advice
+
     return Refused(error.status, error.code, error.detail, with_plugin_advice(error.problems, client, folder, jobs))
-
-
-def with_plugin_advice(
-    problems: Sequence[api.ProblemView], client: api.Client, folder: Folder, jobs: Sequence[FolderJob]
-) -> list[api.ProblemView]:
-    """Return the problems, with advice at each plugin that the folder has but the project does not have yet."""
-    missing = set(folder.plugins)
-    if problems and missing:
-        with suppress_refused("unknown_project"):
-            applied = client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
-            missing -= {plugin["name"] for plugin in applied}
-    positions = {position for position, plugin in _plugins_named(jobs).items() if plugin in missing}
-    remedy = "; the plugin is in plugins/, so run `prime plugin apply` first"
-    return [
-        {**problem, "message": problem["message"] + remedy}
-        if (problem["file"], problem["key"]) in positions
-        else problem
-        for problem in problems
-    ]
-
-
-def _plugins_named(jobs: Sequence[FolderJob]) -> dict[tuple[str, str], str]:
-    """Return the plugins that these jobs name, by the (file, key) that names them."""
-    from agent.project.checks.offline_checks import plugins_named
-
-    return _names_by_position(jobs, plugins_named)
 
 
 def _upstream_jobs(project: str, jobs: Sequence[FolderJob]) -> dict[tuple[str, str], str]:
     """Return the jobs that these jobs depend on, by (file, key). project: the project of all these jobs."""
-    return _names_by_position(
+    return names_by_position(
         jobs,
         lambda job: {
             "schedule.after": job.schedule.after.removeprefix(f"{project}/"),
@@ -267,22 +243,6 @@ def _upstream_jobs(project: str, jobs: Sequence[FolderJob]) -> dict[tuple[str, s
             },
         },
     )
-
-
-def _names_by_position(
-    jobs: Sequence[FolderJob], names: Callable[[JobSpec], dict[str, str]]
-) -> dict[tuple[str, str], str]:
-    """Return the names that jobs refer to, by (file, key). names: returns those of one job, by key."""
-    named = {}
-    for folder_job in jobs:
-        file = folder_job.file
-        parsed = file.parsed
-        if parsed.job is None:
-            continue
-        for key, name in names(parsed.job).items():
-            position = parsed.positions.get(key)
-            named[position.file if position is not None else file.path, key] = name
-    return named
 
 
 def removed_job_notes(client: api.Client, selection: Selection, where: Path, applied: Sequence[str]) -> list[str]:

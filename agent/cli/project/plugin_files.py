@@ -8,6 +8,7 @@ from pathlib import Path
 
 from agent.cli import api
 from agent.cli.common import REFUSED, USAGE, fail, listed, problem_view
+from agent.cli.project.positions import names_by_position
 from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
@@ -76,3 +77,22 @@ def unapplied_problems(
                 message = f"the project's own plugin {name} is not applied; {remedy} `prime plugin apply` first"
                 problems.append(problem_view(Problem(*parsed.positions[key], key, message)))
     return problems
+
+
+def with_plugin_advice(
+    problems: Sequence[api.ProblemView], client: api.Client, folder: Folder, jobs: Sequence[FolderJob]
+) -> list[api.ProblemView]:
+    """Return the problems, with advice at each plugin that the folder has but the project does not have yet."""
+    missing = set(folder.plugins)
+    if problems and missing:
+        with suppress_refused("unknown_project"):
+            applied = client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
+            missing -= {plugin["name"] for plugin in applied}
+    positions = {position for position, plugin in names_by_position(jobs, plugins_named).items() if plugin in missing}
+    remedy = "; the plugin is in plugins/, so run `prime plugin apply` first"
+    return [
+        {**problem, "message": problem["message"] + remedy}
+        if (problem["file"], problem["key"]) in positions
+        else problem
+        for problem in problems
+    ]

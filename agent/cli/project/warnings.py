@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import problem_view
-from agent.cli.project.apply import with_plugin_advice
 from agent.cli.project.project_settings import own_settings
 from agent.cli.project.skip_warnings import skip_warnings, skipping_jobs
 from agent.cli.terminal import formatting
@@ -27,6 +26,8 @@ def planned_warnings(
     client: api.Client, selection: Selection, planned: Sequence[api.PlannedJobView]
 ) -> tuple[list[api.ProblemView], list[str]]:
     """Return the warnings and notes that applying the planned jobs would print."""
+    from agent.cli.project.plugin_files import with_plugin_advice
+
     warnings = list(missing_input_warnings(selection))
     if not all("preview" in job for job in planned):
         formatting.note("note: this agent is older than the CLI, so `job apply` may print more warnings")
