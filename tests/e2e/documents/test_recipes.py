@@ -126,3 +126,8 @@ def test_dlt_loads_each_day_of_a_backfill_once(reader: Shell, database: str) -> 
     export(reader, DATABASE_URL=whole, RUNTIME__DLTHUB_TELEMETRY="false")
     follow(document("docs/recipes/dlt.md"), reader)
     assert rows(database, "SELECT count(*), count(DISTINCT (day, page)) FROM raw.visits") == [(6, 6)]
+
+
+@pytest.mark.walk
+def test_snakemake_keeps_its_cache_between_runs(empty: Shell, tmp_path) -> None:
+    follow(document("docs/recipes/snakemake.md").replace("/tmp/genomes", str(tmp_path / "cache")), empty)

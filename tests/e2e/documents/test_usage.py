@@ -13,6 +13,7 @@ from tests.e2e.documents.reader import Shell, above, chapter, document, follow
 pytestmark = [pytest.mark.timeout(600)]
 IN_EXAMPLES = ["docs/from-optimus.md", "docs/cli.md"]
 IN_AN_EMPTY_FOLDER = [
+    "docs/existing-scripts.md",
     "docs/jobs.md",
     "docs/python.md",
     "docs/scripts.md",
