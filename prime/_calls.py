@@ -86,6 +86,7 @@ class Calls:
         tick_inputs: the upstream jobs that a function reads with `prime.Ticks`.
         has_run: whether a function takes the argument `run`.
         warnings: about constants and annotations.
+        side_steps: the steps whose skip reaches the job's function only because that runs last.
     """
 
     def __init__(self, job: prime.Job, upstreams: Upstreams, job_named: Callable[[object], str]) -> None:
@@ -111,7 +112,9 @@ class Calls:
         if (_step_keys(job.function) or {}).get("when") is not None:
             raise ValueError(f"when: {NOT_CONDITIONAL}")
         self._add(last, {**(_step_keys(job.function) or {}), **own})
+        needed = self._reaching(self._steps[last]["after"])
         self.spec = self._spec(job.function, last)
+        self.side_steps = self._side_steps(last, needed)
         self.modules = [*dict.fromkeys(function.__module__ for function in self._functions.values())]
         every = [source for sources in self._sources.values() for source in sources.values()]
         self.tick_inputs = {name for source in every for name in listed(source.get("ticks", []))}
@@ -140,6 +143,23 @@ class Calls:
                 steps[name][part] = {key: text for key, text in steps[name][part].items() if ".item" not in str(text)}
         return {**spec, "steps": steps}
 
+    def _reaching(self, awaited: Iterable[str]) -> set[str]:
+        """Return some steps, and the earlier ones whose skip spreads to them."""
+        found = set[str]()
+        pending = [*awaited]
+        while pending:
+            name = pending.pop()
+            if name not in found and self._steps[name].get("trigger_rule", "all_success") == "all_success":
+                pending += self._steps[name]["after"]
+            found.add(name)
+        return found
+
+    def _side_steps(self, last: str, needed: set[str]) -> dict[str, _Function]:
+        if "steps" not in self.spec or "trigger_rule" in self.spec["steps"][last]:
+            return {}
+        implied = self._reaching(self._steps[last]["after"]) - needed
+        return {name: function for name, function in self._functions.items() if name in implied}
+
     def _add(self, name: str, keys: Mapping[str, Any]) -> None:
         """Add the step that calls a function."""
         function = self._functions[name]
@@ -154,6 +174,8 @@ class Calls:
             step["for_each"], form, split = self._items(keys["for_each"], function, keys)
             given.setdefault("item", {"item": form})
             reads = {"item": split} if split else {}
+        if name == [*self._functions][-1]:
+            reads["after"] = step["after"]  # so that an agent does not warn when one of them skips the function
         declared = [*self._keys.get("params", ()), *_webhook_params(self._keys)]
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):

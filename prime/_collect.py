@@ -23,7 +23,7 @@ import prime
 from prime._contract import CALL, IMPORTS, call_head
 from prime._habits import equivalent
 from prime._leading import LeadingImports, imported_by
-from prime._skips import can_skip
+from prime._skips import can_skip, side_step_warnings
 from prime._sources import Sources
 from prime._specs import keyword_warnings, lacking, plain, spec_of
 
@@ -172,6 +172,8 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
     modules = calls.modules if calls is not None else []
     code = {path.as_posix(): entry for module in modules for path, entry in _entries(module, namespaces).items()}
     has_steps = calls is not None and len(spec.get("steps", ())) > 1
+    is_own = partial(_inside, Path.cwd())
+    warnings = [] if calls is None else [*calls.warnings, *side_step_warnings(calls, is_own)]
     return {
         "line": job.line,
         "spec": json.loads(json.dumps(spec, allow_nan=False, default=plain)),
@@ -182,8 +184,8 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         "lacks": lacking(job),
         "timezone": str(job.keys.get("timezone", "")),
         "has_run": calls is None or calls.has_run,
-        "skips_after_steps": has_steps and can_skip(job.function, partial(_inside, Path.cwd())),
-        "warnings": [*keyword_warnings(job), *(calls.warnings if calls is not None else ())],
+        "skips_after_steps": has_steps and can_skip(job.function, is_own),
+        "warnings": [*keyword_warnings(job), *warnings],
     }
 
 

@@ -90,6 +90,7 @@ DATA_MAGIC: Final = b"#prime-data "  # begins the line of `_data_report.py`, bef
 DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: its warning about files that it left
 KILLED_FACT: Final = "killed_processes"  # among those facts: the programs that still ran when the task exited
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
+VALUE_FACT: Final = "value"  # among the facts of an attempt: DROPPED if its return value was not kept
 ERROR_FACT: Final = "error"  # among the facts of an attempt: its masked ERROR_FILE. Views omit it
 DROPPED: Final = "dropped"
 COMPLETE: Final = "complete"

@@ -6,7 +6,18 @@ from collections.abc import Callable, Iterator
 from types import CodeType, FunctionType, ModuleType
 
 from prime._basics import Skip
-from prime._calls import layers
+from prime._calls import Calls, layers
+
+
+def side_step_warnings(calls: Calls, is_own: Callable[[str], object]) -> Iterator[str]:
+    """Yield a warning for each step that can skip the job's function, which does not use its result."""
+    for name, function in calls.side_steps.items():
+        if can_skip(function, is_own):
+            yield (
+                f"if the step {name} raises prime.Skip, the job's function is skipped too, although it does not use "
+                f"that step's result; make the step conditional with @prime.step(when=...), or if it should stop "
+                f"the job, add @prime.step(after=[{name}]) to the function"
+            )
 
 
 def can_skip(function: object, is_own: Callable[[str], object]) -> bool:

@@ -23,6 +23,7 @@ from agent.runtable.rows.notification_rows import Event
 from agent.runtable.rows.schedule_rows import Missed, Off
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
+from agent.runtable.views.result_warnings import skip_warning
 from agent.runtable.views.run_progress import asks
 from agent.service.context import Accepted
 from agent.service.data_days import JobWindows
@@ -62,7 +63,7 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
         finished_at=maybe(row.finished_at_ms),
         deadline_at=moment(row.deadline_ms) if row.begun else None,
         cancelled_by=row.cancelled_by,
-        instances=[_instance(instance, reported.get(instance.plan.name)) for instance in row.instances],
+        instances=[_instance(row, instance, reported.get(instance.plan.name)) for instance in row.instances],
         audit=[audit(entry) for entry in row.audit],
         pipeline=row.pipeline or None,
         gates=[_gate(gate) for gate in row.gates],
@@ -148,7 +149,7 @@ def event(row: Event) -> s.EventView:
     )
 
 
-def _instance(row: Instance, provisional: str | None) -> r.InstanceView:
+def _instance(run: Run, row: Instance, provisional: str | None) -> r.InstanceView:
     is_task = row.plan.kind is InstanceKind.TASK
     return r.InstanceView(
         name=row.plan.name,
@@ -169,6 +170,7 @@ def _instance(row: Instance, provisional: str | None) -> r.InstanceView:
         cleared_attempts=row.clears,
         after=list(row.plan.after),
         decides=row.plan.decides,
+        skip_warning=skip_warning(run, row) or None,
         memory_request_bytes=row.plan.memory_bytes or None,
         item_of=row.plan.item_of or None,
         item=msgspec.json.decode(row.plan.item) if row.plan.item else None,

@@ -59,7 +59,7 @@ from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.exit_waiters import pause
 from executors.given import NAME as GIVEN
-from prime._contract import COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT
+from prime._contract import COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT, VALUE_FACT
 from prime._dag_contract import ASKS
 
 log = logging.getLogger(__name__)
@@ -530,7 +530,7 @@ class AttemptRunner:
         elif collected.large is not None:
             collected = await self._stored(collected.large, collected.note, run)
         elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
-            collected = CollectedOutputs.gone(Message.NO_RETURN.coded())
+            collected = replace(CollectedOutputs.gone(Message.NO_RETURN.coded()), is_gone=False)  # nothing was lost
         reported = {ERROR_FACT: collected.error} if collected.error and note.reason == Reason.EXIT_CODE else {}
         dropped = collected.dropped or note.facts.get(OUTPUTS_FACT) == DROPPED  # a pod can lose them too
         try:
@@ -545,7 +545,7 @@ class AttemptRunner:
         message = joined(message_of(note), code_of(collected.note_code, collected.note) or collected.note)
         message = joined(message, "; ".join(filter(None, attempt.warnings)))
         fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else reported
-        facts = note.facts | fact | attempt.log_facts
+        facts = note.facts | fact | attempt.log_facts | ({VALUE_FACT: DROPPED} if collected.is_gone else {})
         return msgspec.structs.replace(note, outputs=collected.data, facts=facts).with_message(message)
 
     async def _with_question(self, attempt: LocalAttempt, note: EndNote) -> EndNote:

@@ -18,9 +18,11 @@ from agent.days.board.overview import FailedJob, Step
 from agent.days.board.troubles import Trouble
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.model import Run
+from agent.runtable.views.result_warnings import warnings_of
 from agent.service.data_days import JobWindows
 from agent.util.timestamps import moment
 
+_WARNINGS_MAX: Final = 3  # per run, because each of a thousand items can have one
 ROUTES: Final = Routes()
 
 
@@ -225,6 +227,7 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
                 why_text=column.why.text if column.why else "",
                 cells=[column.cells.get(name) for name in grid.instances],
                 attempts=[column.attempts.get(name, 0) for name in grid.instances],
+                warnings=warnings_of(column.run)[:_WARNINGS_MAX],
             )
             for column in grid.columns
         ],

@@ -29,6 +29,7 @@ from agent.service.data_days import JobWindows
 from agent.service.job_groups import membership
 from agent.service.replays.replays import AcceptedReplay, Replays
 from agent.service.replays.request import ReplayRequest
+from agent.service.replays.skipped_steps import notes_on_skips
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
@@ -222,8 +223,9 @@ async def _show(request: web.Request, parameters: s.GroupedQuery) -> r.ReplayAns
     with suppress(Refusal):  # a resume reports why the jobs cannot be compared
         changed += await _replays(request).changed(row, reach(request))
     notes = await _replays(request).notes_on_overrides(row, reach(request))
+    skips = await notes_on_skips(context_of(request).service.queries, row, reach(request))
     detail = await _detail(request, row, grouped=parameters.grouped)
-    return msgspec.structs.replace(detail, changed=changed, notes=list(notes))
+    return msgspec.structs.replace(detail, changed=changed, notes=[*notes, *skips])
 
 
 @ROUTES.read(f"{_REPLAY}/wait", "waitForReplay", Within.FILTERED, refusals=(409,))

@@ -265,6 +265,7 @@ class GridRunView(View, frozen=True):
     - `cells`: the state of each instance in the order of `GridAnswer.instances`, null if the run does not have it.
       `approval` means that it is waiting for approval.
     - `attempts`: the number of attempts of each.
+    - `warnings`: the first few about discarded return values and outputs, and about a function that a step skipped.
     """
 
     id: str
@@ -277,6 +278,7 @@ class GridRunView(View, frozen=True):
     attempts: list[int]
     data: DataDays | None = None
     why_text: str = ""
+    warnings: list[str] = []
 
 
 class GridAnswer(View, frozen=True):

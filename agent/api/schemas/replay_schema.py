@@ -172,7 +172,8 @@ class ReplayAnswer(View, frozen=True):
 
     - `changed`: the jobs (`project/job`) that differ from the applied ones, also in the other replays of its repair.
       Only `showReplay` has them, and only if the replay has failed or was cancelled.
-    - `notes`: the config keys and params that the replay overrides, as text. Only `showReplay` has them.
+    - `notes`: the config keys and params that the replay overrides, and once it has finished, the steps that its runs
+      skipped. Only `showReplay` has them.
     """
 
     replay: ReplayView

@@ -261,7 +261,8 @@ class InstanceView(View, frozen=True):
     """The task, a step or a hook of a run. A step has the `type` task.
 
     - `since`, `until`: when its state began, and when it changes at the latest.
-    - `state`, `reason`: up_for_retry with the reason approval means that it is waiting for approval.
+    - `state`, `reason`: up_for_retry with the reason approval means that it is waiting for approval. skipped with
+      the reason condition means that its `when` was false.
     - `provisional`: the newest report of its agent, if the run table does not have it yet: running, success or failed.
     - `items`: of a task with `for_each`, how many values it has. null: not known yet, or no `for_each`.
     - `item_of`, `item`: of the instance for one of these values, the name of its task and the value. Otherwise null.
@@ -270,6 +271,7 @@ class InstanceView(View, frozen=True):
     - `cleared_attempts`: the number of the last attempt before its last clear.
     - `after`: the instances that it waits for, without setup hooks and commands that the job depends on.
     - `decides`: false for a step with `decides: false` and its items. Their failure does not fail the run.
+    - `skip_warning`: set for a job's function that was skipped only because of steps whose results it does not use.
     - `message_text`: as in `AttemptView`.
     """
 
@@ -294,6 +296,7 @@ class InstanceView(View, frozen=True):
     decides: bool = True
     memory_request_bytes: int | None = None
     message_text: str = ""
+    skip_warning: str | None = None
 
 
 class GateView(View, frozen=True):

@@ -1,12 +1,14 @@
-"""Warnings about deleted files and killed processes in the runs of a backfill, repair or replay."""
+"""Warnings about deleted files, killed processes and skipped steps in the runs of a backfill, repair or replay."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.terminal import formatting
 from agent.client.errors import ClientError
+from agent.util.skip_notes import conditional_skips
 from agent.util.text import listed
 
 if TYPE_CHECKING:
@@ -18,11 +20,14 @@ PAGE_RUNS: Final = 500
 def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView) -> None:
     """Print each kind of warning once per job or partitioned job. Jobs with the same warning share a line."""
     newest: dict[tuple[str, str, str], tuple[str, str]] = {}
+    skips = Counter[tuple[str, str]]()
     try:
         for run in _runs(client, ended["id"]):
+            job = run.get("family") or run["job"]
+            skips.update((job, one["name"]) for one in run["instances"] if _is_conditional_skip(one))
             for instance in run["instances"]:
                 for fact, warning in formatting.lost_work(instance).items():
-                    newest.setdefault((run["project"], run.get("family") or run["job"], fact), (warning, run["id"]))
+                    newest.setdefault((run["project"], job, fact), (warning, run["id"]))
     except ClientError as error:  # the work has ended, and its result decides the exit code
         formatting.note(f"note: cannot check the runs for warnings: {error}")
     by_warning: dict[str, dict[str, str]] = {}
@@ -31,6 +36,14 @@ def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView
     for warning, runs in by_warning.items():
         example = next(iter(runs.values()))
         formatting.note(f"warning: {listed(list(runs))}: {warning}; see `prime run show {example}`")
+    for text in conditional_skips(skips):
+        formatting.note(f"note: {text}")
+
+
+def _is_conditional_skip(instance: api.InstanceView) -> bool:
+    """Return whether `when` skipped a step or a hook. Its approval and items do not count separately."""
+    is_part = instance["hook_type"] == "approval" or instance.get("item_of")
+    return (instance["state"], instance["reason"]) == ("skipped", "condition") and not is_part
 
 
 def _runs(client: api.Client, replay_id: str) -> Iterator[api.RunView]:

@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 from agent.cli import api
-from agent.cli.commands.follow import WAIT_S, Follower, Screen, heads, leave, warn_if_dropped
+from agent.cli.commands.follow import WAIT_S, Follower, Screen, heads, leave, warn_if_dropped, warn_if_function_skipped
 from agent.cli.common import RUN_FAILED, USAGE, WENT_WELL, count, fail, listed
 from agent.cli.terminal import formatting
 from agent.util.ids import PIPELINE
@@ -54,6 +54,8 @@ def end(final: api.PipelineView, *, shown: bool = False) -> None:
     formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else lambda _: _show(final))
     for run in final["runs"]:
         warn_if_dropped(run)
+        if shown:
+            warn_if_function_skipped(run)
         for instance in () if shown else run["instances"]:
             for warning in formatting.lost_work(instance).values():
                 formatting.note(f"{run['job']}/{instance['name']}: warning: {warning}")

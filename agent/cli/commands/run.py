@@ -305,7 +305,7 @@ def _with_output(
         if others:
             fail(f"the run has steps; choose one for --attempt {attempt}, as in --instance {instance}", USAGE)
     chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
-    members = [member for member in chosen if not member.get("items") and (instance or not _is_generated(member))]
+    members = [member for member in chosen if not member.get("items") and (instance or not _has_no_process(member))]
     if not any(member.get("for_each") or member.get("items") for member in chosen):
         return members[0]["name"] if len(members) == 1 else instance, None, members
     if attempt is not None:
@@ -315,11 +315,13 @@ def _with_output(
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
-def _is_generated(instance: api.InstanceView) -> bool:
-    """Return whether an instance asks for an approval or moves a state. It has no process, and so no output."""
+def _has_no_process(instance: api.InstanceView) -> bool:
+    """Return whether an instance has no output, because it requests approval, moves a state or has a false `when`."""
     if instance["hook_type"] == "approval":
         return True
     has_started = any(attempt["started_at"] for attempt in instance["attempts"])
+    if instance["reason"] == "condition":
+        return not has_started
     return instance["name"] in (STATE_LOAD, STATE_SAVE) and instance["type"] != "task" and not has_started
 
 
@@ -747,6 +749,7 @@ def explain(client: api.Client, run_id: str) -> None:
 
 
 def _show_explained(response: api.ExplainAnswer) -> None:
+    from agent.cli.commands.follow import warn_if_function_skipped
     from agent.cli.commands.problems import show_outlook
 
     outlook = response.get("outlook")  # older agents send none
@@ -759,6 +762,7 @@ def _show_explained(response: api.ExplainAnswer) -> None:
     root_causes = [root.get("exception") for root in outlook["roots"]] if outlook else []
     for text in formatting.exceptions(response, without=root_causes):
         click.echo(text)
+    warn_if_function_skipped(response["run"])
     formatting.note_failed_logs(response["run"])
     pipelines.show_gates(response.get("grouped_gates") or response["gates"])
     formatting.show_notifications(response)

@@ -475,7 +475,9 @@ def _remarks(instance: api.InstanceView) -> list[str]:
 
 
 def lost_work(instance: api.InstanceView) -> dict[str, str]:
-    """Return the warnings about the files and processes that an instance's last attempt left behind, by their fact."""
+    """Return the warnings about files and processes that an instance left behind, or about its skip, by their kind."""
+    if warning := instance.get("skip_warning"):  # older agents do not send it
+        return {"skip": cell(warning)}
     killed = "background processes were killed when the task exited ({}); if they must finish, wait for them"
     facts = instance["attempts"][-1]["facts"] if instance["attempts"] else {}
     texts = {DELETED_FILES_FACT: "{}", KILLED_FACT: killed}

@@ -53,7 +53,12 @@ export const decides = (one) => one.decides !== false;
 /** Whether it is the generated instance that asks before a step. It has no process. @param {Instance} one */
 export const isApproval = (one) => one.hook_type === "approval";
 
+/** Whether its `when` was false, and it has never started. @param {Instance} one */
+export const isConditionalSkip = (one) =>
+  one.state === "skipped" && one.reason === "condition" && one.attempts.every((attempt) => !attempt.started_at);
+
 /** Whether an instance has output. A task with `for_each` leaves that to its items. @param {Instance} one */
-export const hasLog = (one) => one.attempts.length > 0 && typeof one.items !== "number" && !isApproval(one);
+export const hasLog = (one) =>
+  one.attempts.length > 0 && typeof one.items !== "number" && !isApproval(one) && !isConditionalSkip(one);
 /** Whether another run executes this run's batch. @param {{id: string, batch?: string | null}} run */
 export const isPassenger = (run) => Boolean(run.batch) && run.batch !== run.id;

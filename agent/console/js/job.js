@@ -158,6 +158,7 @@ export default function job(project, name) {
         ),
         lines.length > 0 && el("ul", { class: "attention", "aria-label": "Problems" }, lines),
         trouble(row, grid, Boolean(problems?.problems.length || problems?.failed_event_count)),
+        resultWarnings(grid),
         el(
           "div",
           { class: "split" },
@@ -326,6 +327,18 @@ function trouble(row, grid, told) {
       el("div", { class: "row" }, el("a", { class: "button", href: runPath(open.id) }, "Show why")),
     );
   return off ? el("div", { class: "why" }, off) : null;
+}
+
+/** The warnings of the latest finished run, such as about a discarded result. @param {Schemas["GridAnswer"]} grid */
+function resultWarnings(grid) {
+  const latest = grid.runs.findLast((run) => ["success", "skipped", "failed"].includes(run.state));
+  if (!latest?.warnings?.length) return null;
+  return el(
+    "div",
+    { class: "why reason" },
+    latest.warnings.map((text) => el("p", {}, el("b", {}, "Warning: "), withCommands(`${text}.`))),
+    el("div", { class: "row" }, el("a", { class: "button", href: runPath(latest.id) }, "Open run")),
+  );
 }
 
 // ---- past ticks, from the record ----

@@ -15,6 +15,7 @@ import {
   rough,
   sentence,
   time,
+  withCode,
   withCommands,
 } from "./format.js";
 import { keyLink } from "./keys.js";
@@ -25,7 +26,7 @@ import { KINDS, badge, fullName, projectMark } from "./states.js";
 import { firstOf, jobOf } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
-/** @typedef {Schemas["ReplayView"] & {blocked?: number, changed?: string[]}} Replay */
+/** @typedef {Schemas["ReplayView"] & {blocked?: number, changed?: string[], notes?: string[]}} Replay */
 
 /** @param {Replay} replay */
 const ended = (replay) => replay.finished_at !== null;
@@ -49,7 +50,7 @@ const called = (replay) => `the ${kindOf(replay)} of ${jobsOf(replay)}`;
 async function readReplay(id) {
   const read = async (/** @type {string} */ one) => (await get(`/replays/${part(one)}`)).replay;
   const answer = await getGrouped(`/replays/${part(id)}`);
-  const replay = { ...answer.replay, changed: answer.changed };
+  const replay = { ...answer.replay, changed: answer.changed, notes: answer.notes };
   if (!replay.repair) return replay;
   const { repair } = await get(`/repairs/${replay.repair}`);
   if (replay.jobs.some((/** @type {any} */ one) => one.family)) return { ...replay, ...repair }; // already merged
@@ -204,6 +205,7 @@ function detail(replay, runs, grid) {
         el("p", { class: "reason" }, withCommands(sentence(replay.why))),
         replay.until && el("p", { class: "soft" }, "Times out ", time(replay.until)),
       ),
+    replay.notes?.map((note) => el("p", { class: "soft reason" }, withCode(`${note}.`))),
     replay.jobs.map(failedKeys),
     grid,
   );

@@ -375,12 +375,13 @@ function facts({ run, outlook }, detail, job) {
   );
 }
 
-/** The warnings about deleted files and killed processes. @param {Schemas["RunView"]} run */
+/** The warnings about deleted files, killed processes and a skipped function. @param {Schemas["RunView"]} run */
 function lostWork(run) {
   const facts = run.instances.map((one) => one.attempts.at(-1)?.facts ?? {});
   const programs = facts.flatMap((one) => one.killed_processes ?? []);
   const killed = programs.map((names) => `background processes were killed when the task exited (${names})`);
-  const warnings = new Set([...facts.flatMap((one) => one.deleted_files ?? []), ...killed]);
+  const skips = run.instances.flatMap((one) => one.skip_warning ?? []);
+  const warnings = new Set([...skips, ...facts.flatMap((one) => one.deleted_files ?? []), ...killed]);
   const lines = [...warnings].slice(0, NAMED).map((text) => el("p", {}, el("b", {}, "Warning: "), `${text}.`));
   return lines.length > 0 && el("div", { class: "why reason" }, lines);
 }

@@ -31,6 +31,7 @@ function boxOf(step, itemAsks) {
   const notes = [
     word(state),
     step.items ? count(step.items, "item") : worked(step) > 0 && span(worked(step) / SECOND),
+    step.reason === "condition" && "its condition is false",
     tries > 1 && count(tries, "attempt"),
     !step.decides && "does not affect the run's result",
   ];

@@ -1,7 +1,7 @@
 // The timeline of a run: what it waited for, then its instances with each attempt as a bar.
 import { draw, roving, svg } from "./dom.js";
 import { DAY, MINUTE, SECOND, clock, count, date, dateAndClock, now, seconds, shortened, span } from "./format.js";
-import { isApproval, label, valueOf, worked } from "./items.js";
+import { isApproval, isConditionalSkip, label, valueOf, worked } from "./items.js";
 import { asks, attemptState, icon, instanceState, looks, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -56,13 +56,14 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
     const state = gate
       ? ({ open: "success", failed: "failed", skipped: "skipped" }[gate.state] ?? "waiting")
       : instanceState(one);
-    const latest = one && !isApproval(one) ? one.attempts.at(-1) : null;
+    const hasRun = one !== null && one.attempts.length > 0 && !isConditionalSkip(one);
+    const latest = hasRun && !isApproval(one) ? one.attempts.at(-1) : null;
     const current = one !== null && chosen.startsWith(`${one.name}/`);
     const most = small ? 10 - indent / 12 : long ? 32 : 20;
     const brief = shortened(name, most, one?.item_of ? Math.floor(most / 2) : undefined);
     const marks = gate
       ? gateMark(gate, x)
-      : one?.attempts.length
+      : hasRun
         ? [waitMarks(one, x), latest && attemptMarks(one, x, current ? chosen : "", choose)]
         : [];
     const open = () => {
@@ -71,7 +72,7 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
     let beside = "";
     if (!small && one?.items) beside = count(one.items, "item");
     else if (!small && one && latest) beside = span(worked(one) / SECOND);
-    const why = one && !one.attempts.length ? (reasons[one.name] ?? word(one.state).toLowerCase()) : "";
+    const why = one && !hasRun ? (reasons[one.name] ?? word(one.state).toLowerCase()) : "";
     parts.push(
       svg(
         "g",

@@ -245,6 +245,7 @@ class InstancePlan(FrozenRow, frozen=True):
         memory_bytes: the memory that each attempt reserves on its agent.
         discards_steps: whether this teardown hook removes the steps' output; None = the job does not say.
         conditional: the worker evaluates its `when` before it starts (`conditions.py`).
+        side_steps: of a job's function, the steps in `after` that it does not need. They only serve a warning.
     """
 
     name: str
@@ -275,6 +276,7 @@ class InstancePlan(FrozenRow, frozen=True):
     memory_bytes: int = 0
     discards_steps: bool | None = None
     conditional: bool = False
+    side_steps: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         """Fill in the fields that earlier releases stored as marks."""

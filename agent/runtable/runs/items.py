@@ -70,7 +70,7 @@ def _new(task: Instance, number: int, value: str, now_ms: int) -> Instance:
 
 def plan_of(task: Instance, name: str, value: str) -> InstancePlan:
     """Return the plan of an item. value: as JSON."""
-    plan = replace(task.plan, after=(), latest_only=False, conditional=False, at_once=None)  # these are for the task
+    plan = replace(task.plan, after=(), latest_only=False, conditional=False, side_steps=(), at_once=None)
     return replace(plan, name=name, item_of=task.plan.name, item=value)
 
 

@@ -36,6 +36,7 @@ from agent.runtable.views.explain_kept import why_no_folder
 from agent.runtable.views.explain_limits import why_held, why_no_room
 from agent.runtable.views.explain_memory import why_no_memory, why_suspected, why_too_large
 from agent.runtable.views.explain_past import why_behind
+from agent.runtable.views.result_warnings import discarded_result
 from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util.pod_templates import named_by
 from agent.util.text import listed
@@ -304,6 +305,8 @@ def _why_final(run: Run, instance: Instance, words: TickWords) -> str:
         return f"not started: {gate_sentence(shut_by, words.day).text}"
     if instance.state is InstanceState.UPSTREAM_FAILED and not instance.message:
         return f"not started: {_by_rule(run, instance)}"
+    if discarded := discarded_result(instance):
+        return f"success, but {discarded}"
     if instance.skipped_by_condition:
         return f"skipped: {instance.message}"
     if instance.state is InstanceState.SKIPPED and not instance.message:

@@ -15,11 +15,15 @@ class NoInput(ValueError):
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """The config `PRIME_VALUES`: the jobs and steps whose values a function reads, and the step with its item."""
+    """The config `PRIME_VALUES`: the jobs and steps whose values a function reads, and the step with its item.
+
+    after: the steps that a job's own function explicitly waits for.
+    """
 
     jobs: tuple[str, ...] = ()
     steps: tuple[str, ...] = ()
     item: str = ""
+    after: tuple[str, ...] = ()
 
 
 def has_inputs(job: JobSpec) -> bool:

@@ -110,3 +110,17 @@ def test_a_merged_log_follows_steps_that_run_and_has_each_line_once(
     (tmp_path / "go").touch()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
     expect(lines).to_have_text(["one begins", "one ends", "two begins", "two ends"])
+
+
+def test_a_conditional_skip_and_discarded_outputs_are_explained(agent: AgentProcess, page: Page) -> None:
+    broken = step(script='echo "not JSON" > "$JOB_DIR/out/outputs.json"; echo fetched')
+    run = ran(
+        agent, "optional", {"fetch": broken, "upload": step("fetch", when="{{ gt 1 2 }}"), "last": step("upload")}
+    )
+    page.goto(f"{agent.url}/ui/runs/{run}")
+    expect(page.locator(".timeline .line").filter(has_text="upload")).to_contain_text("gt 1 2")
+    expect(page.get_by_role("log").locator("> div > b")).to_have_text(["fetch", "last"])
+    page.screenshot(path="/tmp/when/run.png")
+    page.goto(f"{agent.url}/ui/jobs/p/optional")
+    expect(page.locator(".why")).to_contain_text("outputs.json")
+    page.screenshot(path="/tmp/when/job.png")
