@@ -756,6 +756,7 @@ class GridRunView(TypedDict, closed=True):
     attempts: list[int]
     data: DataDays | None
     why_text: str
+    warnings: list[str]
 
 class HandOverView(TypedDict, closed=True):
     waits: list[str]
@@ -789,6 +790,7 @@ class InstanceView(TypedDict, closed=True):
     decides: bool
     memory_request_bytes: int | None
     message_text: str
+    skip_warning: str | None
 
 class IssuerView(TypedDict, closed=True):
     name: str

@@ -118,6 +118,7 @@ def test_a_condition_reads_params_outputs_and_dates(when: str, expected: bool) -
         ('ne "full" OUT.kind', True),
         ("gt OUT.rows 0", False),
         ("le 0 OUT.rows", False),
+        ("range OUT.files }}true{{ else }}false{{ end", False),
     ],
 )
 def test_the_outputs_of_a_skipped_step_are_false(expression: str, expected: bool) -> None:
@@ -174,11 +175,12 @@ def test_a_step_can_read_the_optional_param_that_enables_it() -> None:
 
 @pytest.mark.parametrize(("config", "expected"), [({}, []), ({VALUES: "{}"}, [IDLE])])
 def test_a_skipped_step_gives_for_each_an_empty_list(config: dict, expected: list) -> None:
+    values = ["{{ .tasks.check.outputs.tables }}", "{{ range .tasks.check.outputs }}{{ . }},{{ end }}"]
     load = {
         "task": "shell",
         "config": config,
         "after": ["check"],
-        "for_each": {"values": "{{ .tasks.check.outputs.a }}"},
+        "for_each": {"values": values},
     }
     job = parsed(True, steps={"check": {**SHELL, "when": False}, "load": load}).job
     made = Bundle(job=job, project="p", namespace="n", plugins=used_plugins(job, {}))

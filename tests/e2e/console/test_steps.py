@@ -120,7 +120,5 @@ def test_a_conditional_skip_and_discarded_outputs_are_explained(agent: AgentProc
     page.goto(f"{agent.url}/ui/runs/{run}")
     expect(page.locator(".timeline .line").filter(has_text="upload")).to_contain_text("gt 1 2")
     expect(page.get_by_role("log").locator("> div > b")).to_have_text(["fetch", "last"])
-    page.screenshot(path="/tmp/when/run.png")
     page.goto(f"{agent.url}/ui/jobs/p/optional")
     expect(page.locator(".why")).to_contain_text("outputs.json")
-    page.screenshot(path="/tmp/when/job.png")

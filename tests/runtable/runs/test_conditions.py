@@ -15,7 +15,7 @@ from agent.runtable.rows.model import (
     RunState,
     TriggerRule,
 )
-from agent.runtable.runs import approvals, conditions
+from agent.runtable.runs import approvals, conditions, kept_instances
 from tests.runtable.builders import Driver, hook, mentions, task
 
 SKIPPED = InstanceState.SKIPPED
@@ -146,3 +146,9 @@ def test_a_cleared_condition_waits_for_an_earlier_step_that_reruns() -> None:
     assert driver.states()["upload"] is PENDING
     driver.go("check")
     assert driver.states()["upload"] is SCHEDULED
+
+
+def test_a_new_run_keeps_the_reason_of_a_kept_skip() -> None:
+    run = started(task("audit", conditional=True), task("load", ("audit",))).run()
+    assert kept_instances.inherit(run, [c.KeptInstance("audit", SKIPPED, skipped_by_condition=True)], None)
+    assert conditions.skipped_in(run) == ["audit"]
