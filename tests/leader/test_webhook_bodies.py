@@ -23,7 +23,7 @@ from agent.jobspec.data_windows import DataDays
 from agent.jobspec.jobspec import EndpointSpec
 from agent.jobspec.render import webhook_body
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
-from agent.leader.notify.notice import Cause, Notice
+from agent.leader.notify.notice import Batch, Cause, Notice
 from agent.leader.notify.webhook import event_fields, payload
 from agent.runtable.rows.notification_rows import Event, EventKind
 from tests.api.harness import in_loop, prime
@@ -44,7 +44,7 @@ def notice(kind: EventKind, example: str, error: str = ERROR) -> Notice:
     entry = yaml.load(textwrap.dedent(example), Loader=yaml.BaseLoader)["webhook"][0]
     rule = NotificationTarget(on="problem", place="p", webhook=EndpointSpec(**entry["endpoints"][0]))
     day = DataDays("2026-03-01", date(2026, 3, 1), date(2026, 3, 1))
-    cause = Cause(error, data=day, tables=("a",), table_count=1)
+    cause = Cause(error, data=day, tables=("a",), table_count=1, batch=Batch(2, day))
     return Notice(event, rule, NotificationAddress("http://h", {}), LINK, cause)
 
 

@@ -83,6 +83,16 @@ async def test_a_mixed_cluster_stores_no_display_text_and_derives_the_same_id(tm
     assert len(ids) == 1
 
 
+@in_loop
+async def test_slack_names_a_family_once_while_a_webhook_lists_its_members(tmp_path: Path) -> None:
+    keys = ["bonn", "jena", "kiel", "ulm"]
+    async with alerted(tmp_path) as told:
+        await settle(told.house, told.job("load", query="broken", partitions=keys), ticks=len(keys))
+        (slack,), (webhook,) = await told.news("/slack"), await told.news("/hook")
+    assert slack["text"].startswith("p/load (4 keys) (")
+    assert webhook["problem"]["jobs"] == [f"p/load.{key}" for key in keys]
+
+
 def test_causes_that_were_reworded_before_keep_that_wording_for_scripts() -> None:
     reworded = {cause for cause in Cause if cause.released != cause.value}
     assert reworded == {Cause.FREED, Cause.NOT_FOLLOWED}

@@ -80,7 +80,7 @@ async def observe(told):
     groups = report["problems"] + report["stale"]
     alerts = [(alert["problem"], alert["state"]) for alert in await told.news()]
     decisions = {
-        "problems": [(group["id"], group["remedy"], len(group["advice"])) for group in groups],
+        "problems": [(group["id"], group.get("why"), group["remedy"], len(group["advice"])) for group in groups],
         "offers_repair_all": report["offers_repair_all"],
         "alerts": sorted((facts["kind"], facts["jobs"], facts["key"], state) for facts, state in alerts),
         "ticks": [short(tick) for tick in plan["ticks"]],
@@ -88,7 +88,8 @@ async def observe(told):
         "risks": [(risk["risk"], risk["jobs"], risk["needs"]) for risk in plan["risks"]],
         "plans": [await told.house.plan(problems=[group["id"]]) for group in groups],
     }
-    return decisions, [group["why"] for group in report["problems"]] + [risk["description"] for risk in plan["risks"]]
+    causes = [group["why_text"] for group in report["problems"]]
+    return decisions, causes + [risk["description"] for risk in plan["risks"]]
 
 
 async def play(root, server):
