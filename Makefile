@@ -43,7 +43,7 @@ audit: ## scan the dependencies and the code for known vulnerabilities; needs ac
 
 ##@ Longer test runs
 long: setup ## run the tests that CI shortens, with more seeds, examples and data
-	.venv/bin/pytest -q tests/e2e/batch_elections.py
+	.venv/bin/pytest -q tests/e2e/batch_elections.py tests/e2e/shared_folders.py
 	LONG=1 .venv/bin/python -m tests.framework.lanes --lanes $${LANES:-4} --results .venv/long --timeout 1800 $$(grep -rl --include='test_*.py' -e tests.framework.effort -e tests.e2e.dags -e 'from hypothesis' tests)
 search:  ## look for flaky tests by varying the order and examples under load, without containers or real agents: ROUNDS=10
 	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); echo "SEED=$$seed"; \

@@ -190,6 +190,7 @@ if TYPE_CHECKING:
         memory: str | None = ...,
         assets: Mapping[str, Any] = ...,
         workdir: str = ...,
+        volumes: Sequence[str] = ...,
         env: Mapping[str, Any] = ...,
         secrets: Sequence[str] = ...,
         # The other top-level keys of a job.yaml. `**keys` would hide a misspelt keyword from type checkers.
@@ -250,10 +251,12 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         expect_gaps: set to True if the schedule deliberately skips periods, such as weekends.
         timeout: the time limit for each attempt, such as "30m". A step can set its own.
         pool: the pool from which each attempt takes a slot. A step can set its own.
-        memory: the memory that each attempt reserves on its agent or requests for its pod, such as "4Gi".
+        memory: the memory that each attempt reserves on its agent or requests for its pod, such as "4Gi". A step
+            can set its own.
         env: environment variables for all steps and hooks. Values are templates.
         secrets: the names of secrets to pass as environment variables of the same name.
         workdir: "shared" starts all steps and hooks in one folder that holds the job's `files`, on one agent.
+        volumes: the named volumes that Docker containers mount, such as ["archive:/archive:ro"].
         keys: any top-level key of a job.yaml.
     """
 
@@ -285,6 +288,8 @@ if TYPE_CHECKING:
         pool: str | None = ...,
         env: Mapping[str, Any] = ...,
         secrets: Sequence[str] = ...,
+        memory: str | None = ...,
+        memory_limit: str | None = ...,
         # The other keys of a step in a job.yaml.
         alert: Any = ...,
         allow_failure: Any = ...,
@@ -316,6 +321,7 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         when: run the step only if this template renders `true`, or this step returns True. Otherwise the step is
             skipped, and later steps receive None.
         env, secrets: environment variables for this step, in addition to the job's.
+        memory, memory_limit: the memory that each attempt reserves, and the most that it may use, such as "4Gi".
         keys: any job.yaml step key, such as `timeout` or `pool`.
     """
 

@@ -39,7 +39,7 @@ _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state", "partitions"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
-    *("env", "secrets", "workdir"),
+    *("env", "secrets", "workdir", "volumes"),
 }
 """The top-level keys of a job.yaml."""
 _ONLY_IN_BEHAVIOR: Final = {

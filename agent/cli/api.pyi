@@ -1190,6 +1190,7 @@ class NamespacePolicyView(TypedDict, closed=True):
     slots_taken: int
     instances_ready: int
     runs: int
+    docker_volumes: list[str]
 
 class NamespaceSettingsBody(TypedDict):
     config: NotRequired[Mapping[str, str]]

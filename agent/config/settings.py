@@ -16,11 +16,11 @@ from dataclasses import MISSING, dataclass, field, fields
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from agent.config import election_time
+from agent.config import election_time, offered_volumes
 from agent.config import types as kinds
 from agent.config.types import Kind
 from agent.errors import ConfigError
-from agent.util import logging, pod_templates, proxies
+from agent.util import docker_volumes, logging, pod_templates, proxies
 from executors.base import PULL_POLICIES
 
 T = TypeVar("T")
@@ -236,6 +236,12 @@ class AgentConfig:
         example="/mnt/shared/prime-keep",
     )
     docker_network: str = _setting("", kinds.TEXT, "Network that containers join.", example="jobs")
+    docker_volumes: tuple[tuple[str, str], ...] = _setting(
+        (),
+        kinds.PAIRS,
+        "Named host folders that jobs can mount in containers. Append :ro for read-only: docs/docker.md.",
+        example="archive=/mnt/archive",
+    )
     pull: str = _setting("missing", kinds.one_of(*PULL_POLICIES), "When to pull images.")
     kubernetes_context: str = _setting(
         "", kinds.TEXT, "The kubeconfig context. Default: the current context.", example="production"
@@ -385,6 +391,7 @@ class AgentConfig:
         yield from self._notification_faults()
         yield from self._task_address_faults(parse_address(self.advertise or self.bind))
         yield from self._template_faults()
+        yield from self._volume_faults()
         yield from self._backup_faults()
         if bool(self.tls_cert) != bool(self.tls_key):
             name, other = ("tls_cert", "tls_key") if self.tls_cert else ("tls_key", "tls_cert")
@@ -421,6 +428,14 @@ class AgentConfig:
         if pod_templates.named_by(self.labels):
             reason = f"labels that begin with {pod_templates.LABEL_PREFIX} are set by --kubernetes-pod-templates"
             yield Fault(("labels",), reason)
+
+    def _volume_faults(self) -> Iterator[Fault]:
+        for reason in offered_volumes.reasons_against(self.docker_volumes, self.data_dir):
+            yield Fault(("docker_volumes",), reason)
+        if docker_volumes.named_by(self.labels):
+            yield Fault(
+                ("labels",), f"labels that begin with {docker_volumes.LABEL_PREFIX} are set by --docker-volumes"
+            )
 
     def _backup_faults(self) -> Iterator[Fault]:
         if self.backup_every_s < 1:
@@ -478,9 +493,12 @@ class AgentConfig:
 
     @property
     def all_labels(self) -> dict[str, str]:
-        """The labels of this agent, with one for each pod template that it offers."""
+        """The labels of this agent, with one for each pod template and volume that it offers."""
         templates = self.kubernetes_pod_templates if "kubernetes" in self.executors else ()
-        return dict((*self.labels, *(pod_templates.label_of(name) for name, _path in templates)))
+        volumes = self.docker_volumes if docker_volumes.EXECUTOR in self.executors else ()
+        offers = [pod_templates.label_of(name) for name, _path in templates]
+        offers += [docker_volumes.label_of(name) for name, _path in volumes]
+        return dict((*self.labels, *offers))
 
     @property
     def slots_or_default(self) -> int:

@@ -327,6 +327,7 @@ class StepSpec(TaskSpec):
         decides: False = later steps see its failure, but the run does not.
         upstream_failed_exit_code: the exit code with which it reports that a step before it has failed.
         pool, pool_slots, queue, priority_weight: without a value, those of the job.
+        memory, memory_limit: override the job's request and limit.
         max_active: the most open attempts of the step and its items, over all runs of the job.
         reads, writes: templates of the names of tables, which count as those of the job.
         when: a template that decides whether it runs.
@@ -343,6 +344,8 @@ class StepSpec(TaskSpec):
     pool_slots: int | UnsetType = UNSET
     queue: str | UnsetType = UNSET
     max_active: int | UnsetType = UNSET
+    memory: str | UnsetType = UNSET
+    memory_limit: str | UnsetType = UNSET
     when: str | UnsetType = UNSET
     reads: tuple[str, ...] | UnsetType = UNSET
     writes: tuple[str, ...] | UnsetType = UNSET
@@ -588,6 +591,7 @@ class JobSpec:
     secrets: tuple[str, ...] | UnsetType = UNSET
     workdir: str | UnsetType = UNSET  # see `workdir.py`
     inherits_workdir: bool | UnsetType = field(default=UNSET, compare=False)  # True if a `this.yaml` sets `workdir`
+    volumes: tuple[str, ...] | UnsetType = UNSET  # as `NAME:PATH[:ro]`, see `volumes.py`
     revision: int | UnsetType = UNSET  # UNSET stands for 1. Another one outdates the ticks from `revision_since` on
     revision_since: str | UnsetType = UNSET
     trigger: TriggerSpec | UnsetType = UNSET

@@ -17,10 +17,19 @@ from agent.jobspec.errors import Position, Problem
 from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.yaml_document import compose, nearest, shorten
 from agent.project.ci_claims import fit_any_project
-from agent.runtable.rows.access_rows import KUBERNETES, OTHERS, Access, Binding, Issuer, KubernetesPolicy, Policy
+from agent.runtable.rows.access_rows import (
+    KUBERNETES,
+    OTHERS,
+    Access,
+    Binding,
+    DockerPolicy,
+    Issuer,
+    KubernetesPolicy,
+    Policy,
+)
 from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX, tested_project
 from agent.runtable.rows.grant_rows import parse_grant
-from agent.util import pod_templates
+from agent.util import docker_volumes, pod_templates
 
 HIDDEN: Final = "***"  # in place of a client secret that the file does not contain
 PROCESS: Final = "process"
@@ -233,6 +242,7 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
         max_priority=reader.integer("max_priority", None, minimum=1),
         writes=_texts(reader, "writes", _PATTERN, "at most 300 characters") if reader.has("writes") else None,
         max_memory=reader.size("max_memory", _MEMORY, "a whole-number size such as 512Mi or 2Gi"),
+        docker=_docker(reader.child("docker")),
     )
     if not reader.has("executors"):
         reader.missing("executors", "expected a list such as [docker], or [] for none")
@@ -243,6 +253,8 @@ def _policy(scope: str, reader: Reader, users: dict[str, str]) -> Policy:
         reader.problem("agents", f"expected at most {ITEMS_MAX} labels, each with one value")
     if policy.kubernetes != KubernetesPolicy() and KUBERNETES not in policy.executors and reader.has("executors"):
         reader.problem("kubernetes", f"has no effect unless `executors` lists {KUBERNETES}; add it or remove this key")
+    if policy.docker.volumes and docker_volumes.EXECUTOR not in policy.executors and reader.has("executors"):
+        reader.problem("docker", "has no effect unless `executors` lists docker", hint="add it or remove this key")
     _check_user(scope, policy, reader, users)
     reader.close()
     return policy
@@ -260,6 +272,12 @@ def _check_user(scope: str, policy: Policy, reader: Reader, users: dict[str, str
         reader.problem("run_as", text)
 
 
+def _docker(reader: Reader) -> DockerPolicy:
+    policy = DockerPolicy(_texts(reader, "volumes", docker_volumes.NAME, docker_volumes.NAME_EXPECTED))
+    reader.close()
+    return policy
+
+
 def _kubernetes(reader: Reader) -> KubernetesPolicy:
     policy = KubernetesPolicy(
         reader.string("namespace", "", pattern=pod_templates.NAME, expected=pod_templates.NAME_EXPECTED),
@@ -273,13 +291,14 @@ def _kubernetes(reader: Reader) -> KubernetesPolicy:
 # -- writing -----------------------------------------------------------------------------------------------------------
 
 
-def keys_of(row: Issuer | Binding | Policy | KubernetesPolicy) -> dict[str, Any]:
+def keys_of(row: Issuer | Binding | Policy | KubernetesPolicy | DockerPolicy) -> dict[str, Any]:
     """Return a row as the file has it, without the keys that have their default."""
     forms: dict[str, Any] = {
         "client_secret": lambda _has: HIDDEN,
         "grants": lambda grants: [str(grant) for grant in grants],
         "agents": dict,
         "kubernetes": keys_of,
+        "docker": keys_of,
     }
     return {
         key.name: forms.get(key.name, _plain)(value)

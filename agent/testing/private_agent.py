@@ -13,6 +13,7 @@ from types import TracebackType
 from typing import Final
 
 from agent.client.client import Client, ClientError, Unreachable
+from agent.config import offered_volumes
 from agent.config.settings import SHORT_LEASE_S
 from agent.config.task_environment import for_development, shared_python_cache
 from agent.jobspec.bundle import DEFAULT_EXECUTOR
@@ -69,6 +70,7 @@ class PrivateAgent:
         words += ["--python-cache", shared_python_cache(os.environ), "--lease-ttl", f"{SHORT_LEASE_S}s"]
         words += ["--task-nice", "0"]  # the user waits for these tasks, so other programs must not take precedence
         words += ["--fallback", fallback] if fallback else []
+        words += ["--docker-volumes", volumes] if (volumes := os.environ.get(offered_volumes.VARIABLE)) else []
         words += [PLAIN] if plain else []
         # Settings in the environment are for other agents: they may name a cluster and its database.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("PRIME_")}

@@ -262,9 +262,11 @@ class DockerClient:
             KEEP_DIRECTORY: spec.keep,
             **{path: _empty_folder(_volume_folder(spec, path)) for path in spec.volumes},
         }
+        mounts = [_mount(target, folder) for target, folder in folders.items() if folder is not None]
+        mounts += [_mount(one.target, one.source, read_only=one.read_only) for one in spec.mounts]
         return dict(
             self._api.create_host_config(
-                mounts=[_mount(target, folder) for target, folder in folders.items() if folder is not None],
+                mounts=mounts,
                 log_config=self._log_config(spec.log_limit_bytes),
                 pids_limit=pids_limit,
                 **limits,
@@ -567,8 +569,8 @@ def _empty_folder(folder: Path) -> Path:
     return folder
 
 
-def _mount(target: str, folder: Path) -> docker.types.Mount:
-    return docker.types.Mount(target, str(folder.absolute()), type="bind")
+def _mount(target: str, folder: Path, *, read_only: bool = False) -> docker.types.Mount:
+    return docker.types.Mount(target, str(folder.absolute()), type="bind", read_only=read_only)
 
 
 def _status(error: ExecutorError) -> int | None:

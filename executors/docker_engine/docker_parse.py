@@ -137,7 +137,7 @@ def command_paths(spec: AttemptSpec, image: Image) -> tuple[str, ...]:
     if not arguments:
         return ()
     if "/" in arguments[0]:
-        return (posixpath.normpath(posixpath.join(image.working_directory, arguments[0])),)
+        return (posixpath.normpath(posixpath.join(spec.working_directory or image.working_directory, arguments[0])),)
     folders = (spec.environment.get("PATH") or image.path).split(":")
     return tuple(
         posixpath.normpath(posixpath.join(image.working_directory, folder, arguments[0])) for folder in folders

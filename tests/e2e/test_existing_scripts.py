@@ -151,6 +151,29 @@ hooks:
     assert "TABLE" in run["instances"][-1]["attempts"][0]["message"]
 
 
+def test_each_step_has_its_own_memory_limit(agent: AgentProcess, project: Project) -> None:
+    functions = """
+import time
+
+import prime
+
+
+@prime.step(memory="100Mi", memory_limit="1Gi")
+def large():
+    return len(b"x" * 150 * 2**20)
+
+
+@prime.job(steps=[large], metadata={"resource": {"limit": {"memory": "100Mi"}}})
+def train(large):
+    data = b"x" * large
+    time.sleep(60)
+    return len(data)
+"""
+    project.apply({"jobs/train_jobs.py": functions})
+    large, train = project.run("job", "run", "train")["instances"]
+    assert (large["state"], train["attempts"][0]["reason"]) == ("success", "oom")
+
+
 def test_a_pipeline_test_runs_the_scripts_in_the_same_way(project: Project) -> None:
     test = f"""
 version: 1

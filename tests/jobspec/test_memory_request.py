@@ -1,10 +1,13 @@
-"""The warning about a memory request that probably lacks its unit."""
+"""Memory requests and limits: those of steps, and the warning about a missing unit."""
+
+import json
 
 import pytest
 
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import parse_job
+from agent.jobspec.memory import largest_request, memory_limit, memory_request
 
 TINY = ["4096", "1023Ki", "1M"]
 
@@ -15,3 +18,31 @@ def test_only_a_request_below_1mi_gets_a_warning(size):
     job = parse_job(f"{text}metadata: {{resource: {{request: {{memory: {size}}}}}}}", "job.yaml").job
     found = [(problem.key, problem.severity) for problem in check_job(job, {}, "job.yaml")]
     assert found == [("metadata.resource.request.memory", Severity.WARNING)] * (size in TINY)
+
+
+def with_steps(request="", limit="", **steps):
+    metadata = {"resource": {"request": {"memory": request}, "limit": {"memory": limit}}}
+    steps = {name: {"task": "shell", "config": {"SCRIPT": "ls"}, **keys} for name, keys in steps.items()}
+    text = json.dumps({"version": 3, "name": "load", "owner": "me", "metadata": metadata, "steps": steps})
+    return parse_job(text, "job.yaml").job
+
+
+def test_a_step_overrides_the_request_and_the_limit_of_its_job():
+    job = with_steps("512Mi", "2Gi", a={}, b={"memory": "4Gi", "memory_limit": "8Gi"}, c={"memory": "0"})
+    sizes = [(memory_request(job, step), memory_limit(job, step)) for step in job.steps]
+    assert sizes == [("512Mi", "2Gi"), ("4Gi", "8Gi"), ("0", "2Gi")]
+    assert (largest_request(job), check_job(job, {}, "job.yaml")) == ("4Gi", ())
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"),
+    [
+        ({"memory": "4Gi"}, ("steps.a.memory", Severity.ERROR)),
+        ({"memory_limit": "256Mi"}, ("steps.a.memory_limit", Severity.ERROR)),
+        ({"memory": 512}, ("steps.a.memory", Severity.WARNING)),
+        ({"memory": 0, "memory_limit": 512}, ("steps.a.memory_limit", Severity.WARNING)),
+    ],
+)
+def test_a_step_must_fit_its_limit(step, expected):
+    problems = check_job(with_steps("512Mi", "2Gi", a=step), {}, "job.yaml")
+    assert [(problem.key, problem.severity) for problem in problems] == [expected]

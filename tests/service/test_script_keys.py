@@ -41,6 +41,8 @@ def code_of(made: Bundle, step: str) -> list[str]:
         ({}, {"env": {"REGION": "eu"}}, {"shell"}),
         ({"secrets": ["TOKEN"]}, {"secrets": ["DB"]}, set()),
         ({"workdir": "shared"}, {}, {"shell", "image"}),
+        ({"volumes": ["archive:/archive"]}, {}, {"image"}),
+        ({}, {"memory": "4Gi", "memory_limit": "8Gi"}, set()),
     ],
 )
 def test_a_key_changes_the_steps_that_it_applies_to(

@@ -18,6 +18,7 @@ from agent.days.problems.revision_plans import plan_revisions
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
 from agent.jobspec.intervals import zone_of
+from agent.jobspec.memory import largest_request
 from agent.plugins import shipped
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Namespace, Project, Role
@@ -189,7 +190,7 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
         variables=sorted(names.variables or ()),
         schedule=views.schedule(status, service.context.now_ms()) if status is not None else None,
         peak_memory_bytes=await recent_peak_bytes(service.context.replica, project, name),
-        memory_request=blob.job.metadata.resource.request.memory or None,
+        memory_request=largest_request(blob.job) or None,
     )
 
 

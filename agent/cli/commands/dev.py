@@ -88,6 +88,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
     On macOS it runs in plain mode, where tasks stop with their agent.
     """
     refuse_windows("`prime dev`")
+    from agent.config import offered_volumes
     from agent.config.plain_mode import why_plain
     from agent.config.task_environment import for_development, passed, shared_python_cache
     from agent.project.layout import find_folder
@@ -113,6 +114,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
             lease_ttl_s=shortest_lease_s(MAX_S) if os.environ.get("PRIME_ELECTION_TIME") else SHORT_LEASE_S,
             tests=True,
             task_nice=_task_nice(),
+            docker_volumes=offered_volumes.of_environment(os.environ),
             plain=bool(plain),
             bootstrap_token="" if is_loopback(host) else str(data_dir / "bootstrap.token"),
             task_environment=(*for_development(os.environ), cloud_identity.IDENTITY),

@@ -21,13 +21,16 @@ from agent.cli.project.local_secrets import secret_values, with_local_advice
 from agent.cli.terminal import formatting
 from agent.client.client import Client
 from agent.client.errors import Refused
+from agent.config import offered_volumes
 from agent.jobspec.bundle import DEFAULT_EXECUTOR, approvals_of
 from agent.jobspec.errors import PluginError, SpecError
+from agent.jobspec.volumes import volume_names
 from agent.project.environments import Environment
 from agent.project.requests import APPLY_S, job_body, project_body, send_jobs
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.testing.job_index import JobIndex
 from agent.testing.private_agent import KUBERNETES, PROCESS, PrivateAgent, only_executor
+from agent.util import docker_volumes
 from executors.docker_engine.docker_context import adopt_context
 from executors.local import cloud_identity
 
@@ -151,7 +154,7 @@ def _executors(index: JobIndex, names: Sequence[str], environment: Environment) 
 
 
 def _check_docker(client: Client, index: JobIndex, names: Sequence[str], environment: Environment) -> None:
-    """Exit if a job needs Docker and no engine answers. The run would wait for one until its queue timeout."""
+    """Exit if a job needs Docker or a volume that is not available. The run would wait until its queue timeout."""
     for name in names:
         executors = {environment.executor or planned.executor for planned in index.instances(name)}
         if executors.isdisjoint((DEFAULT_EXECUTOR, KUBERNETES)):
@@ -160,6 +163,10 @@ def _check_docker(client: Client, index: JobIndex, names: Sequence[str], environ
         if DEFAULT_EXECUTOR not in agent["executors"]:
             hint = "start Docker, or select an environment with `executor: process` to run without the image"
             fail(f"job {name} runs in a container, but Docker is not available", REFUSED, hint=hint)
+        for volume in volume_names(index.job(name).spec, executors):
+            if volume not in docker_volumes.named_by(agent["labels"].items()):
+                hint = f"choose a folder for it with {offered_volumes.VARIABLE}={volume}=FOLDER"
+                fail(f"job {name} mounts the volume {volume}, which this machine does not offer", REFUSED, hint=hint)
 
 
 @contextmanager

@@ -19,18 +19,24 @@ from pathlib import Path
 from typing import Final
 
 from agent.cli.terminal import formatting
+from agent.config import offered_volumes
 from agent.config.settings import AgentConfig
 from agent.config.task_environment import for_development, passed, shared_python_cache
+from agent.errors import ConfigError
 from agent.jobspec.bundle import Bundle, SensorSpec, spec_of
+from agent.jobspec.errors import PluginError
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.declared_tables import is_written_by
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
 from agent.jobspec.secret_search import SecretSearch, sought
 from agent.jobspec.workdir import has_workdir, has_workspace
+from agent.util.docker_volumes import Volume
 from agent.util.kept_names import KEEP, folder_name, terms_of
 from agent.worker.results.output_collector import FILES, VALUE, CollectedOutputs, collect, read_value
 from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.start.deployed_files import Workdir
+from agent.worker.start.volume_mounts import mounts_of
+from executors.base import Mount
 from executors.container_paths import DATA_DIRECTORY, KEEP_DIRECTORY, WORKSPACE_DIRECTORY, XCOM_DIRECTORY
 from executors.errors import ExecutorError
 from executors.local import cloud_identity
@@ -78,6 +84,7 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
     executor = "docker" if execution.in_container else PROCESS
     knows_command = any(COMMAND.encode() in program for program in compiled.programs.values())
     start = launch(execution.bundle, compiled.instance, config, executor, compiled.secrets)
+    mounts = mounts_of(execution.bundle, compiled.instance, executor, _local_volumes()) if execution.root else ()
     with _closed_folder() as root:
         folder = AttemptFolder(root / "job")
         folder.fill(compiled, is_local=not execution.in_container)
@@ -95,7 +102,7 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
         elif execution.command:
             start = replace(start, entrypoint=tuple(execution.command), argv=())
         if execution.in_container:
-            code = _run(*_docker_run(start, variables, folder.directory, keep), folder.directory)
+            code = _run(*_docker_run(start, variables, folder.directory, keep, mounts), folder.directory)
         else:
             variables = _of_this_machine(root) | variables
             if execution.root is not None:
@@ -141,6 +148,14 @@ def _variables(execution: Execution, config: Mapping[str, str], directory: Path)
     return variables
 
 
+def _local_volumes() -> dict[str, Volume]:
+    """Return the volumes that the user's environment offers. Raises PluginError."""
+    try:
+        return offered_volumes.offered(offered_volumes.of_environment(os.environ))
+    except ConfigError as error:
+        raise PluginError(str(error)) from error
+
+
 def _kept_folder(execution: Execution, root: Path) -> Path:
     """Return the folder that lasts between the commands in this project. It is that of no agent."""
     own = root.absolute() / ".prime"
@@ -165,7 +180,7 @@ def _of_this_machine(root: Path) -> dict[str, str]:
 
 
 def _docker_run(
-    start: Launch, variables: Mapping[str, str], directory: Path, keep: Path | None
+    start: Launch, variables: Mapping[str, str], directory: Path, keep: Path | None, volumes: Iterable[Mount]
 ) -> tuple[list[str], dict[str, str]]:
     """Return the command that runs a container, and its environment. Every user can read arguments, but not that."""
     words = ["docker", "run", "--rm", "--init", "--interactive"]
@@ -178,6 +193,9 @@ def _docker_run(
         **({KEEP_DIRECTORY: keep} if keep else {}),
     }
     words += [f"--volume={source}:{target}" for target, source in mounts.items() if source.exists()]
+    for volume in volumes:  # unlike --volume, this creates no missing folder
+        mode = ",readonly" if volume.read_only else ""
+        words.append(f"--mount=type=bind,source={volume.source},target={volume.target}{mode}")
     of_docker = {name for name in variables if name in ("PATH", "HOME") or name.startswith("DOCKER_")}
     words += [f"--env={name}={value}" if name in of_docker else f"--env={name}" for name, value in variables.items()]
     program, *arguments = start.entrypoint or ("",)

@@ -31,6 +31,7 @@ from agent.jobspec.render.http_dependency import http_problems
 from agent.jobspec.render.launch import launch
 from agent.jobspec.template import Budget
 from agent.jobspec.ticks import schedule_of
+from agent.jobspec.volumes import volume_problems
 
 ITEMS_OF_A_RUN: Final = 3000  # more get a warning
 _RESTS_ON: Final = re.compile(
@@ -81,7 +82,7 @@ def try_bundle(
         planned = bundles.plan(bundle)
     except PluginError as error:
         return Trial((Problem(spec_file(bundle.job), 1, 1, "hooks", str(error)),), (), ())
-    problems = _workspace_problems(bundle, planned)
+    problems = [*_workspace_problems(bundle, planned), *volume_problems(bundle.job, planned, spec_file(bundle.job))]
     missing: list[Problem] = []
     warnings: list[Problem] = []
     for problem in workdir_problems(bundle):

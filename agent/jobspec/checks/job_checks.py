@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
 from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.checks.config_names import miswritten_names
 from agent.jobspec.checks.environment_checks import environment_problems
+from agent.jobspec.checks.memory_checks import memory_problems
 from agent.jobspec.checks.workdir_checks import outdated_plugins
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
 from agent.jobspec.file_archive import Listing, files_problems
@@ -32,7 +32,6 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.limits import argument_problem, asset_problems
 from agent.jobspec.python_calls import is_dag
-from agent.jobspec.quantity import size_bytes
 from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
@@ -92,7 +91,7 @@ def check_job(
         report("hooks", f"found {len(job.hooks)} hooks, but a job can have at most {HOOKS_MAX}")
     for path, instance in written_instances(job):
         _check_instance(instance, path, known, assets, report)
-    unplaced = (*environment_problems(job, known), *outdated_plugins(job, known))
+    unplaced = (*environment_problems(job, known), *outdated_plugins(job, known), *memory_problems(job))
     problems.extend(relocate(problem, file, positions or {}) for problem in unplaced)
     seen = set(tasks_of(job))
     for index, hook in enumerate(job.hooks):
@@ -111,7 +110,6 @@ def check_job(
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
     _check_store(job, report)
-    _check_memory(job.metadata.resource.request.memory, report)
     for key, message, severity in notifications.problems(job):
         report(key, message, severity)
     if cycle := _cycle(job, known):
@@ -360,13 +358,6 @@ def _check_store(job: JobSpec, report: _Report) -> None:
                 "use a URL, or an absolute path that all agents share"
             )
             report(f"{path}.config.{STORE}", message, Severity.WARNING)
-
-
-def _check_memory(request: str, report: _Report) -> None:
-    with suppress(OverflowError):  # hundreds of digits
-        if 0 < (size := size_bytes(request) or 0) < 2**20:
-            message = f"the memory request is only {size} bytes; use a unit such as Mi or Gi, as in 512Mi"
-            report("metadata.resource.request.memory", message, Severity.WARNING)
 
 
 def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report: _Report) -> None:

@@ -35,7 +35,9 @@ INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")
 """The names of tasks, hooks and plugins. They become parts of paths and of container names."""
 INSTANCE_EXPECTED: Final = f"a plugin name of 1 to 100 {CHARACTERS}"
 _CONFIG_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
-OF_JOB: Final = ("workdir",)  # top-level keys that users may put on a task or a step
+OF_JOB: Final = ("workdir", "volumes")  # top-level keys that users may put on a task or a step
+_OF_METADATA: Final = {"memory": "metadata.resource.request.memory", "memory_limit": "metadata.resource.limit.memory"}
+_MEMORY: Final = re.compile(r"[0-9]+(\.[0-9]+)?(k|[MGTPE]|[KMGTPE]i)?")  # a Kubernetes quantity without an exponent
 EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 
 
@@ -43,7 +45,7 @@ def read_task(reader: Reader, version: int) -> TaskSpec:
     """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
     task = TaskSpec(**task_keys(reader, "name"), window=task_window(reader, version))
     reject_when(reader)
-    reader.close(dict.fromkeys(("reads", "writes", *OF_JOB), "the top level of the job"))
+    reader.close(dict.fromkeys(("reads", "writes", *OF_JOB), "the top level of the job") | _OF_METADATA)
     return task
 
 
@@ -89,6 +91,11 @@ def read_hook(reader: Reader) -> HookSpec:
     reader.find("type")
     reader.close()
     return hook
+
+
+def read_memory(reader: Reader, key: str) -> str:
+    """Return an amount of memory, or "" if none is given."""
+    return reader.size(key, _MEMORY, "a size such as 512Mi or 2Gi")
 
 
 def read_executor(reader: Reader) -> str:

@@ -25,7 +25,7 @@ from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.inherit import inherit
-from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_tables
+from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
@@ -35,6 +35,7 @@ from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_
 from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.trigger import with_trigger
+from agent.jobspec.files.volumes import read_volumes
 from agent.jobspec.files.workdir import with_workdir
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
@@ -153,7 +154,6 @@ _RELEASE = re.compile(r"[0-9]{1,4}\.[0-9]{1,4}")
 _CLOCK = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
 # The Kubernetes quantities that make sense here: no negative ones, no exponents.
 _CPU = re.compile(r"[0-9]+(\.[0-9]+)?m?")
-_MEMORY = re.compile(r"[0-9]+(\.[0-9]+)?(k|[MGTPE]|[KMGTPE]i)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,6 +242,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         params=read_params(reader),
         files=_files(reader) or UNSET,
         **read_environment(reader),
+        volumes=read_volumes(reader) or UNSET,
         inputs=tuple(dict.fromkeys(reader.strings("inputs"))) or UNSET,
         api=reader.boolean("api", False) or UNSET,
         reads=read_tables(reader, "reads"),
@@ -540,7 +541,7 @@ def _quantities(resource: Reader, key: str) -> QuantitySpec:
     reader = resource.child(key)
     quantities = QuantitySpec(
         cpu=reader.string("cpu", "", pattern=_CPU, expected="a number of cores such as 250m or 1.5"),
-        memory=reader.size("memory", _MEMORY, "a size such as 512Mi or 2Gi"),
+        memory=read_memory(reader, "memory"),
     )
     reader.close()
     return quantities

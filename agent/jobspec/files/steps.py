@@ -10,7 +10,15 @@ from typing import Final
 from msgspec import UNSET
 
 from agent.jobspec.files.conditions import read_when
-from agent.jobspec.files.instance import INSTANCE_NAME, OF_JOB, read_tables, read_task, task_keys, task_window
+from agent.jobspec.files.instance import (
+    INSTANCE_NAME,
+    OF_JOB,
+    read_memory,
+    read_tables,
+    read_task,
+    task_keys,
+    task_window,
+)
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
 from agent.jobspec.jobspec import STEPS_MAX, StepSpec, TaskSpec, TriggerRule
@@ -52,6 +60,8 @@ def _step(name: str, reader: Reader) -> StepSpec:
         queue=reader.string("queue", "") or UNSET,
         max_active=reader.integer("max_active", UNSET, minimum=1),
         when=read_when(reader),
+        memory=read_memory(reader, "memory") or UNSET,
+        memory_limit=read_memory(reader, "memory_limit") or UNSET,
         reads=read_tables(reader, "reads"),
         writes=read_tables(reader, "writes"),
     )

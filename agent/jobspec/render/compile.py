@@ -505,7 +505,7 @@ class _Compiler:
 
         Optimus writes defaults into a job when it is created, and does not render them for a run.
         """
-        values = {}
+        values: dict[str, str] = {}
         environment = environment_of(self.job, spec)
         for key, text in raw.items():
             if key in environment:

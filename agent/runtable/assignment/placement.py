@@ -37,7 +37,7 @@ def user_refusal(agent: Agent, need: SchedulingKey) -> str:
 
 def fits(agent: Agent, need: SchedulingKey) -> bool:
     """Return whether the agent has the executors, every label, the user, enough total memory, and any workspace."""
-    if 0 < agent.memory_bytes < need.memory_bytes:
+    if 0 < agent.memory_bytes < max(need.memory_bytes, need.largest_bytes):
         return False
     if need.agent not in {"", agent.id} or any(executor not in agent.executors for executor in need.others):
         return False

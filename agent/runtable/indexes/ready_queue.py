@@ -23,6 +23,7 @@ from typing import NamedTuple
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.access_rows import Access, scope_of
 from agent.runtable.rows.model import Instance, Origin, Run
+from agent.util import docker_volumes
 from agent.util.pod_templates import named_by
 
 TEST_WEIGHT = -1  # below every `priority_weight`
@@ -52,6 +53,7 @@ class SchedulingKey(NamedTuple):
         step, step_max: of a step with `max_active`: a name for it that has no slash, and that number.
         memory_bytes: the memory that it reserves on its agent.
         suspect: the instance itself, if it may be killing its agents (`assignment/suspects.py`).
+        largest_bytes: the largest memory request of the instances that will follow it to the agent of the workspace.
     """
 
     executor: str
@@ -70,6 +72,7 @@ class SchedulingKey(NamedTuple):
     step_max: int = 0
     memory_bytes: int = 0
     suspect: InstanceKey | None = None
+    largest_bytes: int = 0
 
 
 def agent_deaths(instance: Instance) -> int:
@@ -97,7 +100,7 @@ def _governed(access: Access, need: SchedulingKey, project: str, namespace: str,
         constraints=tuple(sorted({*need.constraints, *policy.agents})),
         weight=need.weight if policy.max_priority is None else min(need.weight, policy.max_priority),
         team=team,
-        barred=max(barred),
+        barred=max(barred) or policy.volume_refusal(team, docker_volumes.named_by(labels)),
         user=policy.run_as,
     )
 
@@ -124,7 +127,7 @@ def _planned_need(run: Run, instance: Instance) -> SchedulingKey:
     if workspace.agent:
         return need._replace(agent=workspace.agent)
     others = tuple(executor for executor in workspace.executors if executor != plan.executor)
-    return need._replace(constraints=workspace.constraints, others=others)
+    return need._replace(constraints=workspace.constraints, others=others, largest_bytes=workspace.memory_bytes)
 
 
 @dataclass(slots=True)

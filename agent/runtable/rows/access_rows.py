@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from agent.runtable.rows.base_row import Count, FrozenRow, Weight
@@ -57,6 +57,12 @@ class KubernetesPolicy(FrozenRow, frozen=True):
     pod_templates: tuple[str, ...] = ()
 
 
+class DockerPolicy(FrozenRow, frozen=True):
+    """What the containers of a namespace may use. volumes: the names that a job may mount."""
+
+    volumes: tuple[str, ...] = ()
+
+
 class Policy(FrozenRow, frozen=True):
     """What the jobs of a namespace may use.
 
@@ -77,6 +83,7 @@ class Policy(FrozenRow, frozen=True):
     max_priority: Weight | None = None
     writes: tuple[str, ...] | None = None
     max_memory: str = ""
+    docker: DockerPolicy = DockerPolicy()
 
     def objections(
         self, scope: str, executor: str, namespace: str = "", service_account: str = "", pod_template: str = ""
@@ -111,6 +118,12 @@ class Policy(FrozenRow, frozen=True):
         return "; ".join(
             why for _key, why in self.objections(scope, executor, namespace, service_account, pod_template)
         )
+
+    def volume_refusal(self, scope: str, volumes: Iterable[str]) -> str:
+        """Return why a container may not mount these volumes; "" = it may."""
+        name = next((name for name in volumes if name not in self.docker.volumes), "")
+        choices = ", ".join(self.docker.volumes) or "none"
+        return name and f"the policy of {scope} does not allow the volume {name!r} (allowed: {choices})"
 
 
 UNLISTED: Final = Policy(writes=())  # of a namespace that the file does not cover: it may run and claim nothing

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.runtable.rows.base_row import FrozenRow
+from agent.runtable.rows.base_row import Count, FrozenRow
 
 KEEP_MS: Final = 86_400_000  # how long the folder of an unsuccessful run is kept
 
@@ -18,6 +18,7 @@ class Workspace(FrozenRow, frozen=True):
         used: an attempt has started in the folder, so it must exist.
         away: its agent is lost or removed.
         gone: the folder is deleted, or work that was never proven to have ended may write to it.
+        memory_bytes: the largest memory request among its instances.
     """
 
     executors: tuple[str, ...]
@@ -27,6 +28,7 @@ class Workspace(FrozenRow, frozen=True):
     used: bool = False
     away: bool = False
     gone: bool = False
+    memory_bytes: Count = 0
 
     @property
     def lost(self) -> bool:

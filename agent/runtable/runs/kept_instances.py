@@ -16,7 +16,9 @@ from agent.runtable.table import Table
 def inherit(run: Run, kept: Sequence[c.KeptInstance], workspace: Workspace | None) -> bool:
     """Give a new run the results and the workspace of an earlier one. Return whether they fit it."""
     if run.workspace is not None and workspace is not None:
-        run.workspace = replace(workspace, executors=run.workspace.executors, constraints=run.workspace.constraints)
+        own = run.workspace
+        needs = {"executors": own.executors, "constraints": own.constraints, "memory_bytes": own.memory_bytes}
+        run.workspace = replace(workspace, **needs)
     for each in kept:
         instance = run.instance(each.item_of or each.name)
         if instance is None or instance.plan.item_of:

@@ -20,13 +20,16 @@ def planned(plans: Sequence[InstancePlan]) -> Workspace:
     """Return the workspace of a new run with these instances."""
     sharing = [plan for plan in plans if plan.sensor is None]
     labels = {label for plan in sharing for label in plan.constraints}
-    return Workspace(tuple(sorted({plan.executor for plan in sharing})), tuple(sorted(labels)))
+    executors = {plan.executor for plan in sharing}
+    largest = max((plan.memory_bytes for plan in sharing), default=0)
+    return Workspace(tuple(sorted(executors)), tuple(sorted(labels)), memory_bytes=largest)
 
 
 def suits(agent: Agent, plans: Sequence[InstancePlan]) -> bool:
     """Return whether an agent can run all these instances."""
     workspace = planned(plans)
-    return all(fits(agent, SchedulingKey(executor, workspace.constraints)) for executor in workspace.executors)
+    need = SchedulingKey("", workspace.constraints, largest_bytes=workspace.memory_bytes)
+    return all(fits(agent, need._replace(executor=executor)) for executor in workspace.executors)
 
 
 def assigned(table: Table, run: Run, instance: Instance, agent: str) -> None:
@@ -60,7 +63,7 @@ def has_worked(instance: Instance) -> bool:
 
 
 def _start_over(table: Table, run: Run, workspace: Workspace) -> None:
-    table.put_workspace(run, Workspace(workspace.executors, workspace.constraints))
+    table.put_workspace(run, Workspace(workspace.executors, workspace.constraints, memory_bytes=workspace.memory_bytes))
 
 
 def follow_agent(table: Table, run: Run) -> None:

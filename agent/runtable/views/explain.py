@@ -38,6 +38,7 @@ from agent.runtable.views.explain_memory import why_no_memory, why_suspected, wh
 from agent.runtable.views.explain_past import why_behind
 from agent.runtable.views.result_warnings import discarded_result
 from agent.runtable.views.tick_names import BY_TIME, TickWords
+from agent.util import docker_volumes
 from agent.util.pod_templates import named_by
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
@@ -453,6 +454,8 @@ def _lacking(agents: list[Agent], constraints: tuple[tuple[str, str], ...]) -> s
     missing = [(label, value) for label, value in constraints if not _any_has(agents, label, value)]
     if templates := named_by(missing):
         return f"pod template {templates[0]!r}"
+    if volumes := docker_volumes.named_by(missing):
+        return f"the volume {volumes[0]!r} (docker-volumes)"
     labels = _labels([f"{label}={value}" for label, value in missing or constraints])
     return labels if missing else f"all of {labels}"
 

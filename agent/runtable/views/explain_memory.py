@@ -18,12 +18,14 @@ from agent.util.timestamps import timestamp
 
 def why_too_large(agents: Sequence[Agent], need: SchedulingKey) -> str:
     """Explain a need that fits none of these agents, if some of them lack only memory; "" = all lack something else."""
-    without_request = need._replace(memory_bytes=0)
+    without_request = need._replace(memory_bytes=0, largest_bytes=0)
     sizes = [agent.memory_bytes for agent in agents if fits(agent, without_request)]
     if not sizes:
         return ""
+    who = "a step that shares its workspace" if need.largest_bytes > need.memory_bytes else "it"
+    request = memory_text(max(need.memory_bytes, need.largest_bytes))
     return (
-        f"it requests {memory_text(need.memory_bytes)} of memory, but the largest suitable agent has "
+        f"{who} requests {request} of memory, but the largest suitable agent has "
         f"{memory_text(max(sizes))} (task-memory); waiting for a larger agent"
     )
 

@@ -60,7 +60,8 @@ def _entries(access: Access) -> dict[tuple[str, str], dict[str, Any]]:
         keys["grants"] = sorted({*keys["grants"], *map(str, binding.grants)})
     for scope, policy in (access.namespaces or {}).items():
         keys = entries["namespace", scope] = keys_of(policy)
-        keys |= {f"kubernetes.{key}": value for key, value in keys.pop("kubernetes", {}).items()}
+        for executor in ("kubernetes", "docker"):
+            keys |= {f"{executor}.{key}": value for key, value in keys.pop(executor, {}).items()}
     return entries
 
 

@@ -48,6 +48,7 @@ from agent.service.jobs.notes.followed_jobs import follower_notes
 from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
+from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes
 from agent.service.jobs.unchanged_jobs import kept_warnings
 from agent.service.schedules.changes import schedule_changes
@@ -159,7 +160,7 @@ class JobApplier:
         notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
         notes += tuple(_window_notes(empty))
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
-        notes += await memory_notes(self._table, scope, blobs)
+        notes += (*await memory_notes(self._table, scope, blobs), *await volume_notes(self._table, scope, blobs))
         key_notes += family_hints.unlisted_notes(self._table.rows, project, names)
         key_notes += family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names])
         notes += tuple(key_notes)

@@ -9,8 +9,10 @@ from agent.jobspec.bundle import Planned, spec_of
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.pools import labels_of, of_step
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.memory import written_sizes
 from agent.jobspec.quantity import size_bytes
 from agent.jobspec.render.compile import spec_path
+from agent.jobspec.volumes import volume_names
 from agent.runtable.rows.access_rows import UNLISTED, scope_of
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.service.jobs.job_validation import Scope
@@ -36,19 +38,21 @@ def objections(scope: Scope, job: JobSpec, planned: Iterable[Planned]) -> Iterat
         yield "name", policy.refusal(team, "")
         return
     for instance in planned:
-        used = scope.executor_of(instance), pods.namespace, pods.service_account, pods.pod_template or ""
+        executor = scope.executor_of(instance)
+        used = executor, pods.namespace, pods.service_account, pods.pod_template or ""
         for key, why in policy.objections(team, *used):
             yield (_key_of(job, instance.name) if key == "executor" else f"metadata.kubernetes.{key}"), why
+        if why := policy.volume_refusal(team, volume_names(job, [executor])):
+            yield "volumes", why
     most = policy.max_priority
     if most is not None and scheduler.priority_weight > most:
         why = f"the policy of {team} allows at most {most}, got {scheduler.priority_weight}"
         yield "metadata.scheduler.priority_weight", why
-    resource = job.metadata.resource
     most_bytes = size_bytes(policy.max_memory)
-    for key, memory in (("limit", resource.limit.memory), ("request", resource.request.memory)):
+    for key, memory in written_sizes(job):
         if most_bytes is not None and (size_bytes(memory) or 0) > most_bytes:
             why = f"the policy of {team} allows at most {policy.max_memory}, got {memory}"
-            yield f"metadata.resource.{key}.memory", why
+            yield key, why
     demanded = dict(policy.agents)
     own = {f"{spec_path(job, step)}.queue": of_step(scheduler, step) for step in job.steps or () if step.queue}
     for key, one in {"metadata.scheduler": scheduler, **own}.items():

@@ -22,6 +22,7 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.jobspec.python_calls import has_sources, with_no_retry
+from agent.jobspec.volumes import volume_names
 from agent.runtable.rows.model import (
     InstanceKind,
     InstancePlan,
@@ -32,6 +33,7 @@ from agent.runtable.rows.model import (
 from agent.service.jobs.job_validation import Scope
 from agent.service.jobs.memory_requests import reserved_bytes
 from agent.service.jobs.pod_templates import EXECUTOR, template_of
+from agent.util import docker_volumes
 from agent.util.kept_names import KEEP, folder_label, volume_label
 from agent.util.pod_templates import label_of
 
@@ -82,7 +84,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
         is_result=_is_result(bundle.job, planned),
         max_active=(spec.max_active or 0) if isinstance(spec, StepSpec) else 0,
-        memory_bytes=reserved_bytes(bundle.job, scope.executor_of(planned)),
+        memory_bytes=reserved_bytes(bundle.job, spec, scope.executor_of(planned)),
         discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
         conditional=bool(condition_of(spec)),
     )
@@ -97,6 +99,8 @@ def _is_result(job: JobSpec, planned: Planned) -> bool:
 def _labels(job: JobSpec, scheduler: SchedulerSpec, executor: str) -> tuple[tuple[str, str], ...]:
     """Return the labels that an agent needs to run an instance with this executor, sorted."""
     labels = labels_of(scheduler)
+    if volumes := volume_names(job, [executor]):
+        return tuple(sorted({*labels, *map(docker_volumes.label_of, volumes)}))
     template = template_of(job, executor)
     return tuple(sorted({*labels, label_of(template)})) if template else labels
 

@@ -186,6 +186,17 @@ async def test_an_apply_names_each_key_that_the_policy_does_not_allow(tmp_path: 
 
 
 @in_loop
+async def test_a_policy_limits_volumes_and_the_memory_of_steps(tmp_path: Path) -> None:
+    async with teams(tmp_path) as world:
+        await govern(world, pay={"executors": ["docker"], "docker": {"volumes": ["ledgers"]}, "max_memory": "1Gi"})
+        step = {"task": "container", "executor": "docker", "config": {"IMAGE": "i"}}
+        greedy = {"task": None, "steps": {"a": step | {"memory": "2Gi", "memory_limit": "4Gi"}}}
+        found = await problems(world, "pay", spec("refunds", volumes=["ads:/ads"], **greedy))
+        assert sorted(found) == ["steps.a.memory", "steps.a.memory_limit", "volumes"]
+        await world.apply("pay", spec("refunds", volumes=["ledgers:/ledgers"], task=None, steps={"a": step}))
+
+
+@in_loop
 async def test_a_job_that_was_applied_before_the_policy_gets_a_run_in_no_way(tmp_path: Path) -> None:
     async with teams(tmp_path) as world:
         agent, job = world.agent, spec("refunds", config={"MOCK_EXIT_CODE": "1"})

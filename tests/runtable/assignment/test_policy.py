@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.assignment import placement, planner
 from agent.runtable.indexes.ready_queue import GIVEN
-from agent.runtable.rows.access_rows import KubernetesPolicy, Policy
+from agent.runtable.rows.access_rows import DockerPolicy, KubernetesPolicy, Policy
 from agent.runtable.rows.model import InstanceKind, InstancePlan, InstanceState, Origin, Reason, RunState
 from agent.runtable.runs.replays import OF_NAMESPACE_MAX
 from agent.runtable.table import Table, pack_run
 from agent.runtable.views import statistics
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_replay import explain_replay
+from agent.util import docker_volumes
 from agent.util.pod_templates import label_of
 from agent.util.user_labels import refusal_label
 from executors import given as given_executor
@@ -190,6 +191,21 @@ def test_a_pod_template_must_be_in_the_policy() -> None:
     assert driver.plan() == []
     assert mentions(driver.why(), "'gpu'", "p/pay")
     govern(driver, pay=policy(executors=("kubernetes",), kubernetes=KubernetesPolicy(pod_templates=("gpu",))))
+    assert len(driver.plan()) == 1
+
+
+def test_a_volume_must_be_in_the_policy() -> None:
+    driver = cluster()
+    labels = dict([docker_volumes.label_of("archive")])
+    govern(driver, pay=policy(executors=("docker",)))
+    submit(driver, "pay", "r1", task(executor="docker", labels=labels))
+    driver.up(labels=labels, executors=("docker",))
+    assert driver.plan() == []
+    assert mentions(driver.why(), "'archive'", "p/pay")
+    govern(driver, pay=policy(executors=("docker",), docker=DockerPolicy(("archive",))))
+    driver.up(executors=("docker",))
+    assert mentions(driver.why(), "'archive'", "docker-volumes")
+    driver.up(labels=labels, executors=("docker",))
     assert len(driver.plan()) == 1
 
 

@@ -112,6 +112,19 @@ def test_the_first_agent_must_be_able_to_run_every_instance() -> None:
     assert [workspaces.suits(agent, plans) for agent in driver.table.rows.agents.values()] == [False, True]
 
 
+def test_the_first_agent_must_have_memory_for_the_largest_step() -> None:
+    driver = Driver().found()
+    driver.up("a1", memory_bytes=2**30)
+    plans = (PRE, task("load", ("get",), memory_bytes=2**32))
+    driver.submit(*plans, workspace=True)
+    assert driver.plan() == []
+    assert mentions(driver.why("get"), "4Gi", "1Gi", "workspace")
+    driver.up("a2", memory_bytes=2**32)
+    driver.plan()
+    assert (workspace(driver).agent, driver.table.memory.total["a2"]) == ("a2", 0)
+    assert [workspaces.suits(agent, plans) for agent in driver.table.rows.agents.values()] == [False, True]
+
+
 def test_p1_a_run_that_no_agent_suits_ends_and_its_fail_hook_runs() -> None:
     driver = cluster()
     driver.submit(PRE, task("load", ("get",), executor="docker"), *SIDE, workspace=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from agent.jobspec.bundle import Bundle
+from agent.jobspec.bundle import DEFAULT_EXECUTOR, Bundle
 from agent.jobspec.environment import env_of
 from agent.jobspec.files.plugin import CONTAINER, SHELL, Plugin
 from agent.jobspec.instances import condition_of
@@ -15,6 +15,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, HookType, JobSpec, TaskSpec
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.template.reads import paths_read
+from agent.jobspec.volumes import volumes_of
 from agent.jobspec.workdir import supports_workdir
 from agent.service.jobs.code import prints
 from agent.util.kept_names import KEEP
@@ -58,7 +59,18 @@ class Version:
     def as_written(self) -> tuple[object, ...]:
         """The fields that contain all its code, apart from its variables."""
         job = self.job
-        return job.task, job.steps, job.hooks, job.params, job.env, job.secrets, job.workdir, self.assets, self.files
+        return (
+            job.task,
+            job.steps,
+            job.hooks,
+            job.params,
+            job.env,
+            job.secrets,
+            job.workdir,
+            job.volumes,
+            self.assets,
+            self.files,
+        )
 
     def plugin(self, spec: TaskSpec | HookSpec) -> Plugin:
         """Return the plugin of an instance. A plan can precede `plugin apply`, so an unknown one is empty."""
@@ -102,6 +114,8 @@ class Version:
             yield f"env {name}", text
         if self.job.workdir and supports_workdir(plugin):
             yield "workdir", self.job.workdir
+        if volumes := volumes_of(self.job, spec.executor or plugin.executor or DEFAULT_EXECUTOR):
+            yield "volumes", " ".join(sorted(volume.entry for volume in volumes))
         if isinstance(spec, TaskSpec) and spec.for_each:
             yield "for_each", "\n".join(spec.for_each.values)
         if condition := condition_of(spec):

@@ -14,11 +14,12 @@ from typing import NamedTuple
 
 from msgspec import UNSET
 
-from agent.jobspec.bundle import Bundle
+from agent.jobspec.bundle import Bundle, executor_of
 from agent.jobspec.environment import env_of
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import AlertSpec, StepSpec, TaskSpec
 from agent.jobspec.render.launch import TASK_IMAGE
+from agent.jobspec.volumes import volumes_of
 from agent.jobspec.workdir import starts_in_workdir
 from agent.plugins import shipped
 from agent.service.jobs.code import prints
@@ -69,6 +70,7 @@ def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
         _without_operating_keys(task),
         env_of(bundle.job, task),
         starts_in_workdir(bundle, task),
+        sorted(volumes_of(bundle.job, executor_of(bundle, task))),
         bundle.job.version,
         bundle.plugins.get(task.name),
         variables,
@@ -90,6 +92,8 @@ def _without_operating_keys(task: TaskSpec) -> TaskSpec:
             priority_weight=None,
             queue=UNSET,
             max_active=UNSET,
+            memory=UNSET,
+            memory_limit=UNSET,
             decides=True,
         )
     config = {key: text for key, text in task.config.items() if key != IMPORTS}

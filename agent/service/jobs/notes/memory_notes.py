@@ -9,8 +9,10 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.errors import PluginError
 from agent.jobspec.files.pools import labels_of, of_step
+from agent.jobspec.instances import written_instances
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import ResourceSpec, StepSpec
+from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
+from agent.jobspec.memory import memory_limit, memory_request
 from agent.runtable.assignment.placement import fits
 from agent.runtable.indexes.ready_queue import SchedulingKey
 from agent.runtable.table import Table
@@ -27,15 +29,20 @@ _ONLY_LIMIT: Final = "a memory limit reserves no task-memory; add a memory reque
 async def memory_notes(table: Table, scope: Scope, blobs: Iterable[JobBlob]) -> tuple[str, ...]:
     """Return one note for each reason, with the jobs that it applies to."""
     jobs: dict[str, list[str]] = {}
-    async for blob in in_slices([blob for blob in blobs if _names_memory(blob.job.metadata.resource)]):
+    async for blob in in_slices([blob for blob in blobs if _names_memory(blob.job)]):
         for reason in {_why_not_honoured(table, need) for need in _needs(scope, blob)} - {""}:
             jobs.setdefault(reason, []).append(blob.job.name)
     return tuple(f"{reason}: {listed(names)}" for reason, names in sorted(jobs.items()))
 
 
-def _names_memory(resource: ResourceSpec) -> bool:
+def _names_memory(job: JobSpec) -> bool:
     """Return whether a job has a request or a limit. A request of 0 says that it should reserve nothing."""
-    return bool(resource.request.memory or resource.limit.memory) and resource.request.memory != "0"
+    return any(_needs_memory(job, spec) for _path, spec in written_instances(job))
+
+
+def _needs_memory(job: JobSpec, spec: TaskSpec | HookSpec) -> bool:
+    request = memory_request(job, spec)
+    return bool(request or memory_limit(job, spec)) and request != "0"
 
 
 def _needs(scope: Scope, blob: JobBlob) -> set[SchedulingKey]:
@@ -50,8 +57,10 @@ def _needs(scope: Scope, blob: JobBlob) -> set[SchedulingKey]:
     for planned in instances:
         spec = bundles.spec_of(blob.job, planned.name)
         executor = scope.executor_of(planned)
-        size_bytes = reserved_bytes(blob.job, executor)
-        if executor in ON_AGENT_HOST and not isinstance(spec, bundles.SensorSpec):
+        size_bytes = reserved_bytes(blob.job, spec, executor)
+        if isinstance(spec, bundles.SensorSpec) or not _needs_memory(blob.job, spec):
+            continue
+        if executor in ON_AGENT_HOST:
             labels = labels_of(of_step(scheduler, spec) if isinstance(spec, StepSpec) else scheduler)
             needs.add(SchedulingKey(executor, (*labels, *policy_labels), memory_bytes=size_bytes))
     return needs

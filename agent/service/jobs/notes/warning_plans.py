@@ -35,6 +35,7 @@ from agent.service.jobs.notes.deployment import Deployment, Replaced
 from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.rejections import foreseen_rejections
+from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
 from agent.service.jobs.unchanged_jobs import stored_warnings
@@ -125,10 +126,10 @@ class WarningPlan:
         warnings += await cross_job_warnings(deployment, kept)
         warnings += await edit_warnings(deployment)
         downstreams = {name: _defined_below(catalog.table, project, name) for name in visible.keys() & downstream_of}
-        notes = await self._memory_notes(planned, parsed, settings)
+        notes = await self._agent_notes(planned, parsed, settings)
         return PlannedWarnings(list(dict.fromkeys(warnings)), notes, downstreams)
 
-    async def _memory_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:
+    async def _agent_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:
         by_namespace: dict[str, list[JobBlob]] = {}
         for preview, blob in zip(planned, blobs, strict=True):
             by_namespace.setdefault(preview.namespace, []).append(blob)
@@ -137,6 +138,7 @@ class WarningPlan:
         for namespace, jobs in by_namespace.items():
             scope = scope_of(self._context, self._project, namespace, plugins, settings)
             notes += await memory_notes(self._catalog.table, scope, jobs)
+            notes += await volume_notes(self._catalog.table, scope, jobs)
         return notes
 
     async def _parse(self, files: Sequence[JobFile]) -> list[JobBlob]:
