@@ -268,7 +268,11 @@ def _check_attempt(where: str, attempt: Attempt) -> None:
 def all_deadlines(table: Table) -> list[Deadline]:
     """Return the entries of the index of deadlines, with outdated ones, in no order."""
     index = table.deadlines
-    finished = [(index._forget_ms(at_ms), FINISHED, run_id, "") for at_ms, run_id, _index in index._finished]
+    finished = []
+    for run_id, log_index in zip(index._finished_ids, index._finished_indexes, strict=True):
+        row = table.rows.finished.get(run_id)
+        is_current = row is not None and row.index == log_index
+        finished.append((index._forget_ms(row.finished_at_ms) if is_current else 0, FINISHED, run_id, ""))
     return [*index._work, *index._requests, *finished]
 
 

@@ -32,7 +32,9 @@ class Deadlines:
         self._work: list[Deadline] = []  # a heap: runs, gates, instances, SLAs and notifications
         self._work_max = SPARE
         self._requests: list[Deadline] = []  # a heap with one entry per request; never outdated
-        self._finished: deque[tuple[int, str, int]] = deque()  # (finished_at_ms, run id, index), in order of time
+        # The IDs and log indexes of finished runs, in order of time. A tuple for each would take five times the memory.
+        self._finished_ids: deque[str] = deque()
+        self._finished_indexes: deque[int] = deque()
 
     @classmethod
     def of(cls, rows: TableImage) -> Deadlines:
@@ -60,7 +62,7 @@ class Deadlines:
 
     def parts(self) -> list[object]:
         """Return all entries, to free them a few at a time."""
-        return [*self._work, *self._requests, *self._finished]
+        return [*self._work, *self._requests, *self._finished_ids, *self._finished_indexes]
 
     def add_run(self, run: Run) -> None:
         """Add the time-out of a run, and the time at which it is too late to start."""
@@ -114,17 +116,22 @@ class Deadlines:
 
     def add_finished(self, run_id: str, row: FinishedRow) -> None:
         """Add a finished run. It must be the latest."""
-        self._finished.append((row.finished_at_ms, run_id, row.index))
-        if len(self._finished) > 2 * len(self._rows.finished) + SPARE:
-            self._finished = deque(entry for entry in dict.fromkeys(self._finished) if self._is_kept(*entry))
+        self._finished_ids.append(run_id)
+        self._finished_indexes.append(row.index)
+        if len(self._finished_ids) > 2 * len(self._rows.finished) + SPARE:
+            entries = zip(self._finished_ids, self._finished_indexes, strict=True)
+            kept = dict(entry for entry in entries if self._is_kept(*entry))
+            self._finished_ids = deque(kept)
+            self._finished_indexes = deque(kept.values())
 
     def oldest_finished(self) -> str | None:
         """Return the run that ended first among those with a small row that is not spared."""
-        while self._finished and not self._is_kept(*self._finished[0]):
-            self._finished.popleft()
-        return self._finished[0][1] if self._finished else None
+        while self._finished_ids and not self._is_kept(self._finished_ids[0], self._finished_indexes[0]):
+            self._finished_ids.popleft()
+            self._finished_indexes.popleft()
+        return self._finished_ids[0] if self._finished_ids else None
 
-    def _is_kept(self, _finished_at_ms: int, run_id: str, index: int) -> bool:
+    def _is_kept(self, run_id: str, index: int) -> bool:
         """Return whether this is the last end of a run that can expire. A run can end twice in a millisecond."""
         row = self._rows.finished.get(run_id)
         return row is not None and row.index == index and run_id not in self._rows.spared
@@ -141,7 +148,7 @@ class Deadlines:
         firsts = [heap[0] for heap in (self._work, self._requests) if heap]
         run_id = self.oldest_finished()
         if run_id is not None:
-            firsts.append((self._forget_ms(self._finished[0][0]), FINISHED, run_id, ""))
+            firsts.append((self._forget_ms(self._rows.finished[run_id].finished_at_ms), FINISHED, run_id, ""))
         return min(firsts, default=None)
 
     def pop_due(self, now_ms: int) -> Deadline | None:

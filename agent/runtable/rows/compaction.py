@@ -40,6 +40,7 @@ class Compactor:
             scheduled_at_ms=shared(row.scheduled_at_ms),
             pipeline=row.pipeline and shared(row.pipeline),
             replay=row.replay and shared(row.replay),
+            changed_index=row.index if row.changed_index == row.index else row.changed_index,  # one object for both
             batch=row.batch and shared(row.batch),
         )
 
