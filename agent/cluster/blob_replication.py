@@ -12,7 +12,7 @@ import logging
 import os
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import Final
 
 from agent.cluster.rpc import Calls, Request, Response, Sender
@@ -301,9 +301,10 @@ class BlobReplication:
     def _whole_among(self, roots: Iterable[tuple[str, str]]) -> set[str]:
         """Return the roots that are here with all blobs that they reference. roots: (digest, kind)."""
         whole = set()
+        has = cache(self.store.has)  # the bundles of a partitioned job all reference the same files
         for digest, kind in roots:
             with suppress(BlobError):  # `_make_whole` fetches or reports it
-                if all(map(self.store.has, self._references_in(kind, self.store.get(digest)))):
+                if all(map(has, self._references_in(kind, self.store.get(digest)))):
                     whole.add(digest)
         return whole
 

@@ -62,12 +62,14 @@ class ReachableBlobs:
     Attributes:
         finished: digests that the history references.
         seen: the result for each root that was read.
+        whole: the sets in `seen` whose blobs are all present. Thousands of bundles can reference the same files.
         damaged: incomplete roots whose own bytes are damaged.
     """
 
     referenced: set[str] = field(default_factory=set)
     finished: Container[str] = ()
     seen: dict[Root, tuple[Collection[str], bool]] = field(default_factory=dict)
+    whole: dict[frozenset[str], frozenset[str]] = field(default_factory=dict)
     missing: set[Root] = field(default_factory=set)
     damaged: set[Root] = field(default_factory=set)
 
@@ -293,11 +295,12 @@ class Housekeeper:
         rows = self._replica.table.rows
         jobs = [job for of_project in rows.jobs.values() for job in of_project.values()]
         jobs += (family.job for family in rows.families.values())
-        replays = list(rows.replays.values())  # an ended replay may be resumed
+        # An ended replay may be resumed. Most replays repeat the bundles of others.
+        replayed = {job.bundle: None for replay in rows.replays.values() for job in replay.plan.jobs}
         events = [*rows.events.values(), *rows.given_up.values()]  # an abandoned event may be retried
         return chain(
             (("job", job.spec) for job in jobs),
-            (("bundle", job.bundle) for replay in replays for job in replay.plan.jobs),
+            (("bundle", bundle) for bundle in replayed),
             chain.from_iterable(list(named_by_run(run)) for run in self._replica.runs_not_in_history()),
             (("bundle", event.bundle) for event in events),
             [("bundle", row.bundle) for row in rows.announced.values()],
@@ -322,10 +325,10 @@ class Housekeeper:
         if root in into.seen:
             return into.seen[root]
         kind, digest = root
-        names: Collection[str] = ()
+        names = frozenset[str]()
         try:
             names = frozenset(blob_references(kind, self._blobs.get(digest)))
-            settled = all(self._blobs.has(name) for name in names)
+            settled = names in into.whole or all(self._blobs.has(name) for name in names)
         except BlobMissing:
             settled = False
         except BlobDamaged as error:
@@ -334,8 +337,9 @@ class Housekeeper:
             into.damaged.add(root)
         if not settled:
             into.missing.add(root)
-        if not settled or kind in ("job", "bundle"):
-            into.seen[root] = names, settled
+            into.seen[root] = names, False
+        elif kind in ("job", "bundle"):
+            into.seen[root] = into.whole.setdefault(names, names), True
         return names, settled
 
     async def _fetch_missing(self, fetch: Fetch, missing: set[Root]) -> BlobError | None:
