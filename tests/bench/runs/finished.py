@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
 from agent.runtable.apply import apply as apply_command
-from agent.runtable.rows.model import Request, Run
+from agent.runtable.rows.model import Request, Run, TableImage
 from agent.runtable.table import Table, pack_run
 from agent.store.history.history import History
 from agent.store.identity import load_identity
@@ -61,15 +61,7 @@ def fill(data_dir: Path, count: int, vary: Callable[[Run], Run] = lambda run: ru
 
     vary: changes each copy.
     """
-    identity = load_identity(data_dir)
-    with (
-        DurableLog.open(data_dir / "log", NodeIdentity(identity.cluster, identity.node, 1)) as durable,
-        closing(History.open(data_dir / "history.db")) as history,
-    ):
-        table = Table.load(durable.read_snapshot())
-        for entry in durable.storage.entries(table.rows.index + 1, durable.storage.last_index() + 1, 2**40):
-            _apply(table, entry)
-        rows = table.rows
+    with stored_state(data_dir) as (durable, history, rows):
         (run_id,) = rows.finished
         sample, row = history.get(run_id), rows.finished[run_id]
         assert sample is not None
@@ -83,13 +75,33 @@ def fill(data_dir: Path, count: int, vary: Callable[[Run], Run] = lambda run: ru
         for begin in range(0, count, BATCH):
             history.append(records[begin : begin + BATCH])
         rows.index += count
-        history.set_covered(rows.index)
         table = Table(rows)
-        hard_state = durable.storage.hard_state
-        meta = SnapshotMeta(rows.index, hard_state.term, durable.snapshot_meta().conf_state)
         begin_s = time.monotonic()
-        durable.install_snapshot(meta, HardState(hard_state.term, hard_state.vote, rows.index), table.image())
+        replace_state(durable, history, table)
         return time.monotonic() - begin_s, sum(len(piece) for piece in table.image())
+
+
+@contextmanager
+def stored_state(data_dir: Path) -> Iterator[tuple[DurableLog, History, TableImage]]:
+    """Open the log and the history of a stopped agent, and provide them with the rows of its table."""
+    identity = load_identity(data_dir)
+    with (
+        DurableLog.open(data_dir / "log", NodeIdentity(identity.cluster, identity.node, 1)) as durable,
+        closing(History.open(data_dir / "history.db")) as history,
+    ):
+        table = Table.load(durable.read_snapshot())
+        for entry in durable.storage.entries(table.rows.index + 1, durable.storage.last_index() + 1, 2**40):
+            _apply(table, entry)
+        yield durable, history, table.rows
+
+
+def replace_state(durable: DurableLog, history: History, table: Table) -> None:
+    """Replace a stopped agent's log with a snapshot of a table, which must have a later index."""
+    index = table.rows.index
+    history.set_covered(index)
+    hard_state = durable.storage.hard_state
+    meta = SnapshotMeta(index, hard_state.term, durable.snapshot_meta().conf_state)
+    durable.install_snapshot(meta, HardState(hard_state.term, hard_state.vote, index), table.image())
 
 
 def _apply(table: Table, entry: Entry) -> None:

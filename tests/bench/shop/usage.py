@@ -32,9 +32,14 @@ def _children(pid: int) -> list[int]:
     return found
 
 
-def memory_mib(pid: int) -> int:
+def resident_bytes(pid: int) -> int:
     """Return the resident memory of a process."""
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+def memory_mib(pid: int) -> int:
+    """Return the resident memory of a process, in whole MiB."""
+    return resident_bytes(pid) >> 20
 
 
 def peak_memory_mib(pid: int) -> int:
