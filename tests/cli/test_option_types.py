@@ -84,7 +84,7 @@ def test_a_boolean_in_the_settings_file_may_be_quoted_or_a_digit(value: str, tmp
 
 def test_every_key_of_these_types_is_read_by_the_reader_or_has_a_test_of_its_spellings() -> None:
     of_windows = {f"{prefix}.{key}" for prefix in ("window", "presets.NAME.window") for key in WINDOW_KEYS}
-    tested = {*PLACES, *of_windows, "tests[].at", "namespaces.NAME.max_memory"}
+    tested = {*PLACES, *of_windows, "tests[].at", "namespaces.NAME.max_memory", "steps.NAME.memory"}
     untested = []
     for kind in KINDS:
         for path, key in keys_of(kind).items():

@@ -46,3 +46,8 @@ def test_a_step_overrides_the_request_and_the_limit_of_its_job():
 def test_a_step_must_fit_its_limit(step, expected):
     problems = check_job(with_steps("512Mi", "2Gi", a=step), {}, "job.yaml")
     assert [(problem.key, problem.severity) for problem in problems] == [expected]
+
+
+def test_the_sizes_of_a_step_are_stored_as_kubernetes_spells_them():
+    (step,) = with_steps(a={"memory": "2 GiB", "memory_limit": "4GB"}).steps
+    assert (step.memory, step.memory_limit) == ("2Gi", "4G")
