@@ -46,6 +46,7 @@ programs:
   - programs/airflow/warm.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py
+  - lib/prime/_batch_run.py
   - lib/prime/_client.py
   - lib/prime/_contract.py
   - lib/prime/_dag_contract.py

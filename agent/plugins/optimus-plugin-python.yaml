@@ -15,6 +15,7 @@ programs:
   - programs/at_start/sitecustomize.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py
+  - lib/prime/_batch_run.py
   - lib/prime/_client.py
   - lib/prime/_contract.py
   - lib/prime/_data_report.py

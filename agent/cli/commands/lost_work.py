@@ -1,4 +1,4 @@
-"""Warnings about deleted files, killed processes and skipped steps in the runs of a backfill, repair or replay."""
+"""Warnings about lost files, processes, steps and days in the runs of a backfill, repair or replay."""
 
 from __future__ import annotations
 

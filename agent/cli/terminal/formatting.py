@@ -17,7 +17,7 @@ import click
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
-from prime._contract import DELETED_FILES_FACT, KILLED_FACT
+from prime._contract import DELETED_FILES_FACT, KILLED_FACT, MISSED_WINDOW_FACT
 
 if TYPE_CHECKING:
     from typing import TypedDict
@@ -475,12 +475,12 @@ def _remarks(instance: api.InstanceView) -> list[str]:
 
 
 def lost_work(instance: api.InstanceView) -> dict[str, str]:
-    """Return the warnings about files and processes that an instance left behind, or about its skip, by their kind."""
+    """Return the warnings about an instance's skip, or the files, processes and days that it lost, by their kind."""
     if warning := instance.get("skip_warning"):  # older agents do not send it
         return {"skip": cell(warning)}
     killed = "background processes were killed when the task exited ({}); if they must finish, wait for them"
     facts = instance["attempts"][-1]["facts"] if instance["attempts"] else {}
-    texts = {DELETED_FILES_FACT: "{}", KILLED_FACT: killed}
+    texts = {DELETED_FILES_FACT: "{}", KILLED_FACT: killed, MISSED_WINDOW_FACT: "{}"}
     return {fact: text.format(cell(facts[fact])) for fact, text in texts.items() if facts.get(fact)}
 
 

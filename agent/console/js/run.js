@@ -381,7 +381,8 @@ function lostWork(run) {
   const programs = facts.flatMap((one) => one.killed_processes ?? []);
   const killed = programs.map((names) => `background processes were killed when the task exited (${names})`);
   const skips = run.instances.flatMap((one) => one.skip_warning ?? []);
-  const warnings = new Set([...skips, ...facts.flatMap((one) => one.deleted_files ?? []), ...killed]);
+  const logged = facts.flatMap((one) => [one.deleted_files ?? [], one.missed_window ?? []].flat());
+  const warnings = new Set([...skips, ...logged, ...killed]);
   const lines = [...warnings].slice(0, NAMED).map((text) => el("p", {}, el("b", {}, "Warning: "), `${text}.`));
   return lines.length > 0 && el("div", { class: "why reason" }, lines);
 }

@@ -1,0 +1,47 @@
+"""A task's warnings about files that are deleted with its attempt's folder, and about the window of its batch.
+
+Only the task knows what it wrote and read. Its log is the one channel that every executor has, and secrets are
+already masked there, so the worker copies the warnings from the log to the attempt's facts.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from executors.log_segments import open_segment, segment_numbers
+from prime._contract import DELETED_FILES_FACT, IN_A_BATCH, MISSED_WINDOW_FACT
+
+log = logging.getLogger(__name__)
+
+SEARCHED_BYTES: Final = 2 * 1024 * 1024  # at the end of a segment, because buffered stdout can follow the warning
+TEXT_MAX: Final = 1000
+_WORDS: Final = {  # that each kind of warning contains, by its fact
+    DELETED_FILES_FACT: b"deleted with the attempt's folder",  # of the tasks `python`, `sql` and `dbt`
+    MISSED_WINDOW_FACT: IN_A_BATCH.encode(),
+}
+
+
+def logged_warnings(logs: Path) -> dict[str, str]:
+    """Return the facts with the warnings in an attempt's log directory, or {} if it has none. Blocks."""
+    try:
+        end = b"".join(_end_of(logs, segment) for segment in segment_numbers(logs)[-2:])  # the last may be short
+    except OSError as error:  # a warning must not fail the attempt
+        log.warning("the log of an attempt cannot be read", extra={"error": str(error)})
+        return {}
+    return {fact: text for fact, words in _WORDS.items() if words in end and (text := _warnings_with(words, end))}
+
+
+def _warnings_with(words: bytes, log_end: bytes) -> str:
+    found = re.findall(rb"warning: ([^\n]{1,1000}" + re.escape(words) + rb"[^\n]*)", log_end)
+    return "; ".join(dict.fromkeys(one.decode(errors="replace") for one in found))[:TEXT_MAX]
+
+
+def _end_of(logs: Path, segment: int) -> bytes:
+    with open_segment(logs, segment) as file:
+        size = file.seek(0, os.SEEK_END)
+        file.seek(max(0, size - SEARCHED_BYTES))
+        return file.read()
