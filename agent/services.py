@@ -2,34 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable
 from functools import partial
+from importlib import import_module
+from typing import TYPE_CHECKING
 
-from agent.days.alerts.alert_causes import AlertCauses
-from agent.days.alerts.problem_alerts import ProblemAlerts
-from agent.days.alerts.stale_alerts import StaleAlerts
-from agent.days.board.day_grid import DayGrids
-from agent.days.board.job_board import JobBoard
-from agent.days.board.job_grid import JobGrids
-from agent.days.board.job_search import JobSearch
-from agent.days.board.overview import Overviews
-from agent.days.board.replay_grid import ReplayGrids
-from agent.days.findings import Findings, Sources
-from agent.days.problem_counts import ProblemCounts
-from agent.days.problems.dismissing import Dismissing
-from agent.days.problems.failed_callbacks import FailedCallbacks
-from agent.days.problems.failed_events import FailedEvents
-from agent.days.problems.outlooks import Outlooks
-from agent.days.problems.problems import Problems
-from agent.days.problems.rerun_notes import RerunNotes
-from agent.days.repair.automatic import AutomaticRepairs
-from agent.days.repair.repairs import Repairs
-from agent.days.repair.retries import Retries
-from agent.days.stale.stale_ticks import StaleTicks
-from agent.days.tables.affected import affected_by, stale_tables
-from agent.days.tables.doubts import Doubts
-from agent.days.tables.outdated_models import OutdatedModels
-from agent.days.tables.shared import Shared
-from agent.days.tables.tables import Tables
 from agent.service.access.access_files import AccessFiles
 from agent.service.actions.dismissals import Dismissals
 from agent.service.actions.period_clears import PeriodClears
@@ -44,6 +22,7 @@ from agent.service.code_records import CodeRecords
 from agent.service.context import Context
 from agent.service.dags.dag_runs import DagRuns
 from agent.service.dags.dags import Dags
+from agent.service.data_days import DataDayFinder
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.graph import Graphs
 from agent.service.jobs.job_applier import JobApplier
@@ -65,10 +44,17 @@ from agent.service.tests import Tests
 
 
 class Service:
-    """The use cases of one agent."""
+    """The use cases of one agent.
+
+    Data tracking is an eighth of an agent's imports, and a private agent rarely needs it. So its use cases are added
+    on first use. Call `load_tracking` before using them, which keeps those imports off the event loop.
+    """
+
+    has_tracking = False
 
     def __init__(self, context: Context) -> None:
         self.context = context
+        self._awaiting_tracking: list[Callable[[], None]] = []
         self.agents = Agents(context)
         self.tokens = Tokens(context)
         self.sessions = Sessions(context)
@@ -83,25 +69,14 @@ class Service:
         self.access = AccessFiles(context, self.catalog)
         self.job_plans = JobPlans(context, self.catalog)
         self.codes = CodeRecords(context, self.catalog)
-        self.stale = StaleTicks(context, self.catalog)
         self.queries = Queries(context)
-        of_tables = Shared(context, self.catalog)
-        self.problems = Problems(
-            context, self.catalog, self.stale, partial(affected_by, of_tables), partial(stale_tables, of_tables)
-        )
-        self.data_days = self.problems.data_days
-        self.gaps = self.problems.gaps
+        self.data_days = DataDayFinder(context, self.catalog)
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)
         self.dag_runs = DagRuns(context, self.catalog, self.dags, self.queries, self.runs)
         self.run_actions = RunActions(context, self.queries)
         self.approvals = Approvals(context, self.queries, self.data_days)
         self.webhooks = Webhooks(context, self.catalog, self.runs)
-        self.failed_callbacks = FailedCallbacks(context, self.queries, self.run_actions, self.problems.endings)
-        self.failed_events = FailedEvents(context, self.queries, self.run_actions, self.problems.endings)
-        self.repairs = Repairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)
-        self.automatic_repairs = AutomaticRepairs(context, self.repairs, self.stale)
-        self.retries = Retries(context, self.catalog, self.queries, self.runs, self.repairs)
         self.dismissals = Dismissals(context)
         self.run_plans = RunPlans(context, self.queries)
         self.run_specs = RunSpecs(context, self.catalog, self.queries, self.runs)
@@ -112,25 +87,67 @@ class Service:
         self.scheduled_runs = ScheduledRuns(context, self.catalog, self.runs)
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
-        self.day_grids = DayGrids(context, self.catalog, self.graph, self.problems, of_tables.ledgers)
-        self.tables = Tables(context, self.catalog, self.problems, of_tables)
-        self.outdated_models = OutdatedModels(context, self.catalog, self.problems, of_tables.ledgers)
-        self.doubts = Doubts(context, self.catalog, of_tables.runs)
-        sources = Sources(
+
+    async def load_tracking(self) -> None:
+        """Add the use cases of data tracking, unless they exist. Their modules are imported in a thread."""
+        if not self.has_tracking:
+            await asyncio.to_thread(import_module, "agent.days.parts")
+            self.add_tracking()
+
+    def when_tracking(self, callback: Callable[[], None]) -> None:
+        """Call a function as soon as the use cases of data tracking exist, which may be immediately."""
+        if self.has_tracking:
+            callback()
+        else:
+            self._awaiting_tracking.append(callback)
+
+    if not TYPE_CHECKING:  # type checkers must still find misspelt attributes
+
+        def __getattr__(self, name: str) -> object:
+            """Add data tracking on the spot for a caller that has not loaded it."""
+            self.add_tracking()
+            return object.__getattribute__(self, name)
+
+    def add_tracking(self) -> None:
+        """Add the use cases of data tracking, unless they exist. It blocks while their modules are imported."""
+        if self.has_tracking:
+            return
+        from agent.days import parts
+
+        self.has_tracking = True
+        context = self.context
+        self.stale = parts.StaleTicks(context, self.catalog)
+        of_tables = parts.Shared(context, self.catalog)
+        affected_by = partial(parts.affected_by, of_tables)
+        stale_tables = partial(parts.stale_tables, of_tables)
+        self.problems = parts.Problems(context, self.catalog, self.stale, affected_by, stale_tables)
+        self.gaps = self.problems.gaps
+        self.failed_callbacks = parts.FailedCallbacks(context, self.queries, self.run_actions, self.problems.endings)
+        self.failed_events = parts.FailedEvents(context, self.queries, self.run_actions, self.problems.endings)
+        self.repairs = parts.Repairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)
+        self.automatic_repairs = parts.AutomaticRepairs(context, self.repairs, self.stale)
+        self.retries = parts.Retries(context, self.catalog, self.queries, self.runs, self.repairs)
+        self.day_grids = parts.DayGrids(context, self.catalog, self.graph, self.problems, of_tables.ledgers)
+        self.tables = parts.Tables(context, self.catalog, self.problems, of_tables)
+        self.outdated_models = parts.OutdatedModels(context, self.catalog, self.problems, of_tables.ledgers)
+        self.doubts = parts.Doubts(context, self.catalog, of_tables.runs)
+        sources = parts.Sources(
             context, self.problems, self.failed_events, self.failed_callbacks, self.outdated_models, self.doubts
         )
-        self.findings = Findings(sources)
-        self.problem_counts = ProblemCounts(context, self.findings)
-        self.stale_alerts = StaleAlerts(sources, self.catalog, self.tick_alerts, self.automatic_repairs)
-        self.outlooks = Outlooks(self.problems)
-        self.alert_causes = AlertCauses(context, self.queries, self.problems, self.outlooks, of_tables.failed)
-        self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
-        self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
-        self.dismissing = Dismissing(
+        self.findings = parts.Findings(sources)
+        self.problem_counts = parts.ProblemCounts(context, self.findings)
+        self.stale_alerts = parts.StaleAlerts(sources, self.catalog, self.tick_alerts, self.automatic_repairs)
+        self.outlooks = parts.Outlooks(self.problems)
+        self.alert_causes = parts.AlertCauses(context, self.queries, self.problems, self.outlooks, of_tables.failed)
+        self.problem_alerts = parts.ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
+        self.rerun_notes = parts.RerunNotes(context, self.run_specs, self.outlooks, self.problems)
+        self.dismissing = parts.Dismissing(
             self.catalog, self.problems, self.dismissals, self.stale, self.failed_events, self.failed_callbacks
         )
-        self.board = JobBoard(context, self.problems)
-        self.replay_grids = ReplayGrids(context, self.replays)
-        self.job_grids = JobGrids(context, self.catalog, self.queries)
-        self.job_search = JobSearch(context, self.board, self.catalog, self.data_days)
-        self.overviews = Overviews(context, self.board, self.queries, self.problems)
+        self.board = parts.JobBoard(context, self.problems)
+        self.replay_grids = parts.ReplayGrids(context, self.replays)
+        self.job_grids = parts.JobGrids(context, self.catalog, self.queries)
+        self.job_search = parts.JobSearch(context, self.board, self.catalog, self.data_days)
+        self.overviews = parts.Overviews(context, self.board, self.queries, self.problems)
+        for callback in self._awaiting_tracking:
+            callback()

@@ -15,7 +15,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.openapi import document
 
 if TYPE_CHECKING:

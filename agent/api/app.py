@@ -4,52 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
-import msgspec
 from aiohttp import web
 
 from agent.api import views
 from agent.api.airflow import dialect
-from agent.api.airflow import routes as airflow
 from agent.api.context import ApiContext
-from agent.api.routes import (
-    access,
-    approvals,
-    board,
-    catalog,
-    changes,
-    cluster,
-    codes,
-    logs,
-    notifications,
-    partitions,
-    pipelines,
-    pools,
-    repairs,
-    replays,
-    results,
-    run_plans,
-    runs,
-    schedules,
-    sessions,
-    states,
-    support,
-    tables,
-    tests,
-    tick_records,
-    values,
-    webhooks,
-)
-from agent.api.routes import problems as problem_routes
+from agent.api.routes import catalog, cluster, logs, partitions, runs, states, tests, values
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
 from agent.api.schemas.schema import ReadQuery
 from agent.api.server import agent_origins, auth, console, problems, sse
-from agent.api.server.openapi import document
-from agent.api.server.path_prefix import prefix_of
+from agent.api.server.late_routes import LateRoutes
 from agent.api.server.routing import (
     BODY_BYTES_MAX,
     CONTEXT,
@@ -57,7 +26,6 @@ from agent.api.server.routing import (
     READS,
     ROLES,
     Route,
-    Routes,
     catch_up,
     context_of,
     read_query,
@@ -67,6 +35,7 @@ from agent.days.problems.freshness import consistent_read
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import SECRET_NAME, Role
 from agent.util.clock import loop_time
+from agent.util.error_lines import SEARCHED_LINES
 from agent.util.shares import Shares
 
 log = logging.getLogger(__name__)
@@ -84,7 +53,12 @@ TIME_AHEAD: Final = "Prime-Time-Ahead"  # header: seconds by which the time of t
 GONE: Final = 499  # nginx's status for a client that disconnected before the response
 PATH_MAX: Final = 256  # characters of a path that are logged
 NEVER: Final = "never"  # value of `Prime-Stale` if the agent never had contact with a leader
-_DOCUMENT: Final = Routes()
+STARTUP_ROUTES: Final = tuple(
+    route for module in (catalog, runs, values, partitions, states, tests, logs, cluster) for route in module.ROUTES
+)
+"""The routes for applying and running jobs. The others, in `all_routes.py`, are loaded on first use."""
+
+_Routing = tuple[web.UrlDispatcher, dict[problems.Handler, Route]]
 
 
 def build_app(context: ApiContext) -> web.Application:
@@ -100,30 +74,69 @@ def build_app(context: ApiContext) -> web.Application:
     for key in (sse.FOLLOWERS, sse.WAITING):
         app.on_shutdown.append(app[key].close)
     app[ROW_WATCHERS] = RowWatchers(context.service.context.replica)
-    problem_routes.read_logs(app, context)
+    _read_logs_of_failures(app, context)
     app[runs.LISTS] = Shares(runs.LISTS_MAX)
     app[LATE_BODY] = _check_again
     app[LARGE] = Shares(LARGE_BODIES_MAX)
     app[ROLES] = {}
-    resources, routes = _routing()
-    for resource in resources:
+    router, routes = _startup_routing()
+    for resource in router.resources():
         app.router.register_resource(resource)
-    for handler, route in routes.items():
-        app[ROLES][handler] = None if route.path == METRICS and context.access.metrics_open else route.role
+    _add_roles(app, routes)
     console.add_to(app)
+    app.router.register_resource(LateRoutes(partial(_load_late_routes, app)))
     return app
 
 
-@cache
-def _routing() -> tuple[list[web.AbstractResource], dict[problems.Handler, Route]]:
-    """Return aiohttp's resources, and the route of each handler. They have no state, so applications share them."""
-    router = web.UrlDispatcher()
-    routes = {_handler(route): route for route in (*ROUTES, *airflow.ROUTES)}
+def _read_logs_of_failures(app: web.Application, context: ApiContext) -> None:
+    """Let the service read the logs of failed runs, for as long as the application runs."""
+    service = context.service
+
+    def connect() -> None:
+        service.problems.endings.read_output = partial(logs.last_lines, context, count=SEARCHED_LINES)
+
+    async def close(_app: web.Application) -> None:
+        if service.has_tracking:
+            await service.problems.endings.close()
+
+    service.when_tracking(connect)
+    app.on_cleanup.append(close)
+
+
+async def _load_late_routes(app: web.Application) -> web.UrlDispatcher:
+    """Return the router of the routes that are not startup routes. Their handlers can use data tracking."""
+    await app[CONTEXT].service.load_tracking()
+    router, routes = await asyncio.to_thread(_late_routing)
+    _add_roles(app, routes)
+    return router
+
+
+def _add_roles(app: web.Application, routes: Mapping[problems.Handler, Route]) -> None:
     for handler, route in routes.items():
+        app[ROLES][handler] = None if route.path == METRICS and app[CONTEXT].access.metrics_open else route.role
+
+
+@cache
+def _startup_routing() -> _Routing:
+    return _routing(STARTUP_ROUTES)
+
+
+@cache
+def _late_routing() -> _Routing:
+    from agent.api.all_routes import SERVED
+
+    return _routing(route for route in SERVED if route not in STARTUP_ROUTES)
+
+
+def _routing(routes: Iterable[Route]) -> _Routing:
+    """Return a router, and the route of each handler. They have no state, so applications share them."""
+    router = web.UrlDispatcher()
+    by_handler = {_handler(route): route for route in routes}
+    for handler, route in by_handler.items():
         router.add_route(route.method, route.path, handler)
         if route.method == "GET":
             router.add_route("HEAD", route.path, handler)
-    return list(router.resources()), routes
+    return router, by_handler
 
 
 def _handler(route: Route) -> problems.Handler:
@@ -167,55 +180,6 @@ async def _room(request: web.Request) -> AsyncIterator[None]:
             text = "the agent is receiving too many large requests; try again"
             raise Refusal("overloaded", text, 429, retry_after_s=5) from error
         yield
-
-
-@cache
-def _openapi(version: str) -> bytes:
-    """Return the OpenAPI document. Few agents are asked for it, and it takes longer than the rest of a start."""
-    return msgspec.json.encode(document(ROUTES, version))
-
-
-@_DOCUMENT.public("GET", "/openapi.json", "openapi")
-async def _serve_openapi(request: web.Request) -> msgspec.Raw:
-    """Get the OpenAPI document."""
-    encoded = await asyncio.to_thread(_openapi, context_of(request).version)
-    if prefix := prefix_of(request):
-        parts = msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])
-        encoded = msgspec.json.encode({**parts, "servers": [{"url": prefix}]})
-    return msgspec.Raw(encoded)
-
-
-ROUTES: Final[tuple[Route, ...]] = (
-    *board.ROUTES,
-    *catalog.ROUTES,
-    *changes.ROUTES,
-    *schedules.ROUTES,
-    *tick_records.ROUTES,
-    *tables.ROUTES,
-    *runs.ROUTES,
-    *values.ROUTES,
-    *results.ROUTES,
-    *webhooks.ROUTES,
-    *run_plans.ROUTES,
-    *pipelines.ROUTES,
-    *replays.ROUTES,
-    *problem_routes.ROUTES,
-    *repairs.ROUTES,
-    *pools.ROUTES,
-    *partitions.ROUTES,
-    *states.ROUTES,
-    *codes.ROUTES,
-    *approvals.ROUTES,
-    *access.ROUTES,
-    *tests.ROUTES,
-    *logs.ROUTES,
-    *notifications.ROUTES,
-    *cluster.ROUTES,
-    *support.ROUTES,
-    *auth.ROUTES,
-    *sessions.ROUTES,
-    *_DOCUMENT,
-)
 
 
 @web.middleware

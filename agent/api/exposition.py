@@ -18,8 +18,6 @@ from prometheus_client.registry import Collector
 from agent.api.context import ApiContext
 from agent.api.metric_definitions import MEASURES, Kind
 from agent.backup.scheduled import Backups, Cause
-from agent.days.problems.census.open_kinds import OpenKind
-from agent.days.problems.survey.survey import total
 from agent.maintenance.log_archiver import Archiver
 from agent.replication.replica import Replica
 from agent.runtable.assignment.pools import replays_max
@@ -192,6 +190,9 @@ def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Meas
 
 
 async def _ticks(service: Service) -> list[Measurement]:
+    await service.load_tracking()
+    from agent.days.parts import OpenKind, total
+
     problems = service.problems
     if not problems.available:
         names = "prime_ticks_open", "prime_ticks_stale", "prime_data_age_seconds", "prime_data_ages_left_out"

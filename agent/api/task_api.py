@@ -31,6 +31,7 @@ from agent.api.server.routing import (
     catch_up,
     context_of,
     read_query,
+    with_tracking,
 )
 from agent.errors import Refusal
 from agent.jobspec.render.printed_params import unquoted
@@ -342,7 +343,8 @@ async def _wait(request: web.Request, asked: s.WaitQuery) -> r.RunAnswer:
 
 
 async def _got_result(request: web.Request, run: Run) -> None:
-    await context_of(request).service.failed_events.awaited(run, _caller(_own_run(request), Role.VIEWER))
+    service = await with_tracking(request)
+    await service.failed_events.awaited(run, _caller(_own_run(request), Role.VIEWER))
 
 
 async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:

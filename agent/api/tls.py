@@ -12,8 +12,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from cryptography import x509
-
 from agent.config.settings import AgentConfig
 from agent.errors import ConfigError
 
@@ -54,6 +52,8 @@ class Certificate:
         return tuple((stat.st_ino, stat.st_size, stat.st_mtime_ns) for stat in stats)
 
     def _load(self) -> ssl.SSLContext:
+        from cryptography import x509  # slow to import. The first call is at the start, and only with TLS
+
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)  # TLS 1.2 at least
         context.set_alpn_protocols(["http/1.1"])
         try:

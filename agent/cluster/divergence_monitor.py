@@ -16,7 +16,7 @@ from typing import Final
 from agent import __version__
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import AgentStopped, Refusal
-from agent.replication.checksums import FORM
+from agent.replication.checksums import form
 from agent.replication.cluster_clock import Jump
 from agent.replication.divergence import Step, Verdict, ahead_ms, judge
 from agent.replication.replica import Replica
@@ -25,7 +25,11 @@ log = logging.getLogger(__name__)
 
 LOOK_S: Final = 3.0
 ASK_S: Final = 2.0
-OWN_FORM: Final = f"{__version__} {FORM}"  # releases may encode the same rows differently
+
+
+def _own_form() -> str:
+    """Return the format of this agent's rows. Releases may encode the same rows differently."""
+    return f"{__version__} {form()}"
 
 
 class AskState(Request, frozen=True):
@@ -113,7 +117,7 @@ class DivergenceMonitor:
         states = await self._ask_all(nodes)
         if not self._replica.leads or self._replica.term != term:
             return None
-        others = {node: dict(state.digests) for node, state in states.items() if state.form == OWN_FORM}
+        others = {node: dict(state.digests) for node, state in states.items() if state.form == _own_form()}
         own = dict(self._replica.digests.kept)
         verdict = judge(driver.node.id, driver.node.config.voters.incoming, own, others)
         await self._carry_out(verdict, own)
@@ -258,11 +262,12 @@ class DivergenceMonitor:
     # -- the other side ----------------------------------------------------------------------------------------------
 
     async def _state(self, _sender: Sender, _request: AskState) -> State:
+        own_form = _own_form()  # before the clocks are read, because the first call takes a while
         clock = self._replica.clock
         digests = tuple(self._replica.digests.kept.items())
         own = clock.reading()
         self._reported_ms = clock.steady_ms()
-        return State(OWN_FORM, digests, clock.host_ms(), self._reported_ms, None if own is None else own.time_ms)
+        return State(own_form, digests, clock.host_ms(), self._reported_ms, None if own is None else own.time_ms)
 
     async def _follow(self, sender: Sender, request: SetTime) -> TimeSet:
         if sender.node == self._replica.driver.node.leader and request.steady_ms == self._reported_ms:

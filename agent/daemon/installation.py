@@ -19,7 +19,7 @@ from agent.runtable.released.encoding import released_fields
 from agent.service.jobs.newer_keys import released_keys
 from executors.local import programs
 
-PACKAGES: Final = ("agent", "consensus", "executors", "transport")
+PACKAGES: Final = ("agent", "consensus", "executors", "prime", "transport")
 
 
 def keep_in_memory() -> None:

@@ -3,6 +3,8 @@
 The daemon, the harness of the API's tests and the simulations all take them from here.
 """
 
+# ruff: noqa: PLW0108  the lambdas look up use cases that do not exist yet
+
 from __future__ import annotations
 
 import asyncio
@@ -10,8 +12,6 @@ from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any, Final
 
-from agent.days.reconciler.headway import Stock
-from agent.days.reconciler.reconciler import run_repairs
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
 from agent.leader.notify.notifier import Notifier
@@ -21,6 +21,7 @@ from agent.leader.schedules.scheduler import run_schedules
 from agent.leader.schedules.tick_deadlines import run_tick_deadlines
 from agent.leader.worker_updates import run_worker_updates
 from agent.replication.replica import Replica
+from agent.runtable.table import Table
 from agent.services import Service
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
@@ -28,11 +29,61 @@ OF_REQUESTED_RUNS: Final = ("http gates", "planner", "replays", "worker updates"
 
 
 def leader_loops(
-    service: Service, notifier: Notifier, silent: Callable[[], frozenset[int]] = frozenset
+    service: Service, notifier: Notifier, silent: Callable[[], frozenset[int]] = frozenset, *, lazily: bool = False
 ) -> dict[str, Loop]:
-    """Return the loops by name. Each ends when cancelled. silent: returns the nodes that get no work now."""
+    """Return the loops by name. Each ends when cancelled.
+
+    Args:
+        silent: returns the nodes that get no work now.
+        lazily: data tracking is loaded in a thread, once the cluster has something to track.
+    """
     context = service.context
     replica = service.context.replica
+    if not lazily:
+        service.add_tracking()
+
+    def tracking(loop: Loop) -> Loop:
+        return partial(_run_with_tracking, service, loop)
+
+    acting: dict[str, Loop] = {
+        "http gates": HttpGates(replica, context.renderer, context.fetch_missing, context.proxy).run_forever,
+        "planner": partial(lead, replica, silent),
+        "repairs": tracking(partial(_run_repairs, service)),
+        "automatic repairs": tracking(lambda: service.automatic_repairs.run_forever()),
+        "replays": partial(run_replays, replica, service.replays.gates_of),
+        "schedules": partial(run_schedules, replica, service.scheduled_runs),
+        "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
+        "doubts": tracking(lambda: service.doubts.run_forever()),
+        "problem alerts": tracking(lambda: service.problem_alerts.run_forever()),
+        "stale alerts": tracking(lambda: service.stale_alerts.run_forever()),
+        "notifier": notifier.run_forever,
+    }
+    return {
+        "tick records": partial(run_record_fills, replica, context.load),
+        "stale ticks": tracking(lambda: service.stale.run_forever()),
+        "worker updates": partial(run_worker_updates, replica),
+        **unless_paused(replica, acting),
+    }
+
+
+async def _run_with_tracking(service: Service, loop: Loop) -> None:
+    """Run a loop of data tracking. A cluster that has never had a project or a run has nothing to track."""
+    replica = service.context.replica
+    while not (service.has_tracking or _is_in_use(replica.table)):
+        await asyncio.shield(replica.changed())
+    await service.load_tracking()
+    await loop()
+
+
+def _is_in_use(table: Table) -> bool:
+    rows = table.rows
+    return any((rows.projects, rows.runs, rows.finished, rows.announced))
+
+
+async def _run_repairs(service: Service) -> None:
+    from agent.days.parts import Stock, run_repairs  # loaded by now
+
+    context = service.context
 
     def stock() -> Stock:
         if context.values is None:
@@ -40,25 +91,7 @@ def leader_loops(
         local = context.values.local
         return Stock(local.of_jobs, local.sizes, local.limits.bytes_max, local.changes)
 
-    acting: dict[str, Loop] = {
-        "http gates": HttpGates(replica, context.renderer, context.fetch_missing, context.proxy).run_forever,
-        "planner": partial(lead, replica, silent),
-        "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry, stock),
-        "automatic repairs": service.automatic_repairs.run_forever,
-        "replays": partial(run_replays, replica, service.replays.gates_of),
-        "schedules": partial(run_schedules, replica, service.scheduled_runs),
-        "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
-        "doubts": service.doubts.run_forever,
-        "problem alerts": service.problem_alerts.run_forever,
-        "stale alerts": service.stale_alerts.run_forever,
-        "notifier": notifier.run_forever,
-    }
-    return {
-        "tick records": partial(run_record_fills, replica, context.load),
-        "stale ticks": service.stale.run_forever,
-        "worker updates": partial(run_worker_updates, replica),
-        **unless_paused(replica, acting),
-    }
+    await run_repairs(context.replica, service.repairs.ticks, service.stale.hurry, stock)
 
 
 def unless_paused(replica: Replica, loops: Mapping[str, Loop]) -> dict[str, Loop]:

@@ -233,7 +233,7 @@ async def _register(daemon: Components, registration: AgentRegistration) -> None
 
 
 def _leader_loops(daemon: Components) -> dict[str, Loop]:
-    loops = leader_loops(daemon.service, daemon.notifier, daemon.membership.unreachable)
+    loops = leader_loops(daemon.service, daemon.notifier, daemon.membership.unreachable, lazily=True)
     return {name: loops[name] for name in OF_REQUESTED_RUNS} if daemon.config.private else loops
 
 

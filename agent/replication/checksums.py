@@ -15,7 +15,7 @@ import asyncio
 import hashlib
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from functools import cache, partial
 from typing import Final
 
 import msgspec
@@ -36,8 +36,11 @@ def _without_text(schema: object) -> object:
     return [_without_text(value) for value in schema] if isinstance(schema, list) else schema
 
 
-_SCHEMA: Final = msgspec.json.encode(_without_text(msgspec.json.schema(TableImage)))
-FORM: Final = hashlib.blake2b(_SCHEMA, digest_size=8).hexdigest()  # of the rows' schema
+@cache
+def form() -> str:
+    """Return the hash of the rows' schema. The first call takes 30 ms, and a single agent never needs it."""
+    schema = msgspec.json.encode(_without_text(msgspec.json.schema(TableImage)))
+    return hashlib.blake2b(schema, digest_size=8).hexdigest()
 
 
 def due(index: int, before_ms: int, after_ms: int) -> bool:

@@ -21,7 +21,7 @@ import click
 import pytest
 from markdown_it import MarkdownIt
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.cli import main
 from agent.cli.lazy import CommandOrGroup
 from agent.cli.other_tools import translated

@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.schemas.schema import ReadQuery
 from agent.client.client import ApiPath, Client
 from agent.client.client import path as api_path

@@ -108,8 +108,10 @@ def _prepare() -> None:
     import agent.cli.commands.agent
     import agent.cli.main
     import agent.daemon.installation
-    import agent.daemon.main  # noqa: F401
-    from agent.api.app import _routing
+    import agent.daemon.main
+    import agent.days.parts
+    import agent.project.checks.task_inputs  # noqa: F401
+    from agent.api.app import _late_routing, _startup_routing
     from agent.api.server.console import console_files
     from agent.api.task_callback import build_callback_app
     from agent.executor_registry import known_executors
@@ -121,7 +123,8 @@ def _prepare() -> None:
     programs.archive()
     shipped()
     build_callback_app(cast("Any", None))
-    _routing()
+    _startup_routing()
+    _late_routing()
 
 
 def _serve(orders: socket.socket) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.openapi import document
 from agent.runtable.apply import REFUSALS
 from agent.service.context import STATUS

@@ -14,7 +14,7 @@ from typing import Any, Final
 import click
 
 from agent.api import metric_definitions
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.openapi import document
 from agent.cli.main import cli
 from agent.cluster.rpc import Request

@@ -11,9 +11,7 @@ import msgspec
 from aiohttp import web
 
 from agent.api import views
-from agent.api.context import ApiContext
 from agent.api.routes.cluster import silent_ms
-from agent.api.routes.logs import last_lines
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Routes, Within, context_of
@@ -24,7 +22,6 @@ from agent.days.problems.scopes import Scope
 from agent.errors import Refusal
 from agent.runtable.indexes import families
 from agent.service.data_days import DaySpan
-from agent.util.error_lines import SEARCHED_LINES
 from agent.util.timestamps import milliseconds
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]
@@ -90,17 +87,6 @@ class DismissBody(s.Request, frozen=True):
     models: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=500)], ...], msgspec.Meta(max_length=100)] = ()
     first: date | None = msgspec.field(default=None, name="from")
     last: date | None = msgspec.field(default=None, name="to")
-
-
-def read_logs(app: web.Application, context: ApiContext) -> None:
-    """Let the service read the logs of failed runs, for as long as the application runs."""
-    endings = context.service.problems.endings
-    endings.read_output = partial(last_lines, context, count=SEARCHED_LINES)
-
-    async def close(_app: web.Application) -> None:
-        await endings.close()
-
-    app.on_cleanup.append(close)
 
 
 @ROUTES.read("/api/v1/problems", "listProblems", Within.FILTERED, refusals=(409,))

@@ -13,7 +13,7 @@ import logging
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +22,7 @@ from aiohttp import web
 from agent.api.server.agent_origins import origins_of
 from agent.api.server.path_prefix import prefix_of
 from agent.api.server.routing import CONTEXT, ROLES, context_of
-from agent.days.board.job_board import JobBoard
+from agent.services import Service
 from agent.store.errors import StoreError
 
 log = logging.getLogger(__name__)
@@ -50,19 +50,23 @@ POLICY: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _File:
-    """A file in memory, also compressed."""
+    """A file in memory."""
 
     body: bytes
-    packed: bytes
     content_type: str
     tag: str
+
+    @cached_property
+    def packed(self) -> bytes:
+        """The compressed body. Compressing one file takes about a millisecond."""
+        return gzip.compress(self.body, mtime=0)
 
 
 @cache
 def console_files() -> dict[str, _File]:
-    """Return the files by their path. A process reads and compresses them once."""
+    """Return the files by their path. A process reads them once, at its start, because an upgrade replaces them."""
     return dict(_files())
 
 
@@ -73,8 +77,7 @@ def _files() -> Iterator[tuple[str, _File]]:
             if path.name == PAGE:
                 body = body.replace(b"<!-- modules -->", _preloads(body))
             tag = hashlib.sha256(body).hexdigest()[:16]
-            packed = gzip.compress(body, mtime=0)
-            yield path.relative_to(FOLDER).as_posix(), _File(body, packed, TYPES[path.suffix], tag)
+            yield path.relative_to(FOLDER).as_posix(), _File(body, TYPES[path.suffix], tag)
 
 
 def _preloads(page: bytes) -> bytes:
@@ -86,8 +89,8 @@ def _preloads(page: bytes) -> bytes:
 class _BoardReader:
     """Reads the job board while the browser reads the page: the first time takes a second for 5,000 jobs."""
 
-    def __init__(self, board: JobBoard) -> None:
-        self._board = board
+    def __init__(self, service: Service) -> None:
+        self._service = service
         self._task: asyncio.Task[object] | None = None
 
     def begin(self) -> None:
@@ -97,7 +100,8 @@ class _BoardReader:
 
     async def _read(self) -> None:
         try:
-            await self._board.read()
+            await self._service.load_tracking()
+            await self._service.board.read()
         except StoreError as error:
             log.warning("the states of jobs cannot be read", extra={"error": str(error)})
 
@@ -109,7 +113,7 @@ BOARD: Final = web.AppKey("board_reader", _BoardReader)
 def add_to(app: web.Application) -> None:
     """Serve the console. A browser that opens the agent's address is led there."""
     app[FILES] = console_files()
-    app[BOARD] = _BoardReader(app[CONTEXT].service.board)
+    app[BOARD] = _BoardReader(app[CONTEXT].service)
     for path, handler in (("/", _welcome), ("/ui", _redirect), ("/ui/{path:.*}", _serve)):
         app.router.add_get(path, handler)
         app[ROLES][handler] = None

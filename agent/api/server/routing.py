@@ -22,6 +22,7 @@ from agent.jobspec.errors import Problem
 from agent.jobspec.yaml_document import nearest
 from agent.replication.replica import Replica
 from agent.runtable.rows.catalog_rows import Role
+from agent.services import Service
 from agent.util import booleans
 from agent.util.clock import loop_time
 
@@ -192,6 +193,13 @@ class Routes(list[Route]):
 def context_of(request: web.Request) -> ApiContext:
     """Return the parts of the agent that handlers use."""
     return request.app[CONTEXT]
+
+
+async def with_tracking(request: web.Request) -> Service:
+    """Return the service once it has the use cases of data tracking. Only startup routes need to ask for that."""
+    service = context_of(request).service
+    await service.load_tracking()
+    return service
 
 
 def role_of(request: web.Request) -> Role | None:

@@ -20,6 +20,7 @@ from agent.cli.systems import is_linux, refuse_agent
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused, Unreachable
 from agent.config.settings import AgentConfig
+from agent.daemon.imports import import_agent
 from agent.errors import AgentRemoved, ConfigError, PrimeError
 from agent.util import logging as log_lines
 from agent.util.collector import short_collections, uncollected
@@ -110,10 +111,10 @@ def _named_hosts() -> list[str]:
 
 def run_agent(config: AgentConfig, started: Any = None) -> None:
     """Run an agent. Exits with a message if it cannot continue (P9), and with code 4 if its cluster removed it."""
-    with uncollected():  # modules stay, and collecting among them costs a sixth of the start
-        from agent.daemon.installation import keep_in_memory
-        from agent.daemon.main import serve
+    import_agent()
     from agent.cluster.open_files import raise_small_limit
+    from agent.daemon.installation import keep_in_memory
+    from agent.daemon.main import serve
     from agent.store.errors import StoreError
     from agent.util.timed_loop import TimedLoop
     from consensus.errors import LogError
@@ -125,7 +126,8 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
     if config.plain:
         raise_small_limit()
     try:
-        keep_in_memory()
+        if not config.private:  # which ends with its command
+            keep_in_memory()
         with short_collections(), asyncio.Runner(loop_factory=TimedLoop) as runner:
             runner.run(serve(config, started=started))
     except AgentRemoved as error:

@@ -10,11 +10,10 @@ import multiprocessing
 import signal
 import subprocess
 from collections.abc import Sequence
-from importlib import import_module
 from typing import Protocol
 
 from agent.cli.commands.agent import start
-from agent.util.collector import uncollected
+from agent.daemon.imports import import_agent
 from agent.util.python import python_command
 
 
@@ -30,8 +29,7 @@ def start_agent(options: Sequence[str], *, plain: bool) -> AgentProcess:
     """Run `prime agent start` with these options in a child process. The caller must have no threads yet."""
     if plain:  # the system libraries of macOS do not work after a fork
         return subprocess.Popen(python_command("agent.cli.main", "agent", "start", *options))
-    with uncollected():
-        import_module("agent.daemon.main")
+    import_agent()
     return _Forked(options)
 
 

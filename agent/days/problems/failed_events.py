@@ -12,6 +12,7 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from agent.days.problems.event_names import event_name
 from agent.days.problems.problem_views import FailedEventView
 from agent.days.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Basis, Kept
 from agent.days.problems.scopes import Scope
@@ -218,12 +219,3 @@ class FailedEvents:
                 if isinstance(result, BaseException):
                     raise result
         return self._context.replica.applied_index
-
-
-def event_name(run: Run) -> str:
-    """Return the words for the event of a run: with its key, its task, or the run that it repeats."""
-    if run.requested_by.startswith(BY_TASK):
-        return f"started by {run.requested_by.removeprefix(BY_TASK)}"
-    if run.repeats:  # the id of the run that it has replaced
-        return f"the event of run {run.repeats}"
-    return run.audit[0].parse().argument  # the first entry of a webhook's run names the event

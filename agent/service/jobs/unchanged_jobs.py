@@ -14,7 +14,6 @@ from agent import __version__
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem
 from agent.jobspec.jobspec import JobSpec
-from agent.project.checks.task_inputs import lacks_inputs
 from agent.project.job_digests import job_digest, text_digest
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import awaited_jobs
@@ -92,6 +91,8 @@ def _sqlglot_version() -> str:
 
 def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterable[Problem], jobs: int) -> bytes:
     """Return the `Job.verdict` of a job that has passed its checks. jobs: the number of jobs in its request."""
+    from agent.project.checks.task_inputs import lacks_inputs  # slow to import, and this function runs in a thread
+
     verdict = _Verdict(job_digest(file, file.files), surroundings, lacks_inputs(job, file.assets), tuple(warnings))
     data = msgspec.msgpack.encode(verdict)
     return data if len(data) <= min(VERDICT_BYTES_MAX, VERDICTS_BYTES_MAX // jobs) else b""

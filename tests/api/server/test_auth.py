@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.api.access_policy import ASKERS_MAX, TRIES, TRY_EVERY_S, Access, RateLimiter, host_of
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.routing import READS
 from agent.service.auth.tokens import new_token
 from tests.api.asking import answered

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server import routing
 from agent.api.server.openapi import document
 from tests.api.harness import in_loop, in_loop_for, prime

@@ -7,7 +7,7 @@ import urllib.request
 import jsonschema
 import pytest
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.openapi import document, read_examples
 from tests.cli.project import agent
 

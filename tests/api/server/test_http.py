@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from tests.api.asking import JOBS, rest
 from tests.api.harness import Prime, in_loop, job_yaml, prime, refusal
 from tests.framework.head_requests import body_after_head

@@ -13,7 +13,7 @@ import pytest
 
 from agent.api import task_api
 from agent.api.airflow.routes import ROUTES as OF_AIRFLOW
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.openapi import document
 from agent.api.server.routing import Route, Within
 from agent.runtable.rows.catalog_rows import Role

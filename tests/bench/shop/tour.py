@@ -12,7 +12,7 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from agent.api.airflow.routes import ROUTES as OF_AIRFLOW
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from tests.api.dags import dag_file
 from tests.bench.shop import project
 from tests.bench.shop.sites import DAY_S, Agent, RefusedError, until

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from multidict import CIMultiDict
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.routes import runs
 from agent.api.server import auth
 from agent.api.server.routing import CONTEXT, decode

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.runtable.rows.catalog_rows import Role
 from tests.days.warehouse import left_out
 from tests.days.warehouse.mutants import MUTANTS

@@ -6,7 +6,7 @@ import json
 import subprocess
 from pathlib import Path
 
-from agent.api.app import ROUTES
+from agent.api.all_routes import ROUTES
 from agent.api.server.console import FOLDER
 from agent.api.server.openapi import document
 from tests.e2e.console.node_packages import node_packages

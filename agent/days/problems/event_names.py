@@ -1,0 +1,15 @@
+"""The words for the event that started a run."""
+
+from __future__ import annotations
+
+from agent.runtable.rows.audit import BY_TASK
+from agent.runtable.rows.model import Run
+
+
+def event_name(run: Run) -> str:
+    """Return the words for the event of a run: with its key, its task, or the run that it repeats."""
+    if run.requested_by.startswith(BY_TASK):
+        return f"started by {run.requested_by.removeprefix(BY_TASK)}"
+    if run.repeats:  # the id of the run that it has replaced
+        return f"the event of run {run.repeats}"
+    return run.audit[0].parse().argument  # the first entry of a webhook's run names the event
