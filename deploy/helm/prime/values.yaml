@@ -45,7 +45,8 @@ agents:
   storageClass: ""  # default: that of the cluster
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-    limits: {memory: 2Gi}  # the agent needs 256Mi, and warm starts up to 1.5Gi. Add your local tasks: docs/kubernetes.md#memory
+    # 512Mi for the agent, which peaks at 378Mi with 1,500 jobs and a full history, and up to 1.5Gi for warm starts.
+    limits: {memory: 2Gi}  # add your local tasks: docs/kubernetes.md#memory
   nodeSelector: {}
   tolerations: []
   affinity: {}  # in addition to the chart's own, which prefers a different host for each agent
