@@ -30,6 +30,7 @@ from agent.runtable.rows.catalog_rows import Secret
 from agent.runtable.rows.code_rows import CodeChange
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
 from agent.runtable.rows.kept_rows import KeptFolder
+from agent.runtable.rows.messages import Message, MessageCode
 from agent.runtable.rows.model import (
     AttemptState,
     InstanceKind,
@@ -861,6 +862,14 @@ def test_no_bytes_make_apply_raise(data: bytes) -> None:
 
 WORDS = st.sampled_from(["", "p", "n", "j", "r1", "t", "a1"]) | st.text(max_size=3)
 COUNTS = (0, 1, 2, START_MS, 2**53)
+MESSAGE_CODES = st.sampled_from(  # the type is recursive
+    [
+        Message.NO_ITEMS.coded(),
+        Message.VALUE_GONE.coded(cause=Message.NO_RETURN.coded()),
+        MessageCode("VALUE_GONE", {}),
+        MessageCode("UNKNOWN", {}),
+    ]
+)
 
 
 def values(kind: object) -> st.SearchStrategy[object]:
@@ -879,12 +888,13 @@ def values(kind: object) -> st.SearchStrategy[object]:
         return st.one_of([values(one) for one in arguments])
     if isinstance(kind, type) and issubclass(kind, Enum):
         return st.sampled_from(kind)
-    if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
+    if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and kind is not MessageCode:
         fields = {field.name: values(field.type) for field in msgspec.structs.fields(kind)}
         return st.builds(kind, **fields)
     if isinstance(kind, type) and issubclass(kind, tuple):
         return st.builds(kind, *map(values, get_type_hints(kind).values()))
     simple = {str: WORDS, bytes: st.binary(max_size=20), bool: st.booleans(), int: st.integers(1, 3)}
+    simple[MessageCode] = MESSAGE_CODES
     return simple[kind] if kind in simple else st.none()
 
 
