@@ -13,9 +13,6 @@ from agent.jobspec.jobspec import JobSpec, ParamType, RetryAction, RetryRule, Re
 from agent.jobspec.partitions import rendered_key, split_member
 from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head, call_tick_inputs
 
-PINS_ASSET: Final = "prime-pins.txt"  # the requirements that apply makes from a Poetry or Pipenv lock file
-CONSTRAINTS_ASSET: Final = "prime-constraints.txt"  # the locked versions, if PINS_ASSET lists only direct dependencies
-
 
 class Kind(StrEnum):
     """What a task, a step or a hook does. The values for DAGs are the roles in the config DAG_ROLE."""

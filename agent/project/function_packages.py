@@ -13,7 +13,7 @@ from pathlib import Path
 from posixpath import basename, dirname, join, normpath
 from typing import Any, Final
 
-from agent.jobspec.python_calls import PINS_ASSET
+from agent.jobspec.package_assets import PINS_ASSET
 from agent.project.children import ChildFailed
 from agent.project.local_packages import MANIFEST, local_packages, parent_workspace
 from agent.project.sent_files import Packed, Packer

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.python_calls import PINS_ASSET
+from agent.jobspec.package_assets import PINS_ASSET
 from agent.project import children
 from agent.project.children import ChildFailed
 from agent.project.function_packages import PACKAGES_ASSET, UV_PROJECT, PackageFinder, Packages

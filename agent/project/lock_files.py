@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from agent.jobspec.python_calls import CONSTRAINTS_ASSET, PINS_ASSET
+from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET
 from agent.project.children import ChildFailed
 
 PIPENV: Final = "Pipfile.lock"

@@ -188,6 +188,13 @@ def test_a_failure_is_retried_after_its_delay_and_runs_the_hook_but_sends_no_ale
     assert delay >= timedelta(seconds=1)
 
 
+def test_the_labels_that_a_cluster_would_need_are_ignored(project: Project) -> None:
+    placement = "metadata: {scheduler: {queue: gpu, constraints: {zone: eu}}}\n"
+    project.add(shell_job("placed", "touch $OUT/ran", placement))
+    done = project.run("placed")
+    assert (done.code, project.written()) == (0, {"ran": ""}), done.out + done.err
+
+
 def test_a_container_runs_as_a_process_only_if_the_environment_says_so(project: Project, tmp_path: Path) -> None:
     project.add({"plugins/boxed.yaml": "name: boxed\nplugintype: task\nimage: absent\ncommand: touch $OUT/ran\n"})
     project.add({"jobs/boxed/job.yaml": "version: 3\nname: boxed\nowner: me\ntask: {name: boxed}\n"})

@@ -24,6 +24,7 @@ LOADED_ON_USE = (
     *("cryptography.x509", "docker", "fsspec", "jwt", "kubernetes", "peewee", "requests", "sqlglot", "urllib3"),
     *("agent.api.all_routes", "agent.api.airflow.routes", "agent.api.server.openapi", "agent.project.folder"),
     *("agent.days.alerts", "agent.days.board", "agent.days.parts", "agent.days.repair", "agent.days.tables"),
+    "agent.days.problems.survey.survey",
 )
 IMPORTS = """
 import json, sys

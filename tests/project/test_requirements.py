@@ -6,7 +6,7 @@ import sys
 import pytest
 from packaging.requirements import Requirement
 
-from agent.jobspec.python_calls import CONSTRAINTS_ASSET, PINS_ASSET
+from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET
 from agent.project.children import INTERPRETER, ChildFailed
 from agent.project.folder import load_folder
 from agent.project.lock_files import pipenv_assets, poetry_assets

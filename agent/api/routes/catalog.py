@@ -14,7 +14,6 @@ from agent.api.schemas import catalog_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Routes, Within, catch_up, context_of
-from agent.days.problems.revision_plans import plan_revisions
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
 from agent.jobspec.intervals import zone_of
@@ -274,6 +273,9 @@ async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -
     service = context_of(request).service
     project = request.match_info["project"]
     plan = await service.job_plans.dependencies(project, sent.drafts, sent.deleted, reach(request))
+    await service.load_tracking()
+    from agent.days.parts import plan_revisions
+
     revised = await plan_revisions(service.catalog, project, sent.drafts, reach(request))
     warnings = plan.warnings + revised.warnings
     return DependencyPlanView(plan.dependencies, warnings, revised.revisions, revised.restates, plan.unused_state)

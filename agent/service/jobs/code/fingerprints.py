@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import instance_name
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
-from agent.jobspec.python_calls import CONSTRAINTS_ASSET, PINS_ASSET, Kind, step_kind
+from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET
+from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.tables import dbt_models
 from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import Imports, PythonFiles

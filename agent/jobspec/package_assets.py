@@ -1,0 +1,8 @@
+"""The names of the assets with a job's locked packages. Commands that parse no job import them too."""
+
+from __future__ import annotations
+
+from typing import Final
+
+PINS_ASSET: Final = "prime-pins.txt"  # the requirements that apply makes from a Poetry or Pipenv lock file
+CONSTRAINTS_ASSET: Final = "prime-constraints.txt"  # the locked versions, if PINS_ASSET lists only direct dependencies
