@@ -94,7 +94,8 @@ class Run:
     @property
     def day(self) -> date:
         """The first day of the window. Raises Fail in a batch, where using it would leave out the other days."""
-        if isinstance(self.ticks, int) and self.ticks > 1:
+        ticks: object = self.ticks
+        if isinstance(ticks, int) and ticks > 1:
             raise Fail("run.day is unavailable in a batch; use run.days or run.start and run.end, or remove batch_size")
         return self.start.date()
 

@@ -13,7 +13,6 @@ NEWEST: Final = 25  # this release
 # The level from which all agents have a feature. A guard uses these names, because `NEWEST` rises with each release.
 CONDITIONS: Final = 25  # steps and hooks can have `when`, and plans name their side steps
 DOCKER_VOLUMES: Final = 25  # a policy can allow volumes
-CONDITIONS: Final = 25  # steps and hooks can have `when`
 DISPLAY_TEXT: Final = 25  # messages have codes, and announcements have a wording for people
 BATCH_THRESHOLDS: Final = 25  # a learned duration threshold grows with the ticks of a batch
 ERROR_LINES: Final = 25  # failed attempts keep the error lines of their logs

@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
 from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE, BatchJudge
 from agent.jobspec.checks.code_reads import Reads, reads_of
-from agent.jobspec.checks.ignore_comments import BATCH_SIZE, or_ignore
 from agent.jobspec.checks.rendered_code import (
     END,
     OTHER_END,
@@ -30,6 +29,7 @@ from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.render.declared_tables import declared_tables
+from agent.jobspec.statements.ignore_comments import BATCH_SIZE, or_ignore
 from agent.jobspec.statements.model import Mark, Task
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.window import Interval

@@ -8,10 +8,10 @@ from typing import NamedTuple
 import msgspec
 
 from agent.jobspec.checks import script_reads
-from agent.jobspec.checks.ignore_comments import ignored_checks
 from agent.jobspec.checks.rendered_code import Code
 from agent.jobspec.jobspec import HookSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
+from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark
 from prime._contract import CALL_FILE
 

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 
 from agent.jobspec.bundle import Bundle, Planned, spec_of
 from agent.jobspec.checks.code_reads import reads_of
-from agent.jobspec.checks.ignore_comments import PARTITIONS, or_ignore
 from agent.jobspec.checks.rendered_code import KEY, OTHER_KEY, Rendering, working_instances
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.render.compile import raw_config
+from agent.jobspec.statements.ignore_comments import PARTITIONS, or_ignore
 from agent.jobspec.statements.model import Mark
 from agent.jobspec.template.reads import paths_read
 
@@ -40,7 +40,9 @@ def unknown_key_warnings(
 def _needs_no_warning(instance: Planned, base: Rendering, other: Rendering, scripts: Mapping[str, str]) -> bool:
     spec = spec_of(base.bundle.job, instance.name)
     paths = (path for text in raw_config(base.bundle, spec).values() for path in paths_read(text))
-    if any(path[0] in ("partition", "partition_secret") for path in paths) or base.items(instance) != other.items(instance):
+    if any(path[0] in ("partition", "partition_secret") for path in paths) or base.items(instance) != other.items(
+        instance
+    ):
         return True
     reads = reads_of(spec, base.code(instance), {Mark.KEY: other.code(instance)}, scripts)
     return Mark.KEY in reads.marks or PARTITIONS in reads.ignored

@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Final
 
 from agent.jobspec.bundle import Bundle, Planned, spec_of
-from agent.jobspec.checks.ignore_comments import PARTITIONS, or_ignore
 from agent.jobspec.checks.rendered_code import (
     END,
     KEY,
@@ -22,6 +21,7 @@ from agent.jobspec.checks.rendered_code import (
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.asset_parsers import sources_of
 from agent.jobspec.render.compile import raw_config
+from agent.jobspec.statements.ignore_comments import PARTITIONS, or_ignore
 from agent.jobspec.statements.model import Action, Change, Limit, Mark, Statement, Task
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import MASK
@@ -30,7 +30,9 @@ _WARNINGS_MAX: Final = 10
 _CALLS: Final = ("CALL", "EXEC", "EXECUTE")
 _CONDITION: Final = "`customer = {{ sqlQuote .partition }}`"
 _FILTER: Final = f"add a filter such as {_CONDITION}"
-_DELETE_AND_INSERT: Final = f"create the table once, then use DELETE and INSERT, both with a filter such as {_CONDITION}"
+_DELETE_AND_INSERT: Final = (
+    f"create the table once, then use DELETE and INSERT, both with a filter such as {_CONDITION}"
+)
 _NO_BYPASS: Final = ", where no OR, UNION or outer join bypasses it"
 _OWN_TABLE: Final = "or put the key in the name"
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from agent.jobspec.checks.ignore_comments import ignored_checks
 from agent.jobspec.file_archive import Member, Unpacker
+from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark
 
 SCRIPT_BYTES_MAX: Final = 256 * 1024

@@ -11,8 +11,8 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 from sqlglot.tokens import TokenType
 
-from agent.jobspec.checks.ignore_comments import ignored_checks
 from agent.jobspec.files.asset_parsers import QUERY_CHARACTERS_MAX
+from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark, Query
 from agent.jobspec.tables.sql_tokens import tokens_of
 
