@@ -30,6 +30,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "task.version": _PLUGINS,
     "hooks[].version": _PLUGINS,
     "hooks[].discards_steps": "tests/days/search generates teardown hooks",
+    "hooks[].when": "tests/days/search generates conditions",
     "behavior.batch_size": "tests/days/search generates batches",
     "partitions": "tests/days/search generates job families",
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
