@@ -70,6 +70,17 @@ def test_a_dismissed_active_key_stays_listed_but_no_longer_holds_back_the_totals
         assert shop.is_green()
 
 
+def test_a_total_that_gave_up_on_a_closed_customer_is_repaired_without_its_dismissed_day():
+    with shop_with(LOAD, total(needs=["load"], inputs=["load"])) as shop:
+        shop.exits["load", "globex", 4] = 1
+        shop.remove("globex", 4)
+        shop.ran(march(5, 23))
+        shop.do(suggested(advice(shop), "problems dismiss"))
+        (problem,) = shop.problems()["problems"]
+        assert shop.do(f"{problem['command'].removeprefix('prime ')} --yes") == ["total 4"]
+        assert (shop.written()[4], shop.is_green()) == (40, True)
+
+
 def test_last_nights_full_copy_does_not_move_a_customers_last_day():
     with shop_with(LOAD, job("accounts", window=None), total(needs=["load"])) as shop:
         shop.ran(march(5))

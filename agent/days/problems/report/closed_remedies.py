@@ -17,6 +17,7 @@ from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import Ticks, one_tick
 from agent.lineage import job_links
 from agent.lineage.job_keys import applied_job, path_in, path_of
+from agent.lineage.partitions import fans_in
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.tick_rows import TickState
@@ -81,10 +82,12 @@ def add_lost_inputs(
     failed_jobs = set[JobKey]()
     for number in roots:
         for ticks in lost_inputs(graph, number):
+            omits_dismissed = fans_in(finder.table, graph.nodes[number].ticks.key, ticks.key)
             for tick_ms in islice(finder.timelines.times(ticks), DISMISSED_MAX + 1):
-                if finder.records.is_only_dismissed(ticks.path, tick_ms):
+                is_dismissed = finder.records.is_only_dismissed(ticks.path, tick_ms)
+                if is_dismissed and not omits_dismissed:
                     dismissed.add(one_tick(ticks.path, tick_ms, ticks.state))
-                elif ticks.path not in repaired:
+                elif not is_dismissed and ticks.path not in repaired:
                     failed_jobs.add(ticks.key)
         yield
 

@@ -13,6 +13,7 @@ from agent.days.problems.survey.wait_nodes import Node, WaitNodes
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.lineage import job_links
 from agent.lineage.job_keys import path_in, path_of
+from agent.lineage.partitions import fans_in
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import ON_PURPOSE, TickState
 from agent.runtable.runs import past
@@ -94,9 +95,16 @@ class WaitGraph(WaitNodes):
         # A dependency has ended the run, whose record has been read.
         if ticks.state is TickState.UPSTREAM_FAILED and node.ending is not None:
             awaited, _faulty = self.of_waits(self._ended_for(ticks, node.ending), run=None)
-            blocking = (number for number in awaited if _still_blocks(self.nodes[number]))
+            needed = (number for number in awaited if not self._is_omitted_by(ticks, number))
+            blocking = (number for number in needed if _still_blocks(self.nodes[number]))
             return Edges(awaited, tuple(filterfalse(self._is_made_up, blocking)))
         return Edges()
+
+    def _is_omitted_by(self, reader: Ticks, number: int) -> bool:
+        """Return whether a node is a key's dismissed day, which a new run of a fan-in would do without."""
+        ticks = self.nodes[number].ticks
+        is_dismissed = self.finder.records.is_dismissed(ticks.path, ticks.last_ms)
+        return is_dismissed and fans_in(self.finder.table, reader.key, ticks.key)
 
     def _is_made_up(self, number: int) -> bool:
         """Return whether a later success of a written build stands for a node, and nothing above it is at fault.

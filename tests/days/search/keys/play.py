@@ -68,6 +68,8 @@ class KeyPlayer:
         simulation = self.simulation
         while simulation.is_down:
             simulation.until(simulation.now + MINUTE / 4)
+        if action.what in ("remove", "close") and simulation.now > action.at:
+            simulation.until(simulation.now + MINUTE / 60)  # the previous command's tasks are already being launched
         if action.what not in _HARMLESS:
             self._disturbed_at = simulation.now
         if action.what not in (*_HARMLESS, "first_backfill", "repair"):
