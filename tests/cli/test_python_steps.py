@@ -261,19 +261,19 @@ def test_skipped_work_is_no_input(ask: Prime, folder: Path, client: package.Clie
 OWN_SKIPS = """\
 import prime
 from prime import Skip as Unchanged
-
+def extract(): ...
 def fetch(): raise prime.Skip
 def check(): raise Unchanged
 
-@prime.job(steps=[fetch])
+@prime.job(steps=[extract])
 def direct(): raise prime.Skip
-@prime.job(steps=[fetch])
+@prime.job(steps=[extract])
 def by_helper(): check()
 @prime.job(steps=[fetch])
 def by_step(fetch): return fetch
-@prime.job(steps=[fetch])
+@prime.job(steps=[extract])
 def unread(): check()
-@prime.job(steps=[fetch])
+@prime.job(steps=[extract])
 def accepted(): check()
 @prime.job
 def single(): check()
