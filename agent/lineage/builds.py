@@ -12,7 +12,7 @@ from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.reads import Read, Reader, doubt_of_build, reads, sources
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline
-from agent.lineage import corrections
+from agent.lineage import corrections, partitions
 from agent.lineage.changes import has_changed_up_to
 from agent.lineage.job_keys import record_of
 from agent.lineage.ledger_rows import Correction
@@ -237,7 +237,7 @@ def _changed_since_builds(
     if candidates:
         for read in sources(reader, tick_ms, TICKS_MAX, candidates):
             readings = readings_of_builds(table, reader, read.job, starts)
-            if _has_changed(table, reader, read, read_at[read.job], readings):
+            if _has_changed(table, reader, _without_omitted(table, reader, read), read_at[read.job], readings):
                 found.append(read.job)
 
     # dbt jobs that have corrected models since the build below them began.
@@ -249,6 +249,16 @@ def _changed_since_builds(
         if _is_revised(record_of(table, key), index, reader, tick_ms):
             found.append(key)
     return found
+
+
+def _without_omitted(table: Table, reader: Reader, read: Read) -> Read:
+    """Return a source's ticks without the dismissed ones, if a fan-in reads it. No rebuild may ever include them."""
+    dismissed = record_of(table, read.job).dismissed
+    own_key = (reader.own.bundle.project, reader.own.bundle.job.name)
+    if dismissed.is_empty or not partitions.fans_in(table, own_key, read.job):
+        return read
+    kept = tuple(tick_ms for tick_ms in read.with_late if not dismissed.covers(tick_ms))
+    return read._replace(ticks=kept, late=())
 
 
 def _corrected_since(table: Table, reader: Reader, tick_ms: int, below: Reader, index: int) -> list[JobKey]:

@@ -203,7 +203,7 @@ def test_a_plan_names_the_input_without_which_a_refresh_would_be_skipped():
     assert (outcome.check, left_out) == ("", ["shop/total", "shop/share.k0"]), outcome
 
 
-@pytest.mark.parametrize("seed", range(5, effort(short=11, long=200)))  # seed 10 has more than 20 keys
+@pytest.mark.parametrize("seed", [*range(5, effort(short=11, long=200)), 1213])  # seed 10 has more than 20 keys
 def test_the_data_stays_correct_while_keys_come_and_go_p13(seed):
     outcome = outcome_of(seed, "keys")
     assert not outcome.check, outcome
