@@ -28,7 +28,7 @@ export const CELLS = {
   approval: ["!", "waiting for approval"],
   uncovered: ["◌", "in a gap"],
   unloaded: ["○", "never loaded"],
-  gap: ["–", "dismissed, skipped or not needed"],
+  gap: ["–", "dismissed, skipped, expired or not needed"],
   none: ["·", "no run due"],
 };
 /** @type {Record<string, Place>} */

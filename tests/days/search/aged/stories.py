@@ -8,7 +8,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Any
 
 from tests.days.data import DAY
-from tests.days.search.draw import story_of
+from tests.days.search.draw import conditional_story_of, story_of
 from tests.days.search.stories import Action, Plain, Story
 
 
@@ -50,9 +50,13 @@ class AgedStory(Story):
 
 
 def aged_story_of(seed: int) -> AgedStory:
-    """Return the story of a seed. In every other one, the load has a longer past and often skips a day."""
+    """Return the story of a seed. In odd seeds, the load has a longer past and often skips a day.
+
+    Half of the others have conditional steps.
+    """
     luck = random.Random(f"{seed} aged")
-    story = _with_skips(luck) if seed % 2 else story_of(luck.getrandbits(32))
+    draw = conditional_story_of if seed % 4 == 2 else story_of
+    story = _with_skips(luck) if seed % 2 else draw(luck.getrandbits(32))
     parts: dict[str, Any] = {field.name: getattr(story, field.name) for field in fields(Story)}
     aged = AgedStory(**parts | {"on_call": luck.random() < 0.4}, bounds=_bounds(luck))
     if story.jobs[0].kind == "cursor":  # it cannot produce an expired value again
@@ -64,13 +68,13 @@ def aged_story_of(seed: int) -> AgedStory:
 def _bounds(luck: random.Random) -> Bounds:
     return Bounds(
         tick_ranges=luck.choice((None, 4, 4, 5, 6)),
-        older_ranges=luck.choice((None, None, 3)),
+        older_ranges=luck.choice((None, None, 2, 3)),
         history_hours=luck.choice((None, 1, 1, 30)),
         log_hours=luck.choice((None, 1, 30)),
         finished=luck.choice((None, 2, 8)),
         replays=luck.choice((None, 1)),
         request_hours=luck.choice((None, 1)),
-        events=luck.choice((None, None, 12)),
+        events=luck.choice((None, None, 3)),
     )
 
 

@@ -1,0 +1,62 @@
+"""A few seeds of the aged search, and a story for each rule about forgetting, which must fail without that rule."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.chaos.mutants import patched
+from tests.days.search.aged.mutants import AGED_PATCHES
+from tests.days.search.aged.stories import AgedStory, Bounds
+from tests.days.search.seeds import ERROR, outcome_of, played
+from tests.days.search.stories import Action, Job
+from tests.framework.effort import effort
+
+pytestmark = pytest.mark.system
+
+LOAD = Job("load", "load", 2)
+SKIPPING = Job("load", "load", 2, skips=(1, 3, 5))
+REPORT = Job("report", "report", 4, ("load",))
+VALUES = Job("report", "report", 4, ("load",), values=True)
+
+
+def first_day_fails(job, *others, **story):
+    """Return a story with a week of history, in which the first backfill fails on the first day of the last job."""
+    failure = Action(7 * 24 + 11.5, "fail", (job, *others)[-1].name, day=0, hours=2)
+    return AgedStory((job, *others), (failure,), begin=7, **story)
+
+
+STORIES = {
+    "a full record forgets its oldest failures": first_day_fails(SKIPPING, on_call=True, bounds=Bounds(tick_ranges=4)),
+    "too many failures are forgotten silently": first_day_fails(SKIPPING, bounds=Bounds(tick_ranges=4, older_ranges=1)),
+    "a repair never reloads an expired run": first_day_fails(LOAD, VALUES, bounds=Bounds(history_hours=1)),
+    "a repair never reloads a forgotten input": AgedStory(
+        (SKIPPING, REPORT),
+        (Action(3 * 24, "fail", "report", hours=8),),
+        nights=7,
+        bounds=Bounds(tick_ranges=2, finished=2),
+    ),
+    "a problem changes when its log expires": first_day_fails(LOAD, bounds=Bounds(log_hours=1)),
+    "a full queue drops its oldest alert": first_day_fails(LOAD, REPORT, alerts=True, bounds=Bounds(events=2)),
+}
+
+
+@pytest.mark.parametrize("bug", AGED_PATCHES)
+def test_a_story_passes_only_without_its_bug(bug):
+    outcome = played(STORIES[bug])
+    assert not outcome.check, str(outcome)
+    with patched(AGED_PATCHES[bug]):
+        outcome = played(STORIES[bug])
+    assert outcome.check not in ("", ERROR), str(outcome)
+
+
+def test_a_failed_day_can_be_repaired_after_a_restore_without_history():
+    story = AgedStory((LOAD, VALUES), (Action(72, "fail", "report", hours=8), Action(82, "restore")))
+    outcome = played(story)
+    assert not outcome.check, str(outcome)
+    assert any("no longer in the history" in line for line in outcome.transcript)
+
+
+@pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
+def test_forgetting_never_hides_a_missing_day_p13(seed):
+    outcome = outcome_of(seed, "aged")
+    assert not outcome.check, str(outcome)
