@@ -25,6 +25,7 @@ PATIENCE: Final = 6  # hours that other work or other alerts may delay a message
 POSTPONEMENT: Final = 10 * MINUTE  # the same for a backfill of other days that holds up an automatic repair
 ROOTS_MAX: Final = 20  # that prime remembers for the stale days of one job
 STALE: Final = "stale"
+_EXPIRED: Final = "its run is no longer kept"  # the cause of any failure, once its run has expired
 _FAILURE: Final = re.compile(r"exit code \d+|^marked")
 
 
@@ -124,7 +125,9 @@ class AlertOracle:
                 if (announced := _failure_in(alert.last.why)) and not _names_ticks(alert.last.command):
                     jobs = {job for job, cause in causes if cause != "closed" or job in alert.last.roots}
                     causes |= {(job, announced) for job in jobs}  # its command also repairs these
-                alert.days = {day for day in self._missing if (day.job, self._cause(day)) in causes}
+                hidden = {job for job, _cause in causes if self._days.jobs[job].namespace != alert.first.namespace}
+                joining = (day for day in self._missing if day.job in hidden or (day.job, self._cause(day)) in causes)
+                alert.days = set(joining)
                 alert.stale_builds |= self._stale_builds_above(alert.days)
             alert.blockers |= self._blockers(alert.days)
             may_stay_open = alert.days or (alert.is_stale and self._has_merged_roots())
@@ -165,6 +168,8 @@ class AlertOracle:
         days = {day for day in self._missing if day.job == root}
         if message.kind == "failed_events" or self._days.jobs[root].namespace != message.namespace:
             return days  # events share an alert whatever their errors, and another team's errors are hidden
+        if _EXPIRED in message.why:
+            return days
         return {day for day in days if self._cause(day) == _failure_in(message.why) or day in self._days.closed}
 
     def _alerts_in(self, namespace: str) -> list[Alert]:
@@ -238,6 +243,8 @@ class AlertOracle:
         """
         days = self._days
         if alert.named - alert.days or alert.named & days.closed or alert.blockers - self._missing:
+            return True
+        if days.idle_run_at > alert.last.at:
             return True
         if any(days.is_running(one) or one in days.promised for one in alert.blockers):
             return True  # a repair waits for an input that another one runs

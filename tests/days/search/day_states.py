@@ -68,6 +68,7 @@ class DayStates:
         promised: the days that a confirmed plan has yet to run.
         forgotten: the days that were correct or closed when prime forgot their results.
         disturbed_at: the time of the last command, deployment or scheduled tick.
+        idle_run_at: when a skipped day was last planned again, or a run found no value. No task shows such a rerun.
         down_until: the end of the last outage or failover.
     """
 
@@ -82,6 +83,8 @@ class DayStates:
         self.forgotten: set[Day] = set()
         self.disturbed_at = 0.0
         self.down_until = 0.0
+        self.idle_run_at = -inf
+        self._skipped: set[Day] = set()
         self._states: dict[Day, State] = {}
         self._readers = {job.name: [one.name for one in jobs if job.name in one.above] for job in jobs}
         self._pruned: set[str] = set()
@@ -263,6 +266,7 @@ class DayStates:
         self._worked_at = self.now
         for day in self._days(name, tick):
             for one in (day, *self.downstream(day)):
+                self._skipped.add(one)
                 self.missing.pop(one, None)
                 self.promised.discard(one)
 
@@ -353,7 +357,7 @@ class DayStates:
 
     def found_no_value(self, name: str, tick: float) -> None:
         """A run fails before its task starts, because the value that it reads has expired."""
-        self._worked_at = self.now
+        self._worked_at = self.idle_run_at = self.now
         for day in self._days(name, tick):
             self[day].ran_at = self.now
             self.missing[day] = NO_VALUE
@@ -371,6 +375,8 @@ class DayStates:
         """The user confirms a plan that lists a tick."""
         self._worked_at = self.now
         self.promised.update(self._days(name, tick))
+        if not self._skipped.isdisjoint(self._days(name, tick)):
+            self.idle_run_at = self.now
 
     def requested(self, name: str, numbers: Iterable[int], options: str = "") -> None:
         """The user asks for some days to run again."""

@@ -59,10 +59,18 @@ def aged_story_of(seed: int) -> AgedStory:
     story = _with_skips(luck) if seed % 2 else draw(luck.getrandbits(32))
     parts: dict[str, Any] = {field.name: getattr(story, field.name) for field in fields(Story)}
     aged = AgedStory(**parts | {"on_call": luck.random() < 0.4}, bounds=_bounds(luck))
-    if story.jobs[0].kind == "cursor":  # it cannot produce an expired value again
+    if aged.alerts or aged.on_call:  # the alert oracle knows single days, and no periods of forgotten ones
+        aged = replace(aged, bounds=replace(aged.bounds, older_ranges=None))
+    if _has_unrepeatable_values(story):
         return replace(aged, bounds=replace(aged.bounds, history_hours=None))
     restores = [Action(_evening(luck, story), "restore")] if luck.random() < 0.35 else []
     return replace(aged, actions=tuple(sorted((*story.actions, *restores), key=lambda action: action.at)))
+
+
+def _has_unrepeatable_values(story: Story) -> bool:
+    """Return whether a job reads the values of a cursor or a rebuild, which never run an old tick again."""
+    producers = {job.above[0] for job in story.jobs if job.values}
+    return any(job.name in producers and job.kind in ("cursor", "build") for job in story.jobs)
 
 
 def _bounds(luck: random.Random) -> Bounds:
