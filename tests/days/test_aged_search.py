@@ -56,6 +56,12 @@ def test_a_failed_day_can_be_repaired_after_a_restore_without_history():
     assert any("no longer in the history" in line for line in outcome.transcript)
 
 
+def test_the_repair_of_an_expired_run_names_its_dismissed_input():
+    actions = (Action(72, "fail", "load", hours=8), Action(94, "dismiss", "load"))
+    outcome = played(AgedStory((LOAD, REPORT), actions, nights=3, bounds=Bounds(history_hours=1)))
+    assert not outcome.check, str(outcome)
+
+
 @pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
 def test_forgetting_never_hides_a_missing_day_p13(seed):
     outcome = outcome_of(seed, "aged")

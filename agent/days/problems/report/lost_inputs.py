@@ -20,9 +20,9 @@ from agent.runtable.ticks.tick_data import is_stale
 def lost_inputs(graph: WaitGraph, number: int) -> Iterator[Ticks]:
     """Yield the failed ticks that a new run of a root would wait for: of its upstream jobs, then of its own past."""
     node = graph.nodes[number]
-    if node.ending is not None:  # the record of its run has been read, and names its inputs
+    if node.ending is not None and node.ending.has_cause:  # the record of its run has been read, and names its inputs
         yield from _of_upstreams(graph, node.ticks.path, node.ending)
-    elif node.ticks.state in WITHOUT_RUN:  # as after a backfill that could not start them
+    elif node.ending is not None or node.ticks.state in WITHOUT_RUN:  # its run has expired, or it never had one
         yield from dismissed_inputs(graph, node.ticks)
     previous = _failed_previous_tick(graph.finder, node.ticks)
     if previous is not None:
