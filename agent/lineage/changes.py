@@ -39,6 +39,17 @@ def may_hide_success(table: Table, key: JobKey, state: TickState) -> bool:
     return state is TickState.FORGOTTEN and record_of(table, key).at_limit
 
 
+def may_hide_missing(table: Table, key: JobKey, tick_ms: int) -> bool:
+    """Return whether a forgotten tick may never have been loaded.
+
+    A record's oldest range can hide anything: failures that 0.28.0 forgot, and the days before the job's first run.
+    """
+    record = record_of(table, key)
+    if record.states.at(tick_ms) is not TickState.FORGOTTEN:
+        return False
+    return tick_ms <= record.states.ends[0] or record.forgotten_missing.covers(tick_ms)
+
+
 def is_forgotten(table: Table, key: JobKey, tick_ms: int) -> bool:
     """Return whether a full record has forgotten a tick, and no known run lets the tick's readers start."""
     if not may_hide_success(table, key, state_of(table, *key, tick_ms)):

@@ -23,7 +23,7 @@ from agent.days.repair.reuse.tick_inputs import inputs_at
 from agent.days.repair.selection.cursors import needs_first_load
 from agent.jobspec.bundle import Bundle, encode
 from agent.lineage import partitions
-from agent.lineage.changes import can_be_stale, has_data, ignores_changes
+from agent.lineage.changes import can_be_stale, has_data, ignores_changes, may_hide_success
 from agent.lineage.job_keys import record_of
 from agent.lineage.readers import Readers
 from agent.lineage.stale_causes import causes_at
@@ -50,6 +50,7 @@ _FIRST_LOAD: Final = "it has never loaded any data, so its tables may be empty; 
 _ADDED: Final = "no scheduled run covered this data"
 _REPEATS: Final = "its window overlaps data that is already loaded, so appended rows may be duplicated"
 _WHY_IT_RUNS: Final = {
+    TickState.FORGOTTEN: "its result has expired; if it succeeded, appended rows may be duplicated",
     TickState.RUNNING: "its run is waiting",
     TickState.STALE: "it gets new input",
     TickState.MARKED_FAILED: "it was marked as failed",
@@ -240,7 +241,8 @@ class TickPlanner:
         tick.job_changed = await self._has_job_changed(case)
         kept = await self._kept(case)
         assert job.prepared is not None
-        tick.repeats_success = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept, job.prepared.plans)
+        repeats_known_task = repeats_task(self._table, tick.key, tick.tick_ms, case.run, kept, job.prepared.plans)
+        tick.repeats_success = repeats_known_task or may_hide_success(self._table, tick.key, tick.state)
         self._exclusions.decide(case)
         edits = await self._words_on_edited_steps(case)
         if tick.runs:

@@ -9,7 +9,7 @@ from agent.days.repair.reuse.job_edits import changed_steps
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.instances import condition_of
 from agent.jobspec.python_calls import has_sources
-from agent.lineage.changes import has_data, may_hide_success
+from agent.lineage.changes import has_data
 from agent.runtable.commands import KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import (
@@ -52,8 +52,6 @@ def repeats_task(
     """
     state = state_of(table, *job, tick_ms)
     if state in ONCE_SUCCESSFUL:  # it has succeeded, even if it was marked as failed since
-        return True
-    if may_hide_success(table, job, state):
         return True
     if run is None:
         return has_data(table, job, tick_ms, state)

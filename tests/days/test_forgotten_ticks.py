@@ -1,0 +1,50 @@
+"""Backfills of days whose results a full tick record has forgotten."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import Ranges, Span, TickState
+from tests.days.oracle import DAY, LOAD
+from tests.days.project import FIRST_MS, Project
+from tests.days.warehouse.timetables import HOUR
+
+pytestmark = pytest.mark.system
+
+FIRST, SECOND = (day * DAY + LOAD.at for day in (1, 2))
+FIRST_TICK_MS, SECOND_TICK_MS = (round(FIRST_MS + tick * HOUR) for tick in (FIRST, SECOND))
+SECOND_FORGOTTEN = Span(FIRST_TICK_MS, SECOND_TICK_MS, TickState.FORGOTTEN)
+
+
+def as_in_0_28(record):
+    return replace(record, states=record.states.put(SECOND_FORGOTTEN._replace(after_ms=NEVER)))
+
+
+def among_successes(record):
+    return replace(record, states=record.states.put(SECOND_FORGOTTEN), trimmed=True)
+
+
+def among_failures(record):
+    missing = Ranges().put(SECOND_FORGOTTEN._replace(state=TickState.FAILED))
+    return replace(among_successes(record), forgotten_missing=missing)
+
+
+@pytest.mark.parametrize(
+    ("forget", "is_loaded"), [(as_in_0_28, True), (among_failures, True), (among_successes, False)]
+)
+def test_a_backfill_loads_a_forgotten_day_only_if_it_may_be_missing(forget, is_loaded):
+    async def story(project):
+        await project.apply()
+        await project.backfill(0, 0)
+        await project.backfill(2, 2)
+        table = project.cluster.table
+        ((path, record),) = table.rows.records.items()
+        table.put_record(path, forget(record))
+
+        assert await project.backfill(1, 2) == ([("load", SECOND)] if is_loaded else [])
+        assert all("duplicated" in tick["why"] for tick in project.plan["ticks"])
+        assert await project.problems() == (0, 0)
+
+    Project((LOAD,)).play(story)
