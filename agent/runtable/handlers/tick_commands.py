@@ -22,7 +22,7 @@ from agent.runtable.rows.tick_rows import (
     TickState,
 )
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names, stale_ticks
+from agent.runtable.ticks import job_names, record_limits, stale_ticks
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
 
@@ -76,10 +76,8 @@ def _dismissed(table: Table, record: TickRecord, span: c.SeenTicks, root: str) -
     if root or span.state is TickState.SUCCESS:
         return record
     dismissed = record.dismissed.put(Span(span.after_ms, span.through_ms, TickState.DISMISSED))
-    states = record.states
-    if len(dismissed.ends) > DISMISSED_MAX and states.states[:1] == (TickState.FORGOTTEN,):
-        dismissed = dismissed.put(Span(NEVER, states.ends[0], TickState.DISMISSED))
-    return replace(record, dismissed=dismissed)
+    record = replace(record, dismissed=dismissed)
+    return record_limits.with_joined_dismissals(record) if len(dismissed.ends) > DISMISSED_MAX else record
 
 
 def found_stale(table: Table, cmd: c.FoundStale) -> str:

@@ -59,6 +59,17 @@ def forgotten_through(record: TickRecord, through_ms: int) -> TickRecord:
     return replace(_noting_missing(record, ended), states=states)
 
 
+def with_joined_dismissals(record: TickRecord) -> TickRecord:
+    """Return a record with room for more dismissals. Forgotten ticks count as dismissed unless they may be missing."""
+    dismissed = record.dismissed
+    forgotten = (span for span in record.states.within() if span.state is _FORGOTTEN)
+    for span in forgotten:
+        for part in record.forgotten_missing.within(span.after_ms, span.through_ms):
+            if part.state is TickState.NONE:
+                dismissed = dismissed.put(part._replace(state=TickState.DISMISSED))
+    return replace(record, dismissed=dismissed)
+
+
 def _is_settled(record: TickRecord, span: Span) -> bool:
     """Return whether none of the ticks of a range can be listed as a problem, or still needs its first result."""
     after_ms, through_ms, state = span

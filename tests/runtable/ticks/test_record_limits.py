@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from agent.runtable.rows.tick_rows import Doubt, Ranges, Span, TickRecord, TickState
 from agent.runtable.ticks import record_limits
-from agent.runtable.ticks.record_limits import forgotten_through, trimmed
+from agent.runtable.ticks.record_limits import forgotten_through, trimmed, with_joined_dismissals
 
 STATES = {
     ".": TickState.NONE,
@@ -87,6 +87,21 @@ def test_ticks_that_were_left_out_on_purpose_never_hide_a_forgotten_failure() ->
 def test_too_many_periods_with_forgotten_failures_are_joined() -> None:
     record = TickRecord(ranges("???????+"), forgotten_missing=ranges("X.X.X.X"))
     assert shown(forgotten_through(record, 7).forgotten_missing) == "XXXXXXX"
+
+
+@pytest.mark.parametrize(
+    ("states", "missing", "joined"),
+    [
+        ("???????X", "", "ddddddd"),
+        (".???X??X", "", ".ddd.dd"),
+        ("???????X", "..XXX", "dd.d.dd"),
+    ],
+)
+def test_dismissals_are_joined_across_forgotten_ticks_that_cannot_be_missing(
+    states: str, missing: str, joined: str
+) -> None:
+    record = TickRecord(ranges(states), dismissed=ranges(".d.d.d"), forgotten_missing=ranges(missing))
+    assert shown(with_joined_dismissals(record).dismissed) == joined
 
 
 @pytest.mark.parametrize("seed", range(20))
