@@ -17,6 +17,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.tables.dbt_models import compared
 from agent.runtable.rows.model import Run
+from agent.util.error_lines import LOG_FACTS
 
 DIFF_LINES_MAX: Final = 2000
 TEXT_CHARACTERS_MAX: Final = 512 * 1024  # longer texts are not compared line by line, which could take too long (P12)
@@ -146,7 +147,7 @@ def _facts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, An
         if last is not None:
             yield from ((f"{name}.agent", last.agent), (f"{name}.exit_code", last.exit_code))
             yield f"{name}.took_s", _seconds(last.started_at_ms, last.finished_at_ms)
-            yield from ((f"{name}.{key}", value) for key, value in last.facts.items())
+            yield from ((f"{name}.{key}", value) for key, value in last.facts.items() if key not in LOG_FACTS)
     for name, manifest in side.rendered.items():
         if rendered_of(name) not in unavailable:
             yield from ((f"{name}.env.{key}", value) for key, value in manifest["envs"].items())

@@ -12,8 +12,8 @@ from prime._contract import ERROR_FACT, NO_RETRY
 
 SEARCHED_LINES: Final = 200  # at the end of each stream
 UNCAUGHT: Final = 1  # Python's exit code after an uncaught exception
-_LOG_FACTS: Final = ("log_last_line", "log_exception", "log_later_error")  # the fields of `LogLines`
-ERROR_FACTS: Final = frozenset({ERROR_FACT, *_LOG_FACTS})  # views omit them, because tasks may not read logs
+LOG_FACTS: Final = ("log_last_line", "log_exception", "log_later_error")  # the fields of `LogLines`
+ERROR_FACTS: Final = frozenset({ERROR_FACT, *LOG_FACTS})  # views omit them, because tasks may not read logs
 _REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
 _HEADER: Final = "Traceback (most recent call last):"
 _GROUP_MARGIN: Final = re.compile(r"^ +\| ")  # before each line of an ExceptionGroup
@@ -43,12 +43,12 @@ class LogLines(NamedTuple):
     @classmethod
     def in_facts(cls, facts: Mapping[str, str]) -> LogLines:
         """Return the lines that an attempt has recorded. Before 0.29.0, only a function recorded its exception."""
-        lines = cls(*(facts.get(name, "") for name in _LOG_FACTS))
+        lines = cls(*(facts.get(name, "") for name in LOG_FACTS))
         return lines if lines.last_line else cls(exception=facts.get(ERROR_FACT, ""))
 
     def as_facts(self) -> dict[str, str]:
         """Return the facts with which an attempt records these lines."""
-        return {name: line for name, line in zip(_LOG_FACTS, self, strict=True) if line}
+        return {name: line for name, line in zip(LOG_FACTS, self, strict=True) if line}
 
 
 class _Line(NamedTuple):

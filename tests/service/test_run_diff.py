@@ -13,6 +13,7 @@ from agent.jobspec.files.params import Value
 from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceState, Origin, Run, RunState
 from agent.service import run_diff
 from agent.service.run_diff import SPEC, Side, compare, log_of, rendered_of, unified
+from agent.util.error_lines import LogLines
 from tests.api.harness import job_yaml
 from tests.runtable.builders import START_MS, task
 
@@ -45,6 +46,11 @@ BEFORE = Side(a_run("r1"), a_bundle(day="mon"), rendered(TABLE="a"), {"sql": "on
 
 def changes(after: Side, before: Side = BEFORE) -> dict[str, tuple[Any, Any]]:
     return {one.what: (one.before, one.after) for one in compare(before, after).changes}
+
+
+def test_stored_log_lines_are_not_listed_as_changes() -> None:
+    lines = LogLines("last", "KeyError: 'id'", "later")
+    assert changes(replace(BEFORE, run=a_run("r2", agent="a1", took_ms=1500, exit_code=0, **lines.as_facts()))) == {}
 
 
 def test_the_same_is_no_difference() -> None:
