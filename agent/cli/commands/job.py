@@ -586,7 +586,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     if formatting.wants_document():
         lists = {"errors": errors, "warnings": warnings}
         views = {
-            name: [without(problem, "severity", "code", "name") for problem in problems]
+            name: [without(problem, "severity", "code", "name", "hint") for problem in problems]
             for name, problems in lists.items()
         }
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}

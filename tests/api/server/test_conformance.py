@@ -98,7 +98,7 @@ def test_every_operation_says_what_it_answers_and_how_it_refuses() -> None:
     made = document(ROUTES, "1")
     for path, operations in made["paths"].items():
         for method, operation in operations.items():
-            good = [status for status in operation["responses"] if status.startswith("2")]
+            good = [status for status in operation["responses"] if status.startswith("2") and status != "206"]
             assert len(good) == 1, (method, path)
             for status, response in operation["responses"].items():
                 assert all(one["schema"] for one in response["content"].values()), (method, path, status)

@@ -31,6 +31,13 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "hooks[].version": _PLUGINS,
     "hooks[].discards_steps": "tests/days/search generates teardown hooks",
     "hooks[].when": "tests/days/search generates conditions",
+    **{
+        f"{owner}{key}": "it only sets environment variables, as `config` does"
+        for owner in ("", "task.", "hooks[].")
+        for key in ("env", "secrets")
+    },
+    "workdir": "it is a workspace that starts with the job's files, and the tasks here read no files",
+    "volumes": _ENGINE,
     "behavior.batch_size": "tests/days/search generates batches",
     "partitions": "tests/days/search generates job families",
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
