@@ -13,8 +13,9 @@ from agent.days.repair.planning.plan import LeftOut, PlannedJob, PlannedTick, Re
 from agent.days.repair.reuse.inheritance import EarlierRuns
 from agent.days.repair.selection.request import Rules, Selection
 from agent.errors import Refusal
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.reads import Reader, reads, value_ticks
-from agent.lineage import job_links
+from agent.lineage import job_links, partitions
 from agent.lineage.builds import value_ticks_of_build
 from agent.lineage.changes import is_forgotten
 from agent.lineage.job_keys import record_of
@@ -122,13 +123,19 @@ class Producers:
             if not any(by_step.values()):
                 continue
             upstreams = await upstreams_of(self._catalog, bundle)
+            keys = {name: self._jobs_called(bundle, name) for names in by_step.values() for name in names}
             ticks = [tick for tick in job.ticks.values() if _may_run(tick)]
             async for tick in in_slices(ticks):
                 running_steps = by_step.keys() - tick.keeps
-                jobs_read = {(bundle.project, name) for step in running_steps for name in by_step[step]}
+                jobs_read = {key for step in running_steps for name in by_step[step] for key in keys[name]}
                 for_function = not running_steps.isdisjoint(of_functions)
                 for producer in self._producers_of(upstreams.reader, tick, jobs_read):
                     await self._examine(plan, producer, bundle.namespace, for_function=for_function)
+
+    def _jobs_called(self, bundle: Bundle, name: str) -> list[JobKey]:
+        """Return the jobs that an input stands for: the members of a family, or else the job with that name."""
+        members = partitions.members_read(self._context.replica.table, bundle, name)
+        return [(bundle.project, name)] if members is None else list(members.values())
 
     async def _examine(self, plan: RepairPlan, producer: Tick, namespace: str, *, for_function: bool) -> None:
         """Record if the value of a tick is gone, unless the plan runs that tick anyway. namespace: of its reader."""
