@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 
-from agent.jobspec.environment import written_config
+from agent.jobspec.environment import environment_of, written_config
 from agent.jobspec.given import item_number
 from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
 
@@ -87,7 +87,11 @@ def item_of(job: JobSpec, name: str) -> tuple[str, int] | None:
 
 
 def with_config(job: JobSpec, changes: Mapping[str, str]) -> JobSpec:
-    """Return a job with other values in its task's config. A value is for the steps that have it, or else for all."""
+    """Return a job with other values in its task's config. A value is for the steps that have it, or else for all.
+
+    Hooks get the values that override the job's `env` or `secrets`, because they share those entries with the task.
+    """
+    job = replace(job, hooks=tuple(_with_shared_overrides(job, hook, changes) for hook in job.hooks))
     if not (job.steps and changes):
         return replace(job, task=replace(job.task, config={**job.task.config, **changes}))
     known = {key for step in job.steps for key in written_config(job, step)}
@@ -98,3 +102,9 @@ def with_config(job: JobSpec, changes: Mapping[str, str]) -> JobSpec:
         return replace(step, config={**step.config, **own})
 
     return replace(job, steps=tuple(map(changed, job.steps)))
+
+
+def _with_shared_overrides(job: JobSpec, hook: HookSpec, changes: Mapping[str, str]) -> HookSpec:
+    shared = {name for name, variable in environment_of(job, hook).items() if variable.of_job}
+    overrides = {name: value for name, value in changes.items() if name in shared}
+    return replace(hook, config={**hook.config, **overrides})

@@ -190,3 +190,14 @@ def test_a_run_can_override_an_entry_for_the_steps_that_have_it() -> None:
     assert "LIMIT" in config_names(made.job, PLUGINS).config
     changed = Bundle(job=with_config(made.job, {"LIMIT": "2"}), project="p", namespace="n", plugins=made.plugins)
     assert (variables(changed, "a"), variables(changed, "b")) == ({"LIMIT": "2"}, {})
+
+
+@pytest.mark.parametrize("work", [{"task": shell()}, {"steps": {"shell": shell("task")}}])
+def test_an_override_of_a_job_level_entry_also_reaches_the_hooks(work: dict[str, Any]) -> None:
+    hooks = [shell(instance="drop", hooktype="teardown"), shell(instance="log", env={"TARGET": "audit"})]
+    made = bundle(env={"TARGET": "orders"}, secrets=["DB"], hooks=hooks, **work)
+    changes = {"TARGET": "scratch", "DB": "local", "LIMIT": "2"}
+    changed = Bundle(job=with_config(made.job, changes), project="p", namespace="n", plugins=made.plugins)
+    assert variables(changed) == changes
+    assert variables(changed, "drop") == {"TARGET": "scratch", "DB": "local"}
+    assert variables(changed, "log") == {"TARGET": "audit", "DB": "local"}
