@@ -123,6 +123,12 @@ def test_the_new_state_is_printed(functions: Project, words: tuple[str, ...], se
     assert ("warning" in done.err) == (not words)
 
 
+def test_the_new_state_is_printed_although_a_downstream_job_fails(functions: Project) -> None:
+    functions.add(shell_job("publish", "exit 3", "dependencies: [{job: count}]\n"))
+    done = functions.run("count", "--downstream", "--state", '{"seen": 6}')
+    assert (done.code, done.out.splitlines()[-1]) == (1, 'state: {"seen": 7}'), done.out + done.err
+
+
 @pytest.mark.parametrize(
     "words",
     [

@@ -15,7 +15,7 @@ from agent.cli.commands.job_state import first_state
 from agent.cli.commands.local_job import checked, find
 from agent.cli.commands.pipeline import scope_of
 from agent.cli.commands.private_agents import is_plain
-from agent.cli.common import FOLDER, REFUSED, USAGE, client_errors, environment_of, fail, user_name
+from agent.cli.common import FOLDER, REFUSED, RUN_FAILED, USAGE, client_errors, environment_of, fail, user_name
 from agent.cli.project.environment import take_dev_environment
 from agent.cli.project.local_secrets import secret_values, with_local_advice
 from agent.cli.terminal import formatting
@@ -80,7 +80,12 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
         _apply(client, index, applied, secrets, spec.partition or "")
         with_state = [name for name in running if _has_own_state(index.job(name).spec)]
         _start_states(client, index.project, with_state, {spec.name: given} if state is not None else {})
-        command(client=cast("api.Client", client), **{**options, "follow": True})
+        try:
+            command(client=cast("api.Client", client), **{**options, "follow": True})
+        except SystemExit as end:
+            if end.code == RUN_FAILED:  # a job can save its state before another job of its pipeline fails
+                _show_states(client, index.project, with_state, spec.name)
+            raise
         _show_states(client, index.project, with_state, spec.name)
 
 
