@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from datetime import timedelta
 
@@ -41,6 +42,12 @@ def test_the_apply_warns_of_what_has_no_effect(needs: str, config: dict[str, str
     bundle = Bundle(job=dbt_job(needs, config), project="shop", namespace="n", plugins={})
     found = job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((EVENTS,)))})
     assert [problem.key.removeprefix("task.config.") for problem in found.problems] == warned
+
+
+def test_event_times_can_come_from_env() -> None:
+    spec = dataclasses.replace(dbt_job("all", {}), env={"DBT_EVENT_TIME_START": "{{ .DSTART }}"})
+    bundle = Bundle(job=spec, project="shop", namespace="n", plugins={})
+    assert not job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((EVENTS,)))}).problems
 
 
 def test_another_value_of_the_config_counts_as_show() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from agent.jobspec.environment import written_config
 from agent.jobspec.instances import task_path
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, TaskSpec
 from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, KEY, MICROBATCH, MODE_KEY, Graph, Incremental, mode_of
@@ -33,7 +34,7 @@ def incremental_warnings(
                 wrong = f"expected a period such as 3d, or true, got {model.late_rows_period!r}"
                 yield f"{config}.{KEY}", f"`{EXEMPTION_KEY}` has no effect on model {model.name}: {wrong}"
         microbatch = [model.name for model in graph.models if model.instance == name and model.kind == MICROBATCH]
-        if microbatch and needs_all and not _has_event_times(task):
+        if microbatch and needs_all and not _has_event_times(job, task):
             text = f"dbt always builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)}"
             cure = f"set `needs_ticks: latest` and `{MODE_KEY}: repair`, or add {_EVENT_TIMES}"
             yield f"{config}.ARGS", f"{text}, so a repair or backfill does not build the requested days; {cure}"
@@ -53,6 +54,6 @@ def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:
     return ""
 
 
-def _has_event_times(task: TaskSpec) -> bool:
-    has_variable = any(key.endswith("EVENT_TIME_START") for key in task.config)
+def _has_event_times(job: JobSpec, task: TaskSpec) -> bool:
+    has_variable = any(key.endswith("EVENT_TIME_START") for key in written_config(job, task))
     return has_variable or "--event-time-start" in task.config.get("ARGS", "")
