@@ -26,7 +26,7 @@ from transport.frames import Lane
 REMOTE: Final = frozenset(
     {
         *("get", "find", "find_pipelines", "runs_of", "list", "last", "part", "tail"),
-        *("newest", "durations", "run_of_tick", "summaries", "summaries_after", "counts", "among"),
+        *("newest", "durations", "run_of_tick", "runs_of_ticks", "summaries", "summaries_after", "counts", "among"),
     }
 )
 ASK_S: Final = 10.0  # for each agent

@@ -34,6 +34,7 @@ QUERIES: dict[str, tuple[Any, ...]] = {
     "newest": (JOBS, 2),
     "durations": (JOBS, 2),
     "run_of_tick": ("p", "j", START_MS, "success"),
+    "runs_of_ticks": ("p", "j", {START_MS}, "success"),
     "summaries": (RunFilter(project="p"), 4),
     "summaries_after": (START, 9),
     "counts": (0, 3_600_000),

@@ -2,28 +2,26 @@
 
 import pytest
 
-from agent.runtable import levels
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import PLANS, job, settle, warehouse
 from tests.days.problems.alerting import raising
 
+ID_BY_LAST_LINE = {"goodbye": "477151bf", "closing": "3dca9b6d"}  # as 0.26.0 computed them
 
-async def ids_before_upgrade(house, monkeypatch, exception, last_line):
+
+async def ids_before_upgrade(house, exception, last_line):
     """Let `load` and `rates` fail, the second with these lines, and return their IDs in 0.26.0."""
     jobs = raising(job("load"), "KeyError: 'a'", "goodbye"), raising(job("rates"), exception, last_line)
-    with monkeypatch.context() as earlier:
-        earlier.setattr(levels, "EXCEPTIONS", levels.NEWEST + 1)
-        await settle(house, *jobs, ticks=2)
-        listed = (await problems(house.agent))["problems"]
+    await settle(house, *jobs, ticks=2)
     await house.apply(job("load"), job("rates"))
-    return {root["job"]: problem["id"] for problem in listed for root in problem["roots"]}
+    return {"load": ID_BY_LAST_LINE["goodbye"], "rates": ID_BY_LAST_LINE[last_line]}
 
 
 @in_loop
-async def test_an_old_id_shows_repairs_and_dismisses_the_same_ticks(tmp_path, monkeypatch):
+async def test_an_old_id_shows_repairs_and_dismisses_the_same_ticks(tmp_path):
     async with warehouse(tmp_path) as house:
-        ids = await ids_before_upgrade(house, monkeypatch, "OSError: down", "closing")
+        ids = await ids_before_upgrade(house, "OSError: down", "closing")
         (problem,) = (await problems(house.agent, f"problem={ids['load']}"))["problems"]
         assert problem["id"] != ids["load"]
         await house.repair(problems=[ids["load"]])
@@ -34,7 +32,7 @@ async def test_an_old_id_shows_repairs_and_dismisses_the_same_ticks(tmp_path, mo
 
 @pytest.mark.parametrize("lines", [("OSError: down", "goodbye"), ("KeyError: 'a'", "closing")], ids=["split", "merged"])
 @in_loop
-async def test_an_old_id_is_rejected_if_its_problem_has_other_ticks_now(tmp_path, monkeypatch, lines):
+async def test_an_old_id_is_rejected_if_its_problem_has_other_ticks_now(tmp_path, lines):
     async with warehouse(tmp_path) as house:
-        ids = await ids_before_upgrade(house, monkeypatch, *lines)
+        ids = await ids_before_upgrade(house, *lines)
         assert await house.agent.refused("POST", PLANS, {"problems": [ids["load"]]}) == (404, "unknown_problem")
