@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import json
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
+from agent.days.repair.reuse.job_edits import changed_steps
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.plugins import shipped
+from agent.runtable.rows.model import Run
 from agent.service.jobs.code.fingerprints import Fingerprinter
 from agent.service.jobs.code.python_modules import ModuleParser
 from agent.service.jobs.code.sources import FileSet, Sources
 from agent.service.jobs.code.versions import Version
-from agent.service.jobs.code.work import has_same_spec
+from agent.service.jobs.code.work import Edits, has_same_spec
 from tests.jobspec.specs import job
 
 STEPS = {
@@ -54,3 +57,22 @@ def test_a_key_changes_the_steps_that_it_applies_to(
     assert {step for step in STEPS if code_of(old, step) != code_of(new, step)} == changed
     if changed:
         assert Version.of_bundle(old).as_written != Version.of_bundle(new).as_written
+
+
+@pytest.mark.parametrize(
+    ("script", "workdir", "is_changed"),
+    [
+        ("python3 scripts/export.py --full", "shared", True),
+        ("cd scripts && python3 ./export.py", "shared", True),
+        ('python3 "$WORKSPACE/scripts/export.py"', "shared", True),
+        ("python3 -m scripts.export", "shared", True),
+        ("for one in scripts/*.py; do python3 $one; done", "shared", True),
+        ("python3 scripts/reexport.py > scripts/out.csv", "shared", False),
+        ("python3 scripts/export.py --full", "", False),
+    ],
+)
+def test_with_workdir_a_step_changes_with_a_script_in_its_command(script: str, workdir: str, is_changed: bool) -> None:
+    made = bundle({"workdir": workdir}, {"config": {"SCRIPT": script}})
+    without_failed_steps = cast("Run", SimpleNamespace(instances=()))
+    changed = changed_steps(without_failed_steps, made, made, Edits({"scripts", "scripts/export.py"}))
+    assert changed == ({"shell"} if is_changed else set())

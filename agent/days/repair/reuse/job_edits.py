@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from posixpath import normpath
+from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.jobspec.render.compile import raw_config
+from agent.jobspec.workdir import has_workdir
 from agent.runtable.rows.model import InstanceState, Run
+from agent.service.jobs.code.fingerprints import paths_in
 from agent.service.jobs.code.work import Edits, as_upgraded, has_same_spec
+from prime._contract import CALL, IMPORTS
+
+_MODULE: Final = re.compile(r"(?:^|\s)-m\s+([\w.]+)")  # as in `python -m etl.load`
 
 
 def has_same_work(old: Bundle, new: Bundle, name: str) -> bool:
@@ -48,10 +55,34 @@ def _is_edited(bundle: Bundle, step: TaskSpec, edits: Edits) -> bool:
     if kind.kind is Kind.FUNCTION and kind.function in edits.functions:
         return True
     # The function's own module counts only through the code of that function.
-    other_files = _named_paths(bundle, step).difference(module_files(step))
-    return not other_files.isdisjoint(edits.paths)
+    other_edits = set(edits.paths).difference(module_files(step))
+    if not other_edits.isdisjoint(_named_paths(bundle, step)):
+        return True
+    in_commands = _paths_in_commands(bundle, step)
+    return any(_may_be_same(named, edited) for named in in_commands for edited in other_edits)
 
 
 def _named_paths(bundle: Bundle, step: TaskSpec) -> set[str]:
     """Return each value in the config of a step as a path, because any of them may name a file or a folder."""
-    return {normpath(text.strip()) for text in raw_config(bundle, step).values()}
+    values = {normpath(text.strip()) for text in raw_config(bundle, step).values()}
+    return values | _paths_in_commands(bundle, step)
+
+
+def _paths_in_commands(bundle: Bundle, step: TaskSpec) -> set[str]:
+    """Return the paths inside a step's config values, as in `python3 scripts/export.py`, if its job has `workdir`."""
+    if not has_workdir(bundle):
+        return set()
+    paths = set[str]()
+    for key, text in raw_config(bundle, step).items():
+        if key in (CALL, IMPORTS):
+            continue
+        paths.update(normpath(word.partition("*")[0]) for word in paths_in(text))  # `sql/*.sql` names its folder
+        for module in _MODULE.findall(text):
+            path = module.replace(".", "/")
+            paths.update((f"{path}.py", f"{path}/__main__.py"))
+    return paths
+
+
+def _may_be_same(named: str, edited: str) -> bool:
+    """Return whether a command can reach an edited path, also after `cd scripts` or through `$WORKSPACE/`."""
+    return edited.endswith(f"/{named}") or named.endswith(f"/{edited}")

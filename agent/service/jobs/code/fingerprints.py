@@ -250,11 +250,16 @@ class Fingerprinter:
         """Return the files that the config of an instance names, also inside a command or an argument."""
         words = set[str]()
         for key, text in version.config(spec).items():
-            words.update(word for word in _WORD.findall(text) if _looks_like_path(word))
+            words.update(paths_in(text))
             if key != CALL:
                 words.add(text.strip())
         scripts = {normpath(word) for word in words} & self.sources.python.keys()
         return scripts | self.sources.data_named_by(words)
+
+
+def paths_in(command: str) -> list[str]:
+    """Return the words of a command or an argument that look like paths."""
+    return [word for word in _WORD.findall(command) if _looks_like_path(word)]
 
 
 def _without_location(section: Section, jobs_file: str) -> Section:
