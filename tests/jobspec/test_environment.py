@@ -118,6 +118,25 @@ def test_a_name_that_cannot_work_is_an_error(keys: dict[str, Any], key: str) -> 
     assert [(problem.key, problem.severity) for problem in parsed(**keys).problems] == [(key, Severity.ERROR)]
 
 
+@pytest.mark.parametrize("value", ["${{ .secret.TOKEN }}", "${{ secrets.TOKEN }}", "/opt/bin:$PATH", "${PATH}:/opt"])
+def test_a_value_that_another_tool_would_expand_is_an_error(value: str) -> None:
+    (problem,) = parsed(env={"PATH": value}).problems
+    assert (problem.key, problem.severity, bool(problem.hint)) == ("env.PATH", Severity.ERROR, True)
+
+
+def test_other_dollar_signs_are_literal() -> None:
+    made = bundle(env={"PRICE": '{{ "$" }}{{ .START_DATE }}', "A": "$AB"})
+    assert (variables(made), tried(made).warnings) == ({"PRICE": "$2022-07-05", "A": "$AB"}, ())
+
+
+def test_an_omitted_param_is_empty_in_env_and_config_keeps_its_rule() -> None:
+    since = {"SINCE": '{{ index .params "since" }}'}
+    steps = {"a": shell("task", config=since), "b": shell("task", env=since)}
+    made = bundle(params={"since": {"required": False}}, steps=steps)
+    assert [task.environment["SINCE"] for task in tried(made).tasks] == ["<no value>", ""]
+    assert variables(made, "b") == {"SINCE": ""}
+
+
 def test_a_password_written_in_place_of_a_name_is_not_repeated() -> None:
     (problem,) = parsed(secrets=["TOKEN=hunter2"]).problems
     assert "hunter2" not in str(problem)

@@ -26,10 +26,10 @@ _SET_IN_CONFIG: Final = frozenset(
 
 
 def read_environment(reader: Reader, config: Collection[str] = ()) -> dict[str, Any]:
-    """Read `env` and `secrets` as spec fields, without invalid names. config: the names in `config` beside them."""
+    """Read `env` and `secrets` as spec fields, without invalid ones. config: the names in `config` beside them."""
     env = {}
     for name, template in reader.string_map("env").items():
-        if problem := _name_problem(name, dict.fromkeys(config, "config")):
+        if problem := _name_problem(name, dict.fromkeys(config, "config")) or _value_problem(name, template):
             reader.child("env").problem(name, problem[0], hint=problem[1])
         else:
             env[name] = template
@@ -41,6 +41,17 @@ def read_environment(reader: Reader, config: Collection[str] = ()) -> dict[str, 
         else:
             secrets.append(name)
     return {"env": env or UNSET, "secrets": tuple(secrets) or UNSET}
+
+
+def _value_problem(name: str, template: str) -> tuple[str, str] | None:
+    """Return a message and a hint if a value expects another tool to expand it. They never quote the value."""
+    if "${{" in template:
+        hint = 'remove the $, as in {{ .secret.NAME }}; for a literal dollar sign before a template, write {{ "$" }}'
+        return "${{ ... }} is GitHub Actions syntax, and prime would keep the $ in the value", hint
+    if re.search(rf"\$\{{?{name}\b", template):
+        hint = f'write the whole value, or extend it in the script with `export {name}="...:${name}"`'
+        return f"prime does not expand ${name} here, so this would replace {name} instead of extending it", hint
+    return None
 
 
 def _secret_problem(name: str, taken: dict[str, str]) -> tuple[str, str] | None:

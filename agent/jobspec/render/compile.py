@@ -31,6 +31,7 @@ from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, scrip
 from agent.jobspec.render.template_context import fixed_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
+from agent.jobspec.template.dialects import ENVIRONMENT, GO, Dialect
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import SECRET_ROOTS, Secrets, TaskOutputs, Tasks, TemplateAccessLog
@@ -223,7 +224,7 @@ class Siblings:
         sources: the decoded assets, by the plugin whose default assets they include.
         partials: of a job with steps, the parsed assets, by the texts that a plugin adds to them.
         assets: of such a job, the rendered assets that are the same for all steps, by path and text. They cost once.
-        values: the same for config values, by key and text, each with the steps that it costs.
+        values: the same for config values, by key, text and how nil prints, each with the steps that it costs.
         system: the system variables, before a plugin adds its destination.
     """
 
@@ -232,7 +233,7 @@ class Siblings:
     sources: dict[str, _Sources] = field(default_factory=dict)
     partials: dict[tuple[str, ...], dict[str, Template]] = field(default_factory=dict)
     assets: dict[tuple[str, str], str] = field(default_factory=dict)
-    values: dict[tuple[str, str], tuple[str, int]] = field(default_factory=dict)
+    values: dict[tuple[str, str, str], tuple[str, int]] = field(default_factory=dict)
     system: dict[str, str] = field(default_factory=dict)
 
 
@@ -534,7 +535,7 @@ class _Compiler:
         """
         problems_before = len(self.problems)
         missing_before = len(self.missing)
-        value = self._value(variable.key(path), variable.name, variable.template)
+        value = self._value(variable.key(path), variable.name, variable.template, ENVIRONMENT)
         found = [*self.problems[problems_before:], *self.missing[missing_before:]]
         if not (found and variable.of_job):
             return {variable.name: value}
@@ -549,20 +550,20 @@ class _Compiler:
         self.omits = True
         return {}
 
-    def _value(self, place: str, key: str, text: str) -> str:
+    def _value(self, place: str, key: str, text: str, dialect: Dialect = GO) -> str:
         """Render a config value, unless an earlier step has rendered the same one without any finding."""
         is_step = self.is_task and bool(self.job.steps)
         if not is_step or PROJECT_NAME in text or _OF_ONE_STEP.search(text):
-            return self._text(text, place)
-        if (known := self.siblings.values.get((key, text))) and self._pays(known[1]):
+            return self._text(text, place, dialect=dialect)
+        if (known := self.siblings.values.get((key, text, dialect.nil_text))) and self._pays(known[1]):
             return known[0]
         left = self.budget.left
-        value = self._text(text, place)
+        value = self._text(text, place, dialect=dialect)
         if not any((self.problems, self.missing, self.param_problems, self.output_problems, self.warnings)):
-            self.siblings.values[key, text] = value, left - self.budget.left
+            self.siblings.values[key, text, dialect.nil_text] = value, left - self.budget.left
         return value
 
-    def _text(self, text: str, key: str, *, asset: str = "", name: str = "") -> str:
+    def _text(self, text: str, key: str, *, asset: str = "", name: str = "", dialect: Dialect = GO) -> str:
         """Render one text. Return "" if it cannot be rendered. Raises SpecError if the budget is used up.
 
         Args:
@@ -581,7 +582,7 @@ class _Compiler:
                 template = parse(text, name or file or key, self.budget)
                 if not asset:
                     self._warn_of_constants(template, "", key)
-                return template.render(self.context, self.partials, self.budget)
+                return template.render(self.context, self.partials, self.budget, dialect)
             except TemplateError as error:
                 problem = self._placed(error, file, key)
                 secret = self.secrets.missed()

@@ -57,6 +57,7 @@ class Template:
         context: Mapping[str, object],
         partials: Mapping[str, str | Template] = _NO_PARTIALS,
         budget: Budget | None = None,
+        dialect: Dialect = GO,
     ) -> str:
         """Render the template. Return the text, trimmed as Optimus trims it.
 
@@ -79,7 +80,7 @@ class Template:
             _associate(trees, parsed.trees)
         _associate(trees, self.trees)
         trees[self.name] = self.trees[self.name]
-        return execute(trees, self.name, context, budget).strip(WHITE_SPACE)
+        return execute(trees, self.name, context, budget, dialect=dialect).strip(WHITE_SPACE)
 
 
 def _is_needless(operand: nodes.Operand) -> bool:

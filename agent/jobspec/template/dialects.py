@@ -1,4 +1,4 @@
-"""The rules for truth values and comparisons: Go's, and the stricter ones for `when` conditions."""
+"""The rules for truth values and comparisons: Go's, and the variants for `when` conditions and `env` values."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from agent.jobspec.template.values import Value, truth
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """How a template tests a value in `if`, `with`, `and` and `or`, and which functions it calls."""
+    """How a template tests a value in `if`, `with`, `and` and `or`, which functions it calls, and how it prints nil."""
 
     truth: Callable[[Value], bool]
     functions: Mapping[str, Function]
+    nil_text: str = "<no value>"
 
 
 class Absent(Mapping[str, object]):
@@ -65,6 +66,7 @@ def _ordering(function: Function) -> Function:
 
 
 GO: Final = Dialect(truth, FUNCTIONS)
+ENVIRONMENT: Final = replace(GO, nil_text="")  # as GitHub Actions passes an omitted input
 CONDITION: Final = Dialect(
     _strict_truth,
     {

@@ -182,10 +182,9 @@ class _Frame:
             self._node = node
             if self._run.as_json and isinstance(value, list | tuple | Mapping):
                 value = to_json(self._run.spend, value)
-            text = (
-                "<no value>" if value is None else value if isinstance(value, str) else sprint([value], self._run.spend)
-            )
-            self._run.write(text)
+            if value is None:
+                value = self._run.dialect.nil_text
+            self._run.write(value if isinstance(value, str) else sprint([value], self._run.spend))
 
     def _branch(self, node: nodes.Branch, dot: Value) -> _Walk:
         mark = len(self._variables)
