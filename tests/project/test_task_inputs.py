@@ -40,6 +40,8 @@ def problems_of(root: Path, job: str, paths: str) -> list[Problem]:
         ("task: {name: python, config: {FILE: -m etl.load}}", "src/etl/load.py", FILE, "add src/etl "),
         ("files: [./main.py], task: {name: python}", "jobs/a/main.py jobs/a/main.py.lock", FILE, "main.py.lock"),
         ("files: [./main.py], task: {name: python}", "jobs/a/main.py jobs/a/uv.toml", FILE, "uv.toml"),
+        (UV_PROJECT.replace("pyproject.toml", "Pipfile.lock"), "jobs/a/main.py Pipfile.lock", REQUIREMENTS, "pipenv"),
+        (UV_PROJECT.replace("pyproject.toml", "poetry.lock"), "jobs/a/main.py poetry.lock", REQUIREMENTS, "export"),
         (UV_PROJECT, "jobs/a/main.py pyproject.toml uv.lock", REQUIREMENTS, "uv.lock"),
         (UV_PROJECT, "jobs/a/main.py pyproject.toml poetry.lock", REQUIREMENTS, "poetry.lock"),
         (
@@ -130,3 +132,26 @@ def test_only_the_job_with_dlt_or_a_set_is_warned(
     problems = validate(load_folder(tmp_path)).problems
     assert [problem.severity for problem in problems] == [Severity.WARNING] * len(named), problems
     assert all(any(word in problem.message for problem in problems) for word in named)
+
+
+@pytest.mark.parametrize(
+    ("config", "script", "warns"),
+    [
+        ("", "import requests", True),
+        ("FILE: -m main", "", True),
+        ("", "# /// script\n# dependencies = []\n# ///", False),
+        ("REQUIREMENTS: r.txt", "", False),
+        ("REQUIREMENTS: ''", "", False),
+        ("PACKAGES: requests", "", False),
+        ("INSTALL: false", "", False),
+    ],
+)
+def test_a_script_is_told_that_it_lacks_the_packages_of_functions(
+    tmp_path: Path, config: str, script: str, warns: bool
+) -> None:
+    task = f"{{name: python, config: {{{config}}}}}"
+    job = f"{{version: 3, name: load, owner: me, files: [./main.py, r.txt], task: {task}}}"
+    project = PROJECT.replace("path: jobs", "path: jobs, requirements: r.txt")
+    write(tmp_path, {"optimus.yaml": project, "jobs/a/job.yaml": job, "jobs/a/main.py": script, "r.txt": ""})
+    found = [(one.severity, "REQUIREMENTS" in one.message) for one in validate(load_folder(tmp_path)).problems]
+    assert found == ([(Severity.WARNING, True)] if warns else [])

@@ -8,8 +8,17 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from prime._contract import CALL
+
 _PROJECT_FILES: Final = ("pyproject.toml", "uv.lock")
 _OTHER_LOCKS: Final = ("poetry.lock", "pdm.lock")
+_EXPORTS: Final = {  # for each file that uv cannot read, the command that converts it
+    "Pipfile": "pipenv requirements > requirements.txt",
+    "Pipfile.lock": "pipenv requirements > requirements.txt",
+    "poetry.lock": "poetry export -o requirements.txt",
+    "pdm.lock": "pdm export -o requirements.txt",
+}
+_SCRIPT_BLOCK: Final = b"# /// script"
 _DBT_LOCK: Final = "package-lock.yml"
 _DBT_DECLARATIONS: Final = (_DBT_LOCK, "packages.yml", "dependencies.yml")
 _CHECKOUT_S: Final = 60  # files that one command has written differ in their times by less
@@ -23,7 +32,10 @@ def package_warnings(plugin: str, config: Mapping[str, str], sent: Mapping[str, 
     if config.get("INSTALL", "true").lower() == "true":
         key = "FILE" if plugin == "python" and not config.get("REQUIREMENTS") else "REQUIREMENTS"
         declaration = posixpath.normpath(config.get(key) or ("main.py" if key == "FILE" else ""))
-        if declaration in sent:
+        if export := _EXPORTS.get(posixpath.basename(declaration)):
+            cure = f"run `{export}`, and name that file in REQUIREMENTS and `files`"
+            yield key, f"uv cannot read {declaration}, so the task will fail; {cure}"
+        elif declaration in sent:
             yield from ((key, message) for message in _of_uv(declaration, sent))
     if plugin == "dbt":
         named = config.get("DIR", "").strip()
@@ -31,6 +43,20 @@ def package_warnings(plugin: str, config: Mapping[str, str], sent: Mapping[str, 
         project = next((one for one in projects if _beside(f"{one}/", "dbt_project.yml") in sent), None)
         if project is not None:
             yield from (("DIR", message) for message in _of_dbt(f"{project}/", sent))
+
+
+def lacks_packages(config: Mapping[str, str], assets: Mapping[str, bytes], sent: Mapping[str, Path]) -> bool:
+    """Return whether a `python` task runs a script without saying which packages it needs. Even "" says so."""
+    if config.keys() & {CALL, "REQUIREMENTS", "PACKAGES"} or config.get("INSTALL", "true").lower() != "true":
+        return False
+    file = config.get("FILE", "").strip() or "main.py"
+    if file.startswith("-m "):
+        return True
+    path = posixpath.normpath(file)
+    try:
+        return _SCRIPT_BLOCK not in (assets[path] if path in assets else (sent[path] / path).read_bytes())
+    except (KeyError, OSError):  # the script is missing, which has its own warning, or a template names it
+        return False
 
 
 def script_paths(file: str) -> list[str]:

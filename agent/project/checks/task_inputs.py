@@ -21,7 +21,7 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import nearest
 from agent.plugins import shipped, with_shipped
 from agent.project.checks.dlt_warnings import dlt_warnings
-from agent.project.checks.package_files import package_warnings
+from agent.project.checks.package_files import lacks_packages, package_warnings
 from agent.project.checks.sql_inputs import sql_file_warnings
 from agent.project.dbt_parts import PROJECT_FILE, unsent_parts
 from agent.project.folder import Folder, FolderJob
@@ -53,7 +53,12 @@ def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
     found = [(key, _missing(path, paths, home, folder.root)) for key, path in _not_brought(spec, checked, paths)]
     starts = {entry: folder.packer.start(file.path, entry)[0] for entry in packed}
     sent = {path: starts[entry] for entry, archive in packed.items() for path in archive.listing.files}
+    requirements = _function_requirements(folder, job.namespace)
     for place, plugin, config in _instances(spec, checked):
+        if requirements and plugin == "python" and lacks_packages(config, file.assets, sent):
+            message = f"the script gets no packages, because `job.requirements` ({requirements}) is only for functions"
+            cure = 'set REQUIREMENTS to a requirements file in `files`, or to "" if the script needs none'
+            found.append((plugin_key(place), f"{message}; {cure}"))
         found += [(f"{place}.config.{key}", message) for key, message in package_warnings(plugin, config, sent)]
         if plugin == "python" and (package := _unsent_package(config, paths, (home, folder.root))):
             found.append((f"{place}.config.FILE", _missing(package, paths, home, folder.root)))
@@ -82,6 +87,12 @@ def has_loose_checks(folder: Folder, job: FolderJob) -> bool:
     """Return whether a job has a folder of checks beside its assets, which can be the cause of a warning."""
     path = f"{folder.root}/{posixpath.dirname(job.file.path)}/{_CHECKS}"
     return os.path.isdir(path)  # noqa: PTH112  never raises
+
+
+def _function_requirements(folder: Folder, namespace: str) -> str:
+    """Return a namespace's `job.requirements`, or ""."""
+    namespaces = folder.project.namespaces if folder.project is not None else ()
+    return next((one.requirements for one in namespaces if one.name == namespace), "")
 
 
 def _instances(spec: JobSpec, plugins: Mapping[str, Plugin]) -> Iterator[tuple[str, str, Mapping[str, str]]]:
