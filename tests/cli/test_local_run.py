@@ -54,6 +54,7 @@ def load(partition, token: prime.PartitionSecret): note("load", f"{partition} {t
 @prime.job(api=True)
 def parent(): note("parent", prime.Client().result(prime.Client().run("extract", at="2026-03-02T00:00:00Z")))
 """
+UNIMPORTABLE = "import prime\nraise ValueError"
 
 
 def shell_job(name: str, script: str, more: str = "") -> dict[str, str]:
@@ -94,10 +95,16 @@ def functions(project: Project) -> Project:
 
 
 def test_a_job_with_steps_runs_without_a_cluster_and_leaves_nothing(functions: Project, tmp_path: Path) -> None:
-    functions.add({"jobs/broken/job.yaml": "version: 3\nname: broken\n"})
+    functions.add({"jobs/broken/job.yaml": "version: 3\nname: broken\n", "jobs/broken_jobs.py": UNIMPORTABLE})
     done = functions.run("total", "--param", "factor=21")
     assert (done.code, "the total is 42" in done.out) == (0, True), done.err
     assert list(tmp_path.glob("prime-local-*")) == []
+
+
+def test_a_pipeline_does_not_run_without_the_jobs_of_a_file_that_cannot_be_imported(functions: Project) -> None:
+    functions.add({"jobs/broken_jobs.py": UNIMPORTABLE})
+    done = functions.run("extract", "--downstream")
+    assert (done.code, "broken_jobs.py" in done.err, functions.written()) == (2, True, {})
 
 
 def test_upstream_jobs_run_once_although_their_schedule_would_catch_up(functions: Project) -> None:

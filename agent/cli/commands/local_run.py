@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
+from agent.cli import common
 from agent.cli.commands import follow
 from agent.cli.commands.job_state import first_state
 from agent.cli.commands.local_job import checked, find
@@ -81,7 +82,7 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
         with_state = [name for name in running if _has_own_state(index.job(name).spec)]
         _start_states(client, index.project, with_state, {spec.name: given} if state is not None else {})
         try:
-            command(client=cast("api.Client", client), **{**options, "follow": True})
+            command(client=cast("api.Client", client), **{**options, "project": index.project, "follow": True})
         except SystemExit as end:
             if end.code == RUN_FAILED:  # a job can save its state before another job of its pipeline fails
                 _show_states(client, index.project, with_state, spec.name)
@@ -100,6 +101,8 @@ def _check_options(options: Mapping[str, Any]) -> None:
 def _jobs_to_run(index: JobIndex, spec: JobSpec, options: Mapping[str, Any]) -> list[str]:
     """Return the requested job, followed by the other jobs of its pipeline."""
     scope = scope_of(upstream=options["upstream"], downstream=options["downstream"], pipeline=options["pipeline"])
+    if scope:  # a file that cannot be read may define a job of the pipeline
+        common.checked(index.folder)
     family = index.family_of(spec.name)
     found = [family]
     if scope in ("upstream", "pipeline"):
