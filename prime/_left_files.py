@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from typing import Final
 
 NAMED_MAX: Final = 5
-_SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
+SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
 
 
 class LeftFiles:
@@ -27,7 +27,7 @@ class LeftFiles:
         """Name the files that have been written since, or the new folders with them. returned: real paths."""
         if os.getpid() != self._process:  # a child of the task ends
             return
-        if self._is_shared:  # the files are meant for later steps
+        if self._is_shared:  # the worker watches a `workdir`, because it knows whether later steps follow
             return
         changed = (path for path, state in _walk(self._root) if state and self._before.get(path) != state)
         names = sorted({self._name(path) for path in changed if path not in returned})
@@ -51,7 +51,7 @@ def _walk(root: str) -> Iterator[tuple[str, tuple[int, ...]]]:
     pending = [root]
     for folder in pending:  # grows in the loop
         try:
-            for entry in [entry for entry in os.scandir(folder) if not entry.name.startswith(_SCRATCH)]:
+            for entry in [entry for entry in os.scandir(folder) if not entry.name.startswith(SCRATCH)]:
                 status = entry.stat() if entry.is_file(follow_symlinks=False) else None
                 pending += [entry.path] if entry.is_dir(follow_symlinks=False) else []
                 yield entry.path, (status.st_mtime_ns, status.st_size) if status else ()

@@ -137,6 +137,8 @@ class AttemptRunner:
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
+        if note.reason is None:
+            await self._preparer.warn_of_lost_files(attempt)
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)

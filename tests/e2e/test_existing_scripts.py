@@ -60,6 +60,22 @@ def build():
     print(*(Path(name).read_text() for name in ("length.txt", "de.csv", "fr.csv")), "API_TOKEN" in os.environ)
 """
 REPORT = b"rows: ['header', 'eu 13']\n"
+HANDOVERS = """
+from pathlib import Path
+
+import prime
+
+
+def fetch():
+    Path("handed.csv").write_text("1")
+
+
+@prime.job(steps=[fetch])
+def export(fetch):
+    for name in ("handed.csv", "returned.csv", "lost.csv"):
+        Path(name).write_text("2")
+    return prime.File("returned.csv")
+"""
 
 
 @pytest.fixture(scope="module")
@@ -98,17 +114,45 @@ def project(agent: AgentProcess, tmp_path: Path) -> Project:
     return Project(agent, tmp_path)
 
 
+def printed(agent: AgentProcess, run: dict[str, Any], instance: str) -> bytes:
+    """Return an instance's standard output, which has no warnings."""
+    return agent.output(run["id"], instance, stream="stdout")
+
+
+def lost_files(run: dict[str, Any]) -> list[str]:
+    """Return the warning of each instance that ran, or "" if it has none."""
+    return [one["attempts"][-1]["facts"].get("deleted_files", "") for one in run["instances"] if one["attempts"]]
+
+
 def test_scripts_share_their_folder_and_get_their_variables(agent: AgentProcess, project: Project) -> None:
     project.apply({})
     run = project.run("job", "run", "orders")
     assert run["state"] == "success"
-    assert (agent.output(run["id"], "fetch"), agent.output(run["id"], "report")) == (b"token ***\n", REPORT)
+    assert (printed(agent, run, "fetch"), printed(agent, run, "report")) == (b"token ***\n", REPORT)
+    edited, created = lost_files(run)
+    assert ("data/rows.csv" in edited, "report.txt" in created, "rows.csv" in created) == (True, True, False)
+
+
+def test_files_for_a_later_step_and_returned_files_are_not_reported_as_lost(project: Project) -> None:
+    project.apply({"jobs/export_jobs.py": HANDOVERS})
+    first, last = lost_files(project.run("job", "run", "export"))
+    assert (first, [word for word in last.split() if ".csv" in word]) == ("", ["lost.csv"])
+
+
+def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
+    kept = project.folder / "kept.csv"
+    script = f"ln -sf {kept} data/rows.csv && echo seen >> data/rows.csv"
+    job = f"version: 3\nname: toot\nfiles: [data]\ntask: {{name: shell, config: {{SCRIPT: {script}}}}}\n"
+    project.apply({"jobs/toot/job.yaml": job})
+    assert [lost_files(project.run("job", "run", "toot")) for _run in range(2)] == [[""], [""]]
+    assert kept.read_text() == "seen\nseen\n"
 
 
 def test_functions_and_their_items_do_the_same(agent: AgentProcess, project: Project) -> None:
     project.apply({"jobs/build_jobs.py": FUNCTIONS})
     run = project.run("job", "run", "build")
     assert (run["state"], agent.output(run["id"], "build")) == ("success", b"13 us us False\n")
+    assert not any(lost_files(run))
 
 
 def test_a_rerun_gets_the_fixed_code_and_keeps_the_edits_of_earlier_steps(
@@ -119,7 +163,7 @@ def test_a_rerun_gets_the_fixed_code_and_keeps_the_edits_of_earlier_steps(
     assert (failed["state"], agent.output(failed["id"], "alert")) == ("failed", b"header\neu 13\n")
     project.apply({"scripts/words.py": FILES["scripts/words.py"]})
     fixed = project.run("run", "clear", failed["id"], "--instance", "report", "--latest")
-    assert (fixed["state"], agent.output(fixed["id"], "report")) == ("success", REPORT)
+    assert (fixed["state"], printed(agent, fixed, "report")) == ("success", REPORT)
     assert fixed["instances"][0]["attempts"] == []
 
 
@@ -130,7 +174,7 @@ def test_a_new_version_of_a_file_that_a_step_edited_needs_a_fresh_start(agent: A
     lost = project.run("run", "clear", failed["id"], "--instance", "report", "--latest")
     assert (lost["reason"], agent.output(lost["id"], "alert")) == ("workspace_lost", b"v2\n")
     again = project.run("run", "retry", lost["id"])
-    assert (again["state"], agent.output(again["id"], "report")) == ("success", REPORT.replace(b"header", b"v2"))
+    assert (again["state"], printed(agent, again, "report")) == ("success", REPORT.replace(b"header", b"v2"))
 
 
 def test_a_fail_hook_runs_without_a_variable_that_the_failed_step_would_have_given(

@@ -230,9 +230,9 @@ class AttemptView(View, frozen=True):
     - `earlier_agents`: agents that were lost while the attempt ran, oldest first. `agent` took it over from them.
     - `stop_wanted`: why the attempt was asked to stop, null if it was not.
     - `facts`: details from the executor, such as the image's digest. `deleted_files` is the task's warning about
-      files that were deleted with the attempt's folder. `killed_processes` names the programs that were killed
-      because they were still running when the task exited. `missed_window` warns that a batched function did not
-      read its whole window.
+      files that were deleted with the attempt's folder or the run's `workdir`. `killed_processes` names the programs
+      that were killed because they were still running when the task exited. `missed_window` warns that a batched
+      function did not read its whole window.
     - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
     - `waited`: whether a failed attempt has only reported that something is not ready yet.
     - `lends_slot`: whether a running attempt only waits, and holds no slot. `lends_pool`: nor one of its pool.

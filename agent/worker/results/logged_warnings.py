@@ -1,7 +1,8 @@
 """A task's warnings about files that are deleted with its attempt's folder, and about the window of its batch.
 
 Only the task knows what it wrote and read. Its log is the one channel that every executor has, and secrets are
-already masked there, so the worker copies the warnings from the log to the attempt's facts.
+already masked there, so the worker copies the warnings from the log to the attempt's facts. It adds its own warnings
+about a shared `workdir` to the log first.
 """
 
 from __future__ import annotations
@@ -19,9 +20,13 @@ log = logging.getLogger(__name__)
 
 SEARCHED_BYTES: Final = 2 * 1024 * 1024  # at the end of a segment, because buffered stdout can follow the warning
 TEXT_MAX: Final = 1000
-_WORDS: Final = {  # that each kind of warning contains, by its fact
-    DELETED_FILES_FACT: b"deleted with the attempt's folder",  # of the tasks `python`, `sql` and `dbt`
-    MISSED_WINDOW_FACT: IN_A_BATCH.encode(),
+DELETED_WITH_WORKDIR: Final = "deleted with the run's workdir"
+_WORDS: Final = {  # by fact: each of its warnings contains one of these
+    DELETED_FILES_FACT: (
+        b"deleted with the attempt's folder",  # of the tasks `python`, `sql` and `dbt`
+        DELETED_WITH_WORKDIR.encode(),
+    ),
+    MISSED_WINDOW_FACT: (IN_A_BATCH.encode(),),
 }
 
 
@@ -32,11 +37,14 @@ def logged_warnings(logs: Path) -> dict[str, str]:
     except OSError as error:  # a warning must not fail the attempt
         log.warning("the log of an attempt cannot be read", extra={"error": str(error)})
         return {}
-    return {fact: text for fact, words in _WORDS.items() if words in end and (text := _warnings_with(words, end))}
+    return {fact: text for fact, words in _WORDS.items() if (text := _warnings_with(words, end))}
 
 
-def _warnings_with(words: bytes, log_end: bytes) -> str:
-    found = re.findall(rb"warning: ([^\n]{1,1000}" + re.escape(words) + rb"[^\n]*)", log_end)
+def _warnings_with(phrases: tuple[bytes, ...], log_end: bytes) -> str:
+    found: list[bytes] = []
+    for words in phrases:
+        if words in log_end:
+            found += re.findall(rb"warning: ([^\n]{1,1000}" + re.escape(words) + rb"[^\n]*)", log_end)
     return "; ".join(dict.fromkeys(one.decode(errors="replace") for one in found))[:TEXT_MAX]
 
 
