@@ -132,10 +132,18 @@ def _failure(error: BaseException, root: Path, target: str) -> _Error:
         message = f"the import called sys.exit({error.code!r}); a jobs file must run to completion"
     elif missing := re.search(r"'prime' has no attribute '(\w+)'|import name '(\w+)' from 'prime'", message):
         message += f"; {equivalent('attribute', missing[1] or missing[2]) or 'see `prime help reference/python-api`'}"
+    elif isinstance(error, KeyError) and _is_from_environ(error):
+        message += "; `env` and `secrets` are set only when the task runs, so read the variable, or import the module "
+        message += "that reads it, inside the job's function"
     elif "for >>: 'function'" in message:
         message += "; write after=JOB in the downstream job's decorator"
     own = [(name, line or 1) for file, line in places if (name := _inside(root, file)) and not _is_prime(file)]
     return *(own[-1] if own else (target, 1)), message
+
+
+def _is_from_environ(error: BaseException) -> bool:
+    frames = [frame for frame, _line in traceback.walk_tb(error.__traceback__)]
+    return frames[-1].f_locals.get("self") is os.environ
 
 
 def _is_prime(file: str) -> bool:

@@ -98,7 +98,7 @@ def about_passwords(findings: Sequence[Finding]) -> str:
     exemptions = list(dict.fromkeys(finding.exemption for finding in findings[:PLACES_SHOWN]))
     return (
         f"found a possible password in {places}, which any viewer could read. "
-        "Store it with `prime secret set NAME`, add `NAME: '{{ .secret.NAME }}'` to the job's config, and read that "
+        "Store it with `prime secret set NAME`, add NAME to the job's `secrets`, and read that "
         "environment variable. If no task needs the file, list it in .primeignore. "
         f"If a line is harmless, add the comment `{EXEMPTION}` to it, or list it under `project` in optimus.yaml: "
         f"`password_exemptions: {json.dumps(exemptions, ensure_ascii=False)}`"

@@ -66,13 +66,19 @@ def test_a_mistake_in_yaml_gets_one_error_with_its_fix(tmp_path: Path, text: str
 
 @pytest.mark.parametrize(
     ("expression", "fix"),
-    [("run.logical_date", "use run.day"), ("os.environ['API_TOKEN']", "`api_token: prime.Secret`"), ("{}['a']", "")],
+    [("run.logical_date", "use run.day"), ("os.environ['API_TOKEN']", 'secrets=["API_TOKEN"]'), ("{}['a']", "")],
 )
 def test_a_mistake_in_a_running_function_gets_its_fix(tmp_path, capfd, expression, fix):
     source = f"import os, prime\n@prime.job({DAILY})\ndef load(run): {expression}\n"
     done = prime("job", "exec", "load", folder=project(tmp_path, "jobs.py", source))
     hints = [line for line in capfd.readouterr().err.splitlines() if line.startswith("hint: ")]
     assert (done.code, [fix in hint for hint in hints]) == (1, [True] if fix else [])
+
+
+@pytest.mark.parametrize(("mapping", "has_hint"), [("os.environ", True), ("{}", False)])
+def test_a_variable_that_the_import_reads_gets_its_fix(tmp_path: Path, mapping: str, has_hint: bool) -> None:
+    done = prime("job", "validate", folder=project(tmp_path, "jobs.py", f"import os, prime\n{mapping}['API_TOKEN']\n"))
+    assert ("KeyError" in done.err, "`secrets`" in done.err) == (True, has_hint)
 
 
 def test_a_warning_about_many_python_jobs_is_printed_once(tmp_path: Path) -> None:
