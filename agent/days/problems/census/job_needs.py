@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 from agent.days.spec_facts import SpecFacts
 from agent.jobspec.bundle import preset_of, with_window_rules
 from agent.jobspec.intervals import has_length, is_incremental
-from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
+from agent.jobspec.timeline import WindowRule
 from agent.runtable.rows.tick_rows import ON_PURPOSE, UNDER_WAY, WROTE, TickRecord, TickState
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -19,6 +20,7 @@ from agent.util.pacing import in_slices
 
 _WROTE_OR_UNDER_WAY: Final = WROTE | UNDER_WAY
 _UNSUCCESSFUL_AFTER_TASK: Final = WROTE - {TickState.SUCCESS}
+_HELD_UP: Final = frozenset({TickState.BLOCKED, TickState.UPSTREAM_FAILED})
 
 
 class Needs(NamedTuple):
@@ -29,12 +31,14 @@ class Needs(NamedTuple):
         incremental: no other run covers the time of a tick that is left out.
         takes_only_followed_value: it has no window, and its only input is the value of the job that it runs after.
         checks_rows: its doubtful ticks are shown.
+        window: its current window.
     """
 
     kind: PastKind = PastKind.PRESUMED_BY_WINDOW
     incremental: bool = False
     takes_only_followed_value: bool = False
     checks_rows: bool = True
+    window: WindowRule | None = None
 
 
 class JobNeeds:
@@ -72,6 +76,8 @@ def _depends_on_needs(record: TickRecord) -> bool:
         return True
     if not record.forgotten_missing.is_empty:
         return True
+    if not _HELD_UP.isdisjoint(states):  # the window decides which upstream ticks are at fault
+        return True
     # Such ticks have data but no success, and one can follow another within a single range.
     if not _UNSUCCESSFUL_AFTER_TASK.isdisjoint(states):
         return True
@@ -96,4 +102,5 @@ def _needs(_project: str, job: JobSpec, presets: Presets) -> Needs:
         incremental=is_incremental(with_rules, preset_window or with_rules.task.window),
         takes_only_followed_value=job.inputs == (followed_job,) and not has_window,
         checks_rows=job.behavior.check_rows is not False,
+        window=WindowRule(with_rules.version, preset_window or job.task.window or WindowSpec()),
     )

@@ -8,6 +8,7 @@ from itertools import filterfalse
 from typing import Final, NamedTuple
 
 from agent.days.problems.census.waits import ended_without_success, strict_gates
+from agent.days.problems.survey.earlier_inputs import may_hold_up
 from agent.days.problems.survey.endings import Ending
 from agent.days.problems.survey.wait_nodes import Node, WaitNodes
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
@@ -90,14 +91,17 @@ class WaitGraph(WaitNodes):
             awaited, faulty = self.of_waits(self.finder.records.followed(ticks), run=None)
             return Edges(awaited, tuple(filterfalse(self._is_made_up, faulty)))
         if ticks.state is TickState.BLOCKED:  # a backfill or repair could not start them
-            blockers = self._blockers_in_backfill(ticks)
+            blockers = self._inferred_blockers(ticks)
             return Edges(awaited=blockers, faulty=blockers)
         # A dependency has ended the run, whose record has been read.
         if ticks.state is TickState.UPSTREAM_FAILED and node.ending is not None:
             awaited, _faulty = self.of_waits(self._ended_for(ticks, node.ending), run=None)
             needed = (number for number in awaited if not self._is_omitted_by(ticks, number))
             blocking = (number for number in needed if _still_blocks(self.nodes[number]))
-            return Edges(awaited, tuple(filterfalse(self._is_made_up, blocking)))
+            faulty = tuple(filterfalse(self._is_made_up, blocking))
+            if not faulty and not node.ending.has_cause:  # the run has expired, and may have awaited earlier ticks
+                faulty = self._inferred_blockers(ticks)
+            return Edges(_unique(awaited + faulty), faulty)
         return Edges()
 
     def _is_omitted_by(self, reader: Ticks, number: int) -> bool:
@@ -162,12 +166,12 @@ class WaitGraph(WaitNodes):
             if first_reader_ms < leaves_window_ms:
                 yield number
 
-    def _blockers_in_backfill(self, ticks: Ticks) -> tuple[int, ...]:
-        """Return the open nodes because of which a backfill could not start some ticks.
+    def _inferred_blockers(self, ticks: Ticks) -> tuple[int, ...]:
+        """Return the open nodes that hold up some ticks which a backfill could not start, or whose runs have expired.
 
         These ticks have no run whose gates would name them. For a daily tick of 5 March, the blockers are the open
         upstream ticks since that of 4 March, and also later ones of builds. If there are none, the blocker is the
-        newest earlier open tick, of an upstream job or of the job's own past.
+        newest earlier open tick that it may need, of an upstream job or of the job's own past.
         """
         table = self.finder.table
         candidates: list[int] = []
@@ -183,7 +187,10 @@ class WaitGraph(WaitNodes):
         if past.job_depends_on_past(table, ticks.path):
             candidates += self._newest_open(ticks.path, ticks.first_ms - 1)
         candidates.sort(key=self.last_ms)
-        return tuple(candidates[-1:])
+        for number in reversed(candidates):
+            if may_hold_up(self.finder, self.nodes[number].ticks, ticks):
+                return (number,)
+        return ()
 
     def _newest_open(self, path: str, until_ms: int) -> Sequence[int]:
         """Return the last AHEAD_MAX open nodes of a job that begin at or before a time."""
@@ -195,6 +202,10 @@ class WaitGraph(WaitNodes):
     def _ended_for(self, ticks: Ticks, ending: Ending) -> Iterator[Ticks]:
         """Yield the ticks for which a run has ended as upstream_failed, as far as they still have no success."""
         table = self.finder.table
+        if not ending.has_cause:  # the run has expired, so assume that it awaited the ticks since its previous one
+            after_ms = self.finder.timelines.span_start_ms(ticks.path, ticks.first_ms)
+            for upstream in job_links.upstream_paths(table, ticks.path):
+                yield from self.finder.records.unsuccessful(upstream, after_ms + 1, ticks.last_ms)
         if ending.previous_ms is not None:  # `depends_on_past` has ended it
             # If their own runs are unread or deleted, the ending is that of a later tick, and names a later time.
             previous_ms = min(ending.previous_ms, ticks.first_ms - 1)
