@@ -71,15 +71,25 @@ class MissingSource(Source[_Missing]):
             jobs = yield from affected_jobs(graph, group, nodes)
             days = {root: day_sets.of_ticks(self._finder.timelines, graph.ticks_of(nodes))}
             finding = _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
+            finding.is_expired = general_cause(graph, nodes[0]).cause is Cause.GONE
             never_ran = group.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.MISSED)
             hides_its_blocker = group.kind == OpenKind.BLOCKED and graph.is_hidden_from_caller(root)
             may_await = never_ran or hides_its_blocker
             awaits_input = may_await and reads_any(self._finder, root, days[root], repaired_ticks)
-            if awaits_input or all(map(self._finder.superseding_repair, graph.ticks_of(nodes))):
+            is_rebuilding = never_ran and self._is_rebuilding(root, max(map(graph.last_ms, nodes)))
+            if awaits_input or is_rebuilding or all(map(self._finder.superseding_repair, graph.ticks_of(nodes))):
                 finding.patience_ms = PATIENCE_MS
             found.append(finding)
             yield
         self.findings = found
+
+    def _is_rebuilding(self, job: str, tick_ms: int) -> bool:
+        """Return whether a later tick is under way and in no trouble, and its success would close an earlier one."""
+        finder = self._finder
+        if not finder.needs(job).kind.closes_earlier:
+            return False
+        later = (ticks for ticks in finder.unfinished_ticks(job) if ticks.last_ms > tick_ms)
+        return any(finder.traced_tick(ticks).why_open is None for ticks in later)
 
     def adopt(self, row: Announcement) -> Iterator[Told]:
         """Yield the jobs that the message named, or its whole cause if that list was truncated."""

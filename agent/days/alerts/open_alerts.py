@@ -55,12 +55,16 @@ class Comparison(Generic[F]):
         before = [replace(one, root=meant(self._table, one.root), job=meant(self._table, one.job)) for one in stored]
         findings = self._findings_of(before, row.problem)
         now = _by_job(told_of(findings))
+        expired = [finding for finding in self._expired_among(before) if finding not in findings]
+        expired_parts = _by_job(told_of(expired))
         is_spent = False
         async for told in in_slices(before):
             listed = now.get((told.root, told.job), replace(told, days=()))
             days = listed.days
             if unlisted := without(told.days, days):
                 days = union(days, common(unlisted, source.unfixed(told.job, unlisted)))
+            if part := expired_parts.get((told.root, told.job)):
+                days = union(days, common(told.days, part.days))
             now[told.root, told.job] = replace(listed, days=days, named=told.named)
             is_spent |= bool(without(told.named, days))
             if told.days and not days:  # a command fails if it names a deleted job
@@ -71,7 +75,7 @@ class Comparison(Generic[F]):
         is_spent |= repaired_ms > row.sent_ms
         is_renamed = any(old.root != new.root for old, new in zip(stored, before, strict=True))
         needs = () if is_spent or is_renamed else row.needs  # stored, because the evidence does not last
-        return OpenAlert(replace(row, told=_bounded(now.values()), needs=needs), findings, is_spent)
+        return OpenAlert(replace(row, told=_bounded(now.values()), needs=needs), findings + expired, is_spent)
 
     def _adopted(self, row: Announcement) -> tuple[Told, ...]:
         """Return the parts of an alert from 0.27.0. As then, only its oldest root shows that its command was used."""
@@ -87,9 +91,18 @@ class Comparison(Generic[F]):
         pairs = [(told, finding) for told in before if told.days for finding in self._by_root.get(told.root, ())]
         found = [finding for told, finding in pairs if finding.cause == told.cause]
         if not found and self._source.causes_change:
-            found = [finding for told, finding in pairs if common(told.days, finding.wrong[told.job])]
+            known = ((told, finding) for told, finding in pairs if not finding.is_expired)
+            found = [finding for told, finding in known if common(told.days, finding.wrong[told.job])]
             found = [finding for finding in found if finding.cause == found[0].cause]
         return list(dict.fromkeys([finding for _told, finding in pairs if finding.cause == announced] + found))
+
+    def _expired_among(self, before: Sequence[Told]) -> list[F]:
+        """Return the findings with days of an alert whose runs have expired. These days stay in the alert."""
+        pairs = ((told, finding) for told in before for finding in self._by_root.get(told.root, ()))
+        found = (
+            finding for told, finding in pairs if finding.is_expired and common(told.days, finding.wrong[told.job])
+        )
+        return list(dict.fromkeys(found))
 
     def after_message(self, covered: Iterable[Told], idle: Mapping[tuple[str, str], Periods]) -> tuple[Told, ...]:
         """Return the parts of an alert after a message about some days, which are given by root and job.

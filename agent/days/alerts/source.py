@@ -29,6 +29,7 @@ class Finding:
         group_for_people: the same, but only in Slack and email.
         patience_ms: how long a message waits for work that may fix it.
         oldest_ms: the time of its oldest part. The wait restarts when that part is fixed.
+        is_expired: its real cause is no longer known, so it is no news to an alert that has some of its days.
     """
 
     cause: str
@@ -40,6 +41,7 @@ class Finding:
     group_for_people: str = ""
     patience_ms: int = 0
     oldest_ms: int = 0
+    is_expired: bool = False
 
 
 F = TypeVar("F", bound=Finding)
