@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from tests.days import customers
 from tests.days.oracle import DAY, LOAD, Job
 from tests.days.project import Project, text_of
 
@@ -66,3 +67,22 @@ def test_a_job_that_runs_whatever_its_input_did_needs_no_expired_run_that_had_no
         assert await project.backfill(0, 0, jobs=["report"]) == [("report", REPORT_TICK)]
 
     Project((LOAD, REPORT)).play(story)
+
+
+def test_the_plan_names_the_expired_values_of_a_fan_in_and_the_advised_repair_reloads_them():
+    total = customers.total(needs=["load"], inputs=["load"])
+    with customers.shop_with(customers.LOAD, total, loaded=False) as shop:
+        assert shop.backfill(2, 2, jobs=["load"]) == ["load.acme 2", "load.globex 2"]
+        assert shop.cluster.history.prune(shop.cluster.now(), 1)
+        shop.restart_front()
+
+        request = {"backfill": {"from": customers.date(2), "to": customers.date(2)}, "jobs": ["total"]}
+        (note,) = (note for note in shop.call("startRepair", request)["plan"]["notes"] if "--stale" in note)
+        assert ("load.acme" in note, "load.globex" in note) == (True, True)
+        assert shop.ran() == []
+
+        (problem,) = shop.problems()["problems"]
+        assert shop.confirm(problem["command"]) == 0
+        assert shop.ran() == ["load.acme 2", "load.globex 2", "total 2"]
+        assert shop.written() == {2: 220}
+        assert shop.is_green()
