@@ -62,6 +62,36 @@ def test_the_repair_of_an_expired_run_names_its_dismissed_input():
     assert not outcome.check, str(outcome)
 
 
+def test_a_reload_may_count_as_changed_once_its_predecessor_has_left_the_run_table():
+    load = Job("load", "load", 2, lookback=1, compares=True)
+    outcome = played(AgedStory((load, REPORT), (), nights=3, bounds=Bounds(finished=1)))
+    assert not outcome.check, str(outcome)
+    assert any("is stale" in line or "stale day" in line for line in outcome.transcript)
+
+
+FIRST_NIGHT_FAILS = Action(72, "fail", "load", hours=8)
+EXPIRING = {
+    "a newer failure is still known": ((LOAD,), (Action(120, "fail", "load", hours=8), Action(144, "failover"))),
+    "a downstream run expires too": ((LOAD, REPORT), (Action(118, "restore"),)),
+}
+
+
+@pytest.mark.parametrize("case", EXPIRING)
+def test_a_failure_gets_no_second_alert_when_its_run_expires(case):
+    jobs, actions = EXPIRING[case]
+    story = AgedStory(jobs, (FIRST_NIGHT_FAILS, *actions), nights=4, alerts=True, bounds=Bounds(history_hours=30))
+    outcome = played(story)
+    assert not outcome.check, str(outcome)
+    assert sum("  alert " in line for line in outcome.transcript) == 1, str(outcome)
+
+
+def test_a_dismissed_failure_keeps_its_alert_when_the_runs_that_it_blocks_expire():
+    actions = (FIRST_NIGHT_FAILS, Action(94, "dismiss", "load"), Action(142, "restore"))
+    outcome = played(AgedStory((LOAD, REPORT), actions, nights=4, alerts=True))
+    assert not outcome.check, str(outcome)
+    assert sum("  alert " in line for line in outcome.transcript) == 1, str(outcome)
+
+
 @pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
 def test_forgetting_never_hides_a_missing_day_p13(seed):
     outcome = outcome_of(seed, "aged")

@@ -400,6 +400,31 @@ FOUND = {
         (Action(72, "fail", "load", hours=20, how="old"), Action(94, "dismiss", "load")),
         on_call=True,
     ),
+    "a blocked report gets an alert once its load is repaired, although earlier ones are not": Story(
+        (LOAD, DAILY),
+        (Action(60, "fail", "load", hours=2), Action(70, "reload_equal", "load", day=1)),
+        alerts=True,
+    ),
+    "a correct report needs no alert while a rebuild upstream lacks its day": Story(
+        (
+            Job("load", "load", 2, deletes=True, compares=True),
+            BUILD,
+            Job("report", "report", 4, ("build", "load"), on_stale="run", namespace="team", compares=True),
+        ),
+        (Action(72, "slow", "load", how="old"), Action(74.992, "reload_equal", "load", day=1)),
+        nights=2,
+        on_call=True,
+    ),
+    "a rebuild's old failure gets no alert while its next run waits for a slow load": Story(
+        (LOAD, BUILD),
+        (
+            Action(72, "fail", "load", hours=8),
+            Action(96, "slow", "load", day=3, hours=3),
+            Action(99.5, "reload_equal", "load", day=2),
+        ),
+        nights=2,
+        alerts=True,
+    ),
     "a repair with nothing to do prints no incomplete command": GapStory(
         "three days", "daily", (Event(67, "timetable", "mornings", revises=True),), repairs_all=True
     ),

@@ -218,7 +218,9 @@ class AlertOracle:
         for alert in self._alerts_in(message.namespace):
             if days <= self._days.closed and alert.last.command != message.command:
                 continue  # waiting for a dismissed or deleted day is a new cause, which needs another command
-            if root in alert.roots and _reason(alert.last) == _reason(message) and days <= alert.days:
+            has_expired = _EXPIRED in message.why and not alert.is_stale  # which is no new reason
+            is_same_reason = has_expired or _reason(alert.last) == _reason(message)
+            if root in alert.roots and is_same_reason and days <= alert.days:
                 return True
         return False
 

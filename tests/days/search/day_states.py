@@ -42,7 +42,7 @@ class State:
         ran_at: when a step or item last ended.
         is_requested: the user has asked for a rerun, even if nothing is wrong.
         is_excused: the user has done without it at some time, so prime may ignore it.
-        is_outdated: its rows differ from those that the current code would compute from the current inputs.
+        is_outdated: its rows are wrong, and the current code would compute others from the current inputs.
     """
 
     running: set[str] = field(default_factory=set)

@@ -29,7 +29,7 @@ from agent.runtable.ticks.tick_data import Reading
 from agent.service.actions import retry_selection
 from agent.service.schedules import mixed_zones
 from tests.chaos.mutants import Patch, patched
-from tests.days.search.aged.mutants import AGED_PATCHES
+from tests.days.search.aged.mutants import AGED_PATCHES, TOO_RARE
 from tests.days.search.batches.mutants import BATCH_PATCHES
 from tests.days.search.keys.mutants import KEY_PATCHES
 from tests.days.search.seeds import Outcome, outcome_of
@@ -176,5 +176,5 @@ MUTANTS: Final = {
 }
 KEY_MUTANTS: Final = {name: Mutant(patches, "keys") for name, patches in KEY_PATCHES.items()}
 BATCH_MUTANTS: Final = {name: Mutant(patches, "batches") for name, patches in BATCH_PATCHES.items()}
-AGED_MUTANTS: Final = {name: Mutant(patches, "aged") for name, patches in AGED_PATCHES.items()}
+AGED_MUTANTS: Final = {name: Mutant(patches, "aged") for name, patches in AGED_PATCHES.items() if name not in TOO_RARE}
 ALL_MUTANTS: Final = MUTANTS | AGED_MUTANTS | KEY_MUTANTS | BATCH_MUTANTS

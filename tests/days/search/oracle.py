@@ -72,9 +72,24 @@ class Warehouse:
         return loaded(job.name, maker, late)
 
     def outdated(self, job: Job, days: Iterable[int]) -> dict[int, bool]:
-        """Return by day whether a job's rows differ from what it would compute from the current tables."""
-        found = {day: self.tables[job.name].copies(day * DAY) for day in days}
-        return {day: rows != self._from_scratch(job, day, self.tables, rows) for day, rows in found.items()}
+        """Return by day whether a job's rows are wrong, and differ from what the current tables would give it."""
+        return {day: self._is_outdated(job, day) for day in days}
+
+    def _is_outdated(self, job: Job, day: int) -> bool:
+        rows = self.tables[job.name].copies(day * DAY)
+        if rows == self._from_scratch(job, day, self.tables, rows):
+            return False
+        return rows != self._correct_day(job, day).copies(day * DAY)  # otherwise only its input is wrong
+
+    def _correct_day(self, job: Job, day: int) -> Table:
+        """Return a table with the rows that a day would get if the job and all its inputs ran from scratch."""
+        if job.name in self.pruned:
+            return self.tables[job.name]
+        inputs = {name: self._correct_day(self.jobs[name], day) for name in job.above}
+        table = Table()
+        for item, version in self._from_scratch(job, day, inputs, self.tables[job.name].copies(day * DAY)).items():
+            table.upsert({day * DAY: version}, item)
+        return table
 
     def check(self, now: float) -> None:
         """Raise Broken unless each table has the rows of a run from scratch. Call it only if prime lists nothing."""

@@ -46,3 +46,5 @@ AGED_PATCHES: Final[dict[str, list[Patch]]] = {
         (notification_delivery, "_least_important", lambda events: next(iter(events)))
     ],
 }
+# Random seeds rarely show these bugs, so only their fixed stories in `test_aged_search.py` must find them.
+TOO_RARE: Final = frozenset({"too many failures are forgotten silently", "a repair never reloads a forgotten input"})

@@ -35,6 +35,7 @@ class AgedPlayer(Player):
         super().__init__(story)
         self._bounds = story.bounds
         self._forgotten: set[tuple[str, float]] = set()
+        self._ended_ticks: set[tuple[str, int]] = set()
         self._has_lost_runs = False
         self._logs_since_ms = 0
         self._given_up = 0  # the abandoned notifications that were checked
@@ -110,6 +111,7 @@ class AgedPlayer(Player):
         """Follow each change of the run table."""
         for finished in applied.finished:
             self._note_missing_value(finished.run)
+            self._note_missing_hash(finished.run)
             self._forgotten.discard((finished.run.job, _tick_of(finished.run)))  # its new result may be forgotten too
         self._note_forgotten_ticks()
         rows = self.simulation.cluster.table.rows
@@ -126,6 +128,14 @@ class AgedPlayer(Player):
             simulation.record("found_no_value", run.job, tick)
             self._disturb()
             self._tasks.failed_at = simulation.now
+
+    def _note_missing_hash(self, run: Run) -> None:
+        """Tell the oracle about a reload that counts as changed, because its predecessor has left the run table."""
+        tick = (run.job, run.scheduled_at_ms)
+        kept = self.simulation.cluster.table.awaiting.runs_of(run.project, *tick)
+        if tick in self._ended_ticks and set(kept) <= {run.id}:
+            self._alarms.changed.add(run.job)
+        self._ended_ticks.add(tick)
 
     def _note_forgotten_ticks(self) -> None:
         """Tell the oracle which results prime says that it no longer knows."""
