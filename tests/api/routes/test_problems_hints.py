@@ -218,7 +218,7 @@ async def test_a_run_that_gave_up_on_a_slow_input_is_not_called_free(tmp_path: P
         await house.apply(job("load"), job("report", {"job": "load", "timeout": "1s"}))
         await house.agent.until(lambda: house.agent.replica.table.rows.finished)
         (problem,) = (await problems(house.agent))["problems"]
-        assert problem["why"].startswith(Cause.GAVE_UP.text)
+        assert problem["why_text"].startswith(Cause.GAVE_UP.text)
         await house.act("load", "mark", state="success", assume_stopped=True, reason="loaded by hand")
         (problem,) = (await problems(house.agent))["problems"]
         assert problem["why"].startswith(Cause.FREED.text)
