@@ -139,6 +139,9 @@ class Preparing:
     def forget(self, run_id: str, instance: str, number: int) -> None:
         """See Preparer: there is nothing."""
 
+    async def warn_of_lost_files(self, attempt: LocalAttempt) -> None:
+        """See Preparer: there are no files."""
+
     async def collect_outputs(self, attempt: LocalAttempt, run: Run, now: object, outputs: object) -> CollectedOutputs:
         """See Preparer: only a job with state has outputs."""
         load = run.instance("state-load")
