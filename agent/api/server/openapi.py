@@ -87,7 +87,8 @@ def _operation(route: Route) -> dict[str, Any]:
         operation["parameters"].append(
             {"name": "Range", "in": "header", "description": description, "schema": {"type": "string"}}
         )
-        operation["responses"]["206"] = {"description": "the requested range", "content": {route.media: {}}}
+        content = {route.media: {"schema": {"type": "string", "format": "binary"}}}
+        operation["responses"]["206"] = {"description": "the requested range", "content": content}
     if route.any_body:
         operation["requestBody"] = {"required": True, "content": {"application/json": {"schema": {}}}}
     if route.body is not None:

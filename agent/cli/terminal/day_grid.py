@@ -33,7 +33,7 @@ SYMBOLS: Final = {
     "approval": Symbol("!", "yellow", "waiting for approval"),
     "uncovered": Symbol("_", "yellow", "in a gap"),
     "unloaded": Symbol("o", "yellow", "never loaded"),
-    "gap": Symbol("-", None, "dismissed, skipped, expired or not needed"),
+    "gap": Symbol("-", None, "dismissed, skipped, expired, unneeded"),
     "none": Symbol(".", None, "no run due"),
 }
 

@@ -28,7 +28,7 @@ export const CELLS = {
   approval: ["!", "waiting for approval"],
   uncovered: ["◌", "in a gap"],
   unloaded: ["○", "never loaded"],
-  gap: ["–", "dismissed, skipped, expired or not needed"],
+  gap: ["–", "dismissed, skipped, expired, unneeded"],
   none: ["·", "no run due"],
 };
 /** @type {Record<string, Place>} */
