@@ -59,6 +59,20 @@ def sources_of(
     return sources | {name: _constant(name, value) for name, value in args.items()}
 
 
+def watch_arguments(function: Callable[..., Any]) -> dict[str, str]:
+    """Return what the arguments of a watcher's function receive. Others keep their defaults. Raises ValueError."""
+    kinds = {}
+    for name, (argument, hint) in _named(function).items():
+        if argument.kind is argument.POSITIONAL_ONLY:
+            raise ValueError(f"trigger.watch: the argument {name!r} cannot be passed by name; remove the / after it")
+        if hint is prime.Secret or hint is prime.State:
+            kinds[name] = "secret" if hint is prime.Secret else "state"
+        elif argument.default is argument.empty:
+            remedy = "annotate it with prime.Secret or prime.State, or give it a default"
+            raise ValueError(f"trigger.watch: the argument {name!r} has no value; {remedy}")
+    return kinds
+
+
 def _with_hint(source: Source, name: str, hint: Any) -> Source:
     if (typing.get_origin(hint) or hint) is not prime.Ticks:
         return source

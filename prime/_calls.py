@@ -10,7 +10,17 @@ from functools import cache
 from typing import Any, Final
 
 import prime
-from prime._arguments import Source, as_template, escaped, is_json, key_warning, params_of, sources_of, unrendered
+from prime._arguments import (
+    Source,
+    as_template,
+    escaped,
+    is_json,
+    key_warning,
+    params_of,
+    sources_of,
+    unrendered,
+    watch_arguments,
+)
 from prime._contract import CALL, IDLE, NAME_MAX, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
 
 Spec = dict[str, Any]
@@ -125,7 +135,7 @@ class Calls:
     def _spec(self, function: _Function, last: str) -> Spec:
         keys = self._keys
         calls = [(self._functions[name], sources) for name, sources in self._sources.items()]
-        more = {"description": inspect.getdoc(function), "params": params_of(calls, _webhook_params(self._keys))}
+        more = {"description": inspect.getdoc(function), "params": params_of(calls, _trigger_params(self._keys))}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
         spec["requires_prime"] = "0.23"  # an older agent would call the function without its arguments
         task = dict(keys.get("task", {}))
@@ -176,7 +186,7 @@ class Calls:
             reads = {"item": split} if split else {}
         if name == [*self._functions][-1]:
             reads["after"] = step["after"]  # so that an agent does not warn when one of them skips the function
-        declared = [*self._keys.get("params", ()), *_webhook_params(self._keys)]
+        declared = [*self._keys.get("params", ()), *_trigger_params(self._keys)]
         sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
             raise ValueError('prime.State requires the `state` keyword with initial values, such as state={"last": ""}')
@@ -306,10 +316,24 @@ def _is_in_loop(function: _Function) -> bool:
     return len(_definitions().get(id(getattr(inspect.unwrap(function), "__code__", None)), ())) > 1
 
 
-def _webhook_params(keys: Mapping[str, Any]) -> list[str]:
-    """Return the params that the webhook of a job sets."""
+def _trigger_params(keys: Mapping[str, Any]) -> list[str]:
+    """Return the params that the trigger of a job sets."""
     trigger = keys.get("trigger")
-    if not isinstance(trigger, Mapping) or "webhook" not in trigger:
+    if not isinstance(trigger, Mapping) or trigger.keys().isdisjoint({"webhook", "files", "watch"}):
         return []
-    names_headers = isinstance(trigger["webhook"], Mapping) and trigger["webhook"].get("headers")
+    names_headers = isinstance(trigger.get("webhook"), Mapping) and trigger["webhook"].get("headers")
     return ["event", "headers"] if names_headers else ["event"]
+
+
+def watch_keys(written: object) -> Spec:
+    """Return `trigger.watch` for a function, or for a dict with a function. Raises ValueError, TypeError."""
+    keys = dict(written) if isinstance(written, Mapping) else {"function": written}
+    function = keys.get("function")
+    if not callable(function) or isinstance(function, prime.Job):
+        raise TypeError(f"trigger.watch: expected a function that yields prime.Event, got {type(function).__name__}")
+    if not is_json(keys.get("state")):
+        raise TypeError("trigger.watch.state: expected a dict of JSON values; write dates as strings")
+    for key in ("every", "patience"):
+        if type(keys.get(key)) in (int, float):
+            keys[key] = f"{keys[key]}s"
+    return {**keys, "function": importable(function), "arguments": watch_arguments(function)}

@@ -25,6 +25,7 @@ from prime._calls import (
     listed,
     merge,
     retry_of,
+    watch_keys,
 )
 from prime._dag_contract import TIMES_MAX
 from prime._habits import equivalent
@@ -67,6 +68,11 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     if behavior := _behavior(keys):
         merge(spec, {"behavior": behavior})
     merge(spec, {key: value for key, value in keys.items() if key in _KEYS and key not in ("task", "steps")})
+    if isinstance(trigger := spec.get("trigger"), dict) and trigger.get("watch") is not None:
+        if calls is None:
+            raise ValueError("trigger.watch: only supported for @prime.job functions")
+        trigger["watch"] = watch_keys(trigger["watch"])
+        calls.modules = [*dict.fromkeys([*calls.modules, trigger["watch"]["function"].partition(":")[0]])]
     if calls is not None and isinstance(spec.get("hooks"), list | tuple):
         spec["hooks"] = [_with_condition(hook, calls) for hook in spec["hooks"]]
     _depend(spec, upstreams, calls.tick_inputs if calls is not None else ())

@@ -522,7 +522,7 @@ class ParamSpec:
         return self.type in (ParamType.STRING, ParamType.JSON) and not self.pattern and not self.choices
 
 
-EVENT: Final = "event"  # the param that has the body of a webhook's request
+EVENT: Final = "event"  # the param that has the body of a webhook's request, or of a watcher's event
 HEADERS: Final = "headers"  # the param that has the headers which the job names
 
 
@@ -558,10 +558,74 @@ class WebhookTriggerSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TriggerSpec:
-    """What starts runs of a job from outside."""
+class WatcherSpec:
+    """The keys that `trigger.files` and `trigger.watch` share.
 
-    webhook: WebhookTriggerSpec
+    Attributes:
+        every_s: the pause between two checks of the source.
+        backlog: the watcher waits while the job has this many unfinished runs.
+        ordered: it reads no event until the previous one has succeeded or been dismissed.
+        patience_s: how long it may wait to start, be silent or be blocked. None = the default for each.
+    """
+
+    every_s: float = 30.0
+    backlog: int = 100
+    ordered: bool = False
+    patience_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FilesTriggerSpec(WatcherSpec):
+    """The files that start runs.
+
+    Attributes:
+        pattern: a glob pattern or a folder, as a path or an fsspec URL.
+        settle_s: how long a file must be unchanged. None = the default for its file system.
+        since: files that were modified before this date or time in UTC are ignored. "" = none are.
+    """
+
+    pattern: str
+    settle_s: float | None = None
+    since: str = ""
+
+
+class WatchArgument(StrEnum):
+    """What an argument of a watcher's function receives."""
+
+    SECRET = "secret"  # noqa: S105  the secret with the argument's name in upper case
+    STATE = "state"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WatchTriggerSpec(WatcherSpec):
+    """The function whose events start runs. function: `module:name`. state: as `JobSpec.state`."""
+
+    function: str
+    arguments: dict[str, WatchArgument] = field(default_factory=dict)
+    state: dict[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TriggerSpec:
+    """What starts runs of a job, other than a schedule. At most one of `files`, `watch` and `success` is set.
+
+    success: the jobs after whose successful runs it starts.
+    """
+
+    webhook: WebhookTriggerSpec | UnsetType = UNSET
+    files: FilesTriggerSpec | UnsetType = UNSET
+    watch: WatchTriggerSpec | UnsetType = UNSET
+    success: tuple[str, ...] | UnsetType = UNSET
+
+    @property
+    def watcher(self) -> FilesTriggerSpec | WatchTriggerSpec | None:
+        """The trigger that needs a watcher, if there is one."""
+        return self.files or self.watch or None
+
+    @property
+    def sends_event(self) -> bool:
+        """Whether its runs get the param `event`."""
+        return bool(self.webhook or self.watcher)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -79,6 +79,12 @@ def _at(root: Schema, path: str) -> Schema:
 # -- keys with several forms, whose parsers look at the value themselves -----------------------------------------------
 
 
+def _of_job(root: Schema) -> Iterator[tuple[str, Schema]]:
+    for path in ("trigger.files", "trigger.watch"):
+        yield path, _or_text(_at(root, path))
+    yield "trigger.watch.arguments", TEXTS_BY_NAME
+
+
 def _of_plugin(root: Schema) -> Iterator[tuple[str, Schema]]:
     yield "command", TEXT_OR_TEXTS
     yield "hooktype", {"enum": [*_at(root, "hooktype")["enum"], ""]}
@@ -103,7 +109,7 @@ def _of_environments(_root: Schema) -> Iterator[tuple[str, Schema]]:
     yield f"{NAME}.secrets", _SECRETS
 
 
-_SPECIAL: Final = {"plugin": _of_plugin, "test": _of_test, "environments": _of_environments}
+_SPECIAL: Final = {"job": _of_job, "plugin": _of_plugin, "test": _of_test, "environments": _of_environments}
 
 
 def _share_with_all_tests(root: Schema) -> None:

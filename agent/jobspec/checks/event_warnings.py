@@ -34,7 +34,7 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
     if not (job.trigger or any(param.is_free_text for param in job.params.values())):
         return []
     found = list(islice(_Scripts(job, assets).warnings(bundle), _WARNINGS_MAX))
-    if not job.trigger:
+    if not (job.trigger and job.trigger.webhook):
         return found
     if (name := job.trigger.webhook.secret) not in secrets:
         message = f"the webhook will reject all requests until you set this secret: `prime secret set {name}`"
@@ -65,8 +65,8 @@ class _Scripts:
         self._budget = Budget(STEPS_MAX)
         self._texts = {path: data.decode(errors="replace") for path, data in assets.items() if b"{{" in data}
         self._assets = join(parse_or_empty(text, path, self._budget) for path, text in self._texts.items())
-        self._carriers: list[tuple[str, ...]] = [("params", EVENT)] if job.trigger else []
-        if job.trigger and job.trigger.webhook.headers:
+        self._carriers: list[tuple[str, ...]] = [("params", EVENT)] if job.trigger and job.trigger.sends_event else []
+        if job.trigger and job.trigger.webhook and job.trigger.webhook.headers:
             self._carriers.append(("params", HEADERS))
         self._free = [("params", name) for name, param in job.params.items() if param.is_free_text]
         tasks = tasks_of(job).values()

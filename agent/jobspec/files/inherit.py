@@ -161,6 +161,10 @@ def _parent(text: str, file: str) -> tuple[MappingNode | None, tuple[Problem, ..
             "cannot be inherited, because it depends on each job's code; set it in the jobs that are safe to batch"
         )
         problems.add(node.entries["behavior"].position, "behavior.batch_size", message)
+    trigger = node.entries["trigger"].value if node is not None and "trigger" in node.entries else None
+    for key, entry in trigger.entries.items() if isinstance(trigger, MappingNode) else ():
+        if key in ("files", "watch", "success"):
+            problems.add(entry.position, f"trigger.{key}", "cannot be inherited; set it in the job that it starts")
     return node, problems.listed()
 
 

@@ -52,7 +52,8 @@ def _conflict(job: JobSpec) -> str | None:
     if is_dag(job):
         return "an Airflow DAG cannot be partitioned; remove this key"
     if job.trigger:
-        return "a webhook job cannot be partitioned, because events have no key; remove this key or `trigger`"
+        kind = "a webhook job" if job.trigger.webhook else "a job with a trigger"
+        return f"{kind} cannot be partitioned, because events have no key; remove this key or `trigger`"
     if len(job.name) > FAMILY_NAME_MAX:
         return f"a partitioned job's name is limited to {FAMILY_NAME_MAX} characters; shorten it"
     for kind, names in (("param", job.params), ("step", tasks_of(job)), ("input", job.inputs or ())):

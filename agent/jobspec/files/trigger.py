@@ -9,6 +9,7 @@ from functools import partial
 from msgspec import UNSET
 
 from agent.jobspec.files.node_reader import Reader
+from agent.jobspec.files.watcher_keys import check_watched_job, read_files_trigger, read_watch_trigger
 from agent.jobspec.jobspec import (
     EVENT,
     HEADERS,
@@ -25,6 +26,7 @@ from agent.jobspec.yaml_document import shorten
 _SECRET_NAME = re.compile(r"[^\s{}]+")
 _HEADER = re.compile(r"[A-Za-z0-9_.-]+")
 _EVENT = ParamSpec(type=ParamType.JSON, description="the body of the webhook's request")
+_WATCHED_EVENT = ParamSpec(type=ParamType.JSON, description="the event that started the run")
 _HEADERS = ParamSpec(type=ParamType.JSON, description="the named headers of the webhook's request")
 _CREDENTIAL = re.compile("token|secret|auth|signature|cookie", re.IGNORECASE)
 HEADERS_MAX = 20  # P12
@@ -32,21 +34,48 @@ HEADERS_MAX = 20  # P12
 
 def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     """Return a job with its trigger, and with the param that takes the event."""
-    trigger = reader.child("trigger")
-    if not trigger.has("webhook"):
-        trigger.close()
+    keys = reader.child("trigger")
+    trigger = TriggerSpec(
+        webhook=_webhook(keys.child("webhook")) if keys.has("webhook") else UNSET,
+        files=read_files_trigger(keys) if keys.has("files") else UNSET,
+        watch=read_watch_trigger(keys) if keys.has("watch") else UNSET,
+        success=_success(keys) if keys.has("success") else UNSET,
+    )
+    keys.close()
+    if trigger == TriggerSpec():
         return job
-    webhook = _webhook(trigger.child("webhook"))
-    trigger.close()
-    sent = {EVENT: _EVENT, HEADERS: _HEADERS} if webhook.headers else {EVENT: _EVENT}
+    first, *others = [key for key in ("files", "watch", "success") if keys.has(key)] or [""]
+    for key in others:
+        keys.problem(key, f"conflicts with `{first}`; a job can have only one of `files`, `watch` and `success`")
     params = dict(job.params)
+    if trigger.webhook:
+        sent = {EVENT: _EVENT, HEADERS: _HEADERS} if trigger.webhook.headers else {EVENT: _EVENT}
+        _add_params(params, sent, keys, "webhook", "webhook")
+    if trigger.watcher:
+        _add_params(params, {EVENT: _WATCHED_EVENT}, keys, first, "watcher")
+        check_watched_job(job, reader, first)
+    if trigger.success:
+        for name in (name for name, param in params.items() if param.must_be_set):
+            keys.problem("success", f"this trigger sets no params; give the {name} param a default")
+    return replace(job, params=params, trigger=trigger)
+
+
+def _add_params(params: dict[str, ParamSpec], sent: dict[str, ParamSpec], keys: Reader, key: str, sender: str) -> None:
+    """Add the params that a trigger sets, and report those that it would leave without a value."""
     for name, implied in sent.items():
         if params.setdefault(name, implied).type is not ParamType.JSON:
-            trigger.problem("webhook", f"the webhook sets the {name} param; declare it as `type: json`, or remove it")
+            keys.problem(key, f"the {sender} sets the {name} param; declare it as `type: json`, or remove it")
     for name, param in params.items():
         if name not in sent and param.must_be_set:
-            trigger.problem("webhook", f"a webhook sets only {' and '.join(sent)}; give the {name} param a default")
-    return replace(job, params=params, trigger=TriggerSpec(webhook=webhook))
+            keys.problem(key, f"a {sender} sets only {' and '.join(sent)}; give the {name} param a default")
+
+
+def _success(keys: Reader) -> tuple[str, ...]:
+    written = keys.texts("success")
+    names = (written,) if isinstance(written, str) else written
+    if not (names and all(names)):
+        keys.problem("success", "expected one or more job names, such as [early, late]")
+    return tuple(dict.fromkeys(filter(None, names)))
 
 
 def _webhook(reader: Reader) -> WebhookTriggerSpec:

@@ -64,7 +64,7 @@ class Webhooks:
             return "there is no such job"
         try:
             trigger = (await self._catalog.job_blob(row)).job.trigger
-            if not trigger:
+            if not (trigger and trigger.webhook):
                 return "the job has no webhook"
             secret = (await self._secret(delivery.project, row.namespace, trigger.webhook.secret)).strip()
         except (BlobError, SecretError) as error:
@@ -125,7 +125,7 @@ class Webhooks:
     async def _webhook(self, delivery: Delivery) -> WebhookTriggerSpec:
         row = self._catalog.job(delivery.project, delivery.job)
         trigger = (await self._catalog.job_blob(row)).job.trigger
-        if not trigger:
+        if not (trigger and trigger.webhook):
             raise Refusal("stale", "the job's webhook was removed during the request", 409)
         return trigger.webhook
 
