@@ -39,6 +39,7 @@ from agent.runtable.rows.audit import BY_TASK
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run, RunState
+from agent.runtable.rows.state_rows import Shelf, StoredState
 from agent.runtable.table import Table
 from agent.service import dag_variables, slots
 from agent.service.auth.caller import Caller
@@ -180,6 +181,36 @@ class AssetStateAnswer(s.View, frozen=True):
     """The state of an asset."""
 
     value: dict[str, Any]
+
+
+class StateRowsQuery(s.ReadQuery, frozen=True):
+    """The rows of a shelf whose names start with `prefix`, or only the one called `name`."""
+
+    shelf: Shelf = Shelf.JOB
+    prefix: str = ""
+    name: str | None = None
+
+
+class StateRowBody(s.Request, frozen=True):
+    """A new value for a row that still has `version`. A missing row has version 0, and null deletes the row."""
+
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=1600)]
+    value: Any
+    version: Annotated[int, msgspec.Meta(ge=0, le=_EVER)]
+    shelf: Shelf = Shelf.JOB
+
+
+class StateRowView(s.View, frozen=True):
+    """An extra state row."""
+
+    value: Any = None
+    version: int = 0
+
+
+class StateRowsAnswer(s.View, frozen=True):
+    """Extra state rows, by name."""
+
+    rows: dict[str, StateRowView]
 
 
 def add_to(app: web.Application) -> None:
@@ -406,6 +437,27 @@ async def _write_asset(request: web.Request, sent: AssetStateBody) -> AssetState
     await dag_variables.require_dag(service.context, _OWN.get())
     await service.states.change_asset(_OWN.get(), _own_key(request), sent.asset, sent.changes)
     return AssetStateAnswer(value=service.states.of_asset(_OWN.get(), sent.asset))
+
+
+@_TASK_ROUTES.read("/api/v1/state-rows", "readStateRows", Within.ANY)
+async def _read_rows(request: web.Request, asked: StateRowsQuery) -> StateRowsAnswer:
+    """Get extra state rows of the task's job or namespace."""
+    await _catch_up(request)
+    rows = context_of(request).service.states.rows(_OWN.get(), asked.shelf, prefix=asked.prefix, name=asked.name)
+    return StateRowsAnswer(rows={name: _row_view(row) async for name, row in in_slices(rows.items())})
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/state-rows", "writeStateRow", Role.VIEWER, Within.ANY)
+async def _write_row(request: web.Request, sent: StateRowBody) -> StateRowView:
+    """Set or delete an extra state row, and return the row as it is now."""
+    states = context_of(request).service.states
+    await states.put_row(_own_key(request), sent.shelf, sent.name, sent.value, sent.version)
+    row = states.rows(_OWN.get(), sent.shelf, name=sent.name).get(sent.name)
+    return StateRowView() if row is None else _row_view(row)
+
+
+def _row_view(row: StoredState) -> StateRowView:
+    return StateRowView(value=msgspec.json.decode(row.value), version=row.version)
 
 
 @_TASK_ROUTES.read("/api/v1/projects/{project}/jobs/{job}/states", "listStates", Within.IN_PROJECT)

@@ -16,3 +16,4 @@ DOCKER_VOLUMES: Final = 25  # a policy can allow volumes
 DISPLAY_TEXT: Final = 25  # messages have codes, and announcements have a wording for people
 BATCH_THRESHOLDS: Final = 25  # a learned duration threshold grows with the ticks of a batch
 ERROR_LINES: Final = 25  # failed attempts keep the error lines of their logs
+SHELVES: Final = 25  # jobs and namespaces can have extra state rows

@@ -574,6 +574,24 @@ class Table:
             self.rows.states[key] = row
         self.size(f"state/{key}", row)
 
+    def put_on_shelf(self, shelf: str, name: str, row: StoredState | None) -> None:
+        """Store an extra state row. None deletes it, and a shelf ends with its last row."""
+        rows = self.rows.shelves.setdefault(shelf, {})
+        if row is None:
+            rows.pop(name, None)
+        else:
+            rows[name] = row
+        if not rows:
+            del self.rows.shelves[shelf]
+        self.size(f"shelf/{shelf}:{name}", row)
+
+    def take_shelf(self, shelf: str) -> dict[str, StoredState]:
+        """Delete a shelf, and return its rows."""
+        rows = self.rows.shelves.pop(shelf, {})
+        for name in rows:
+            self.size(f"shelf/{shelf}:{name}", None)
+        return rows
+
     def put_record(self, key: str, row: TickRecord | None) -> None:
         """Set the tick record of a job; None removes it."""
         records = self.rows.records
@@ -703,10 +721,17 @@ class Table:
             self._index_schedule(key, schedule)
         for key, record in rows.records.items():
             self._index_record(key, None, record)
-        for key, state in rows.states.items():
-            self.size(f"state/{key}", state)
+        self._size_states()
         for name, token in rows.tokens.items():
             self.size(f"token/{name}", token)
+
+    def _size_states(self) -> None:
+        rows = self.rows
+        for key, state in rows.states.items():
+            self.size(f"state/{key}", state)
+        for shelf, states in rows.shelves.items():
+            for name, state in states.items():
+                self.size(f"shelf/{shelf}:{name}", state)
 
     def _rebuild_events(self) -> None:
         for event in self.rows.events.values():

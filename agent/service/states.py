@@ -11,8 +11,10 @@ from agent.errors import Refusal
 from agent.jobspec import state
 from agent.jobspec.jobspec import JobSpec
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.rows.model import Run
-from agent.runtable.rows.state_rows import NO_STATE, StoredState, asset_key
+from agent.runtable.rows.state_rows import NO_STATE, ROW_BYTES_MAX, Shelf, StoredState, asset_key
+from agent.runtable.runs.state_hooks import shelf_for
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, SuppressRefusal, one_line
 from agent.service.jobs.catalog import Catalog
@@ -77,6 +79,26 @@ class States:
                 await self._context.propose(command)
                 return
         raise Refusal("overloaded", "many tasks change the state of this asset; try again", 429, retry_after_s=1)
+
+    def rows(self, run: Run, shelf: Shelf, *, prefix: str = "", name: str | None = None) -> dict[str, StoredState]:
+        """Return the rows of a run's shelf whose names start with `prefix`, or only the one called `name`."""
+        table = self._context.replica.table
+        key = shelf_for(table, run, shelf)
+        if key is None:
+            raise Refusal("unknown_job", f"the job {run.job} has been deleted", 404)
+        stored = table.rows.shelves.get(key, {})
+        if name is not None:
+            return {name: stored[name]} if name in stored else {}
+        return {one: row for one, row in stored.items() if one.startswith(prefix)}
+
+    async def put_row(self, writer: AttemptKey, shelf: Shelf, name: str, value: object, version: int) -> None:
+        """Replace a version of a row on an attempt's shelf. A missing row has version 0, and None deletes the row."""
+        context = self._context
+        context.replica.refuse_newer(levels.SHELVES, "storing extra state")
+        data = msgspec.json.encode(value)
+        if len(data) > ROW_BYTES_MAX:
+            raise Refusal("invalid", f"value: the row has {len(data)} bytes, and the limit is {ROW_BYTES_MAX}", 422)
+        await context.propose(c.PutState(context.now_ms(), name, version, data, writer, shelf=shelf))
 
     def _row(self, key: str) -> StoredState:
         return self._context.replica.table.rows.states.get(key, NO_STATE)

@@ -51,6 +51,7 @@ from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import RepairTerms, ReplayPlan, Reprocess
 from agent.runtable.rows.session_rows import Session
+from agent.runtable.rows.state_rows import Shelf
 from agent.runtable.rows.tick_rows import Doubt, StaleEdit, TickRecord
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
@@ -517,6 +518,7 @@ class RunTableMachine(RuleBasedStateMachine):
         for run_id, name in self._picked(pick):
             writer = run_id, name, self.driver.attempt(name, run_id).number
             self.driver.say(c.PutState(self.driver.now_ms, key, version, value, writer))
+            self.driver.say(c.PutState(self.driver.now_ms, "row", version, value, writer, shelf=Shelf.JOB))
         self.driver.say(c.PutState(self.driver.now_ms, "p/j", version, value, None))
 
     @rule(old=st.sampled_from([b"", b"a"]), new=st.sampled_from([b"a", b"b"]), restated=st.integers(0, 1))

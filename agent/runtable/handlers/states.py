@@ -1,14 +1,29 @@
-"""The command that changes the state of a job or an asset (docs/design/tasks.md). It is a handler of `apply.py`."""
+"""The command that changes the state of a job or an asset, or a row on a shelf (docs/design/tasks.md#state)."""
 
 from __future__ import annotations
+
+from typing import Final
 
 from agent.runtable import commands as c
 from agent.runtable.handlers.catalog import record_change
 from agent.runtable.rows.audit import because
 from agent.runtable.rows.model import InstanceState, Run
-from agent.runtable.rows.state_rows import ASSETS_BYTES_MAX, ASSETS_MAX, NO_STATE, StoredState, asset_key
+from agent.runtable.rows.state_rows import (
+    ASSETS_BYTES_MAX,
+    ASSETS_MAX,
+    NO_ROW,
+    NO_STATE,
+    SHELF_BYTES_MAX,
+    SHELF_ROWS_MAX,
+    Shelf,
+    StoredState,
+    asset_key,
+    job_shelf,
+)
 from agent.runtable.runs import state_hooks
 from agent.runtable.table import Table
+
+_MISSING: Final = StoredState(NO_ROW)
 
 
 def put(table: Table, cmd: c.PutState) -> str:
@@ -21,6 +36,8 @@ def put(table: Table, cmd: c.PutState) -> str:
     attempt = instance.open_attempt if instance is not None else None
     if run is None or attempt is None or attempt.number != number:
         return "stale"
+    if cmd.shelf is not None:
+        return _set_on_shelf(table, cmd, run, cmd.shelf)
     if cmd.key:
         return _set_asset(table, cmd, run)
     return "stale" if attempt.stop_wanted is not None else _save(table, cmd, run)
@@ -52,6 +69,7 @@ def _set_by_user(table: Table, cmd: c.PutState) -> str:
     if table.bytes_used >= rows.limits.bytes_max:
         return "table_full"
     table.put_state(cmd.key, StoredState(cmd.value, cmd.version + 1, at_ms=rows.time_ms))
+    table.take_shelf(job_shelf(project, job))
     record_change(table, cmd.by, because(f"set state/{cmd.key} to version {cmd.version + 1}", cmd.why))
     return "ok"
 
@@ -73,3 +91,32 @@ def _set_asset(table: Table, cmd: c.PutState, run: Run) -> str:
     row = StoredState(cmd.value, rows.index, run.id, cmd.version, rows.time_ms)
     table.put_state(key, None if cmd.value == NO_STATE.value else row)
     return "ok"
+
+
+def _set_on_shelf(table: Table, cmd: c.PutState, run: Run, shelf: Shelf) -> str:
+    """Store or delete an extra row. As for assets, versions are log indexes."""
+    rows = table.rows
+    key = state_hooks.shelf_for(table, run, shelf)
+    if key is None:
+        return "unknown_job"
+    stored = rows.shelves.get(key, {})
+    old = stored.get(cmd.key, _MISSING)
+    if old.value == cmd.value and (old is _MISSING or old.continues(run.id, cmd.version)):
+        return "ok"
+    if cmd.version != old.version:
+        return "state_moved"
+    if cmd.value == NO_ROW:
+        table.put_on_shelf(key, cmd.key, None)
+        return "ok"
+    grows = old is _MISSING or len(cmd.value) > len(old.value)
+    if grows and not _fits(stored, cmd.key, cmd.value):
+        return "shelf_full"
+    if grows and table.bytes_used >= rows.limits.bytes_max:
+        return "table_full"
+    table.put_on_shelf(key, cmd.key, StoredState(cmd.value, rows.index, run.id, cmd.version, rows.time_ms))
+    return "ok"
+
+
+def _fits(stored: dict[str, StoredState], name: str, value: bytes) -> bool:
+    others = [len(other) + len(row.value) for other, row in stored.items() if other != name]
+    return len(others) < SHELF_ROWS_MAX and sum(others) + len(name) + len(value) <= SHELF_BYTES_MAX

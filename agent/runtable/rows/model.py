@@ -883,6 +883,7 @@ class TableImage(Row):
     families: dict[str, Family] = {}  # by `project/family`
     partition_sets: dict[str, PartitionSet] = {}  # by `project/namespace/set`
     generation_set_back_ms: Count = 0  # how far clock corrections have lowered `generation_ms`, over all generations
+    shelves: dict[str, dict[str, StoredState]] = {}  # by `job_shelf` or `events_shelf`, and then by name
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

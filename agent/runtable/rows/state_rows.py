@@ -1,13 +1,25 @@
-"""The row with the state of a job, or of an asset of Airflow (docs/design/tasks.md#state)."""
+"""The row with the state of a job or an Airflow asset, and shelves of extra rows (docs/design/tasks.md#state)."""
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Final
 
 from agent.runtable.rows.base_row import Count, FrozenRow
 
 ASSETS_MAX: Final = 1000  # rows of one namespace (P12)
 ASSETS_BYTES_MAX: Final = 8 * 1024 * 1024  # of their values
+SHELF_ROWS_MAX: Final = 10_000
+SHELF_BYTES_MAX: Final = 8 * 1024 * 1024  # of their names and values
+ROW_BYTES_MAX: Final = 256 * 1024  # of one value on a shelf
+NO_ROW: Final = b"null"  # the value that deletes a row from a shelf
+
+
+class Shelf(StrEnum):
+    """A group of extra state rows with its own quota, relative to the run that uses it."""
+
+    JOB = "job"  # belongs to the run's job, like its state
+    EVENTS = "events"  # the past asset events of the run's namespace
 
 
 class StoredState(FrozenRow, frozen=True):
@@ -36,3 +48,13 @@ NO_STATE: Final = StoredState()
 def asset_key(project: str, namespace: str, asset: str) -> str:
     """Return the key of an asset's row. That of a job is `project/job`."""
     return f"{project}/{namespace}/{asset}"
+
+
+def job_shelf(project: str, job: str) -> str:
+    """Return the key of a job's shelf."""
+    return f"{project}/{job}"
+
+
+def events_shelf(project: str, namespace: str) -> str:
+    """Return the key of the shelf with a namespace's past events."""
+    return f"{project}/{namespace}/events"

@@ -18,7 +18,7 @@ from agent.runtable.rows.model import (
     Run,
     TriggerRule,
 )
-from agent.runtable.rows.state_rows import NO_STATE, StoredState
+from agent.runtable.rows.state_rows import NO_STATE, Shelf, StoredState, events_shelf, job_shelf
 from agent.runtable.table import Table
 from prime._contract import STATE_LOAD, STATE_SAVE
 
@@ -51,6 +51,13 @@ def stored_for(table: Table, run: Run) -> StoredState | None:
     job = table.rows.jobs.get(run.project, {}).get(run.job)
     is_applied = job is not None and job.namespace == run.namespace
     return table.rows.states.get(f"{run.project}/{run.job}", NO_STATE) if is_applied else None
+
+
+def shelf_for(table: Table, run: Run, shelf: Shelf) -> str | None:
+    """Return the key of a shelf that a run uses, or None if its owner has been deleted."""
+    if shelf is Shelf.EVENTS:
+        return events_shelf(run.project, run.namespace) if run.project in table.rows.projects else None
+    return None if stored_for(table, run) is None else job_shelf(run.project, run.job)
 
 
 def held_back(run: Run, instance: Instance) -> InstanceState | None:

@@ -146,6 +146,25 @@ async def test_tasks_of_dags_change_keys_of_an_asset_at_the_same_time(tmp_path: 
         assert not agent.replica.table.rows.states
 
 
+@in_loop
+async def test_a_task_sees_the_rows_of_its_own_job_and_the_events_of_its_namespace(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "one", api=True)
+        await apply(agent, "other", api=True)
+        task, other = await running(agent, "one"), await running(agent, "other")
+        _, row = await task.ask("state-rows", {"name": "a/1", "value": [1], "version": 0})
+        _, event = await task.ask("state-rows", {"name": "b", "value": "x", "version": 0, "shelf": "events"})
+        await task.ask("state-rows", {"name": "b", "value": 2, "version": 0})
+        assert row["value"] == [1]
+        assert await task.ask("state-rows?prefix=a/") == (200, {"rows": {"a/1": row}})
+        assert await other.ask("state-rows") == (200, {"rows": {}})
+        assert await other.ask("state-rows?shelf=events&name=b") == (200, {"rows": {"b": event}})
+        assert (await task.ask("state-rows", {"name": "a/1", "value": [2], "version": 0}))[0] == 409
+        assert (await task.ask("state-rows", {"name": "c", "value": "x" * 2**18, "version": 0}))[0] == 422
+        deleted = await task.ask("state-rows", {"name": "a/1", "value": None, "version": row["version"]})
+        assert deleted == (200, {"value": None, "version": 0})
+
+
 @pytest.mark.parametrize("level", [levels.PREVIOUS, levels.NEWEST], ids=["mixed", "upgraded"])
 @in_loop
 async def test_a_failed_run_that_a_task_has_started_is_a_problem_unless_it_has_waited(

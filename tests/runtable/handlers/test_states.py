@@ -18,6 +18,7 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
+from agent.runtable.rows.state_rows import NO_ROW, Shelf
 from agent.runtable.runs.state_hooks import around
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, sensor, task
@@ -133,3 +134,62 @@ def test_p12_the_states_of_assets_are_limited_and_end_with_a_test(
     assert [put(driver, version, b"{}", key="a"), put(driver, 0, ONE, key="b")] == ["ok", "ok"]
     driver.say(c.DeleteTestProject(START_MS, "p.t-12345678"))
     assert (put(driver, 0, ONE, key="b"), stored(driver)) == ("unknown_project", {})
+
+
+def shelve(driver: Driver, name: str, version: int, value: bytes, shelf: Shelf = Shelf.JOB, run_id: str = "r1") -> str:
+    return driver.say(c.PutState(START_MS, name, version, value, (run_id, "bq2bq", 1), shelf=shelf)).code
+
+
+def shelves(driver: Driver) -> dict[str, dict[str, bytes]]:
+    loaded = Table.load(driver.table.image())
+    assert loaded.bytes_used == driver.table.bytes_used
+    return {key: {name: row.value for name, row in rows.items()} for key, rows in loaded.rows.shelves.items()}
+
+
+def test_a_row_on_a_shelf_changes_only_from_the_version_that_was_read(driver: Driver) -> None:
+    driver.submit(task())
+    driver.submit(task(), run_id="r2")
+    driver.plan()
+    assert [shelve(driver, "a", 0, value) for value in (ONE, ONE, TWO)] == ["ok", "ok", "state_moved"]
+    assert shelve(driver, "a", 0, ONE, run_id="r2") == "state_moved"
+    version = driver.table.rows.shelves["p/j"]["a"].version
+    assert [shelve(driver, "a", version, NO_ROW), shelve(driver, "a", version, NO_ROW)] == ["ok", "ok"]
+    assert (shelve(driver, "a", version, TWO), shelves(driver)) == ("state_moved", {})
+
+
+def test_a_shelf_follows_its_job_and_is_emptied_with_its_state(driver: Driver) -> None:
+    driver.submit(task())
+    driver.plan()
+    shelve(driver, "a", 0, ONE)
+    shelve(driver, "a", 0, TWO, Shelf.EVENTS)
+    events = {"p/n/events": {"a": TWO}}
+    driver.say(c.RenameJob(START_MS, "p", "j", "k", JOB, c.JobResources(), ScheduleTerms(Timetable(""))))
+    assert shelves(driver) == {"p/k": {"a": ONE}, **events}
+    assert (by_user(driver, 0, "p/k"), shelves(driver)) == ("ok", events)
+    assert shelve(driver, "a", 0, ONE) == "ok"
+    driver.say(c.DeleteJob(START_MS, "p", "n", "k"))
+    assert (shelve(driver, "a", 0, ONE), shelves(driver)) == ("unknown_job", events)
+
+
+def test_p12_each_shelf_has_its_own_quota_and_can_always_shrink(
+    driver: Driver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(states, "SHELF_ROWS_MAX", 2)
+    monkeypatch.setattr(states, "SHELF_BYTES_MAX", 20)
+    driver.submit(task())
+    driver.plan()
+    assert [shelve(driver, name, 0, ONE) for name in "abc"] == ["ok", "ok", "shelf_full"]
+    assert shelve(driver, "c", 0, ONE, Shelf.EVENTS) == "ok"
+    version = driver.table.rows.shelves["p/j"]["a"].version
+    assert shelve(driver, "a", version, b'"0123456789"') == "shelf_full"
+    driver.say(c.SetLimits(START_MS, Limits(bytes_max=1)))
+    assert [shelve(driver, "a", version, value) for value in (b'{"a":10}', b"1")] == ["table_full", "ok"]
+
+
+def test_the_shelves_of_a_test_project_end_with_it(driver: Driver) -> None:
+    driver.say(c.PutTestProject(START_MS, "p.t-12345678", START_MS + HOUR_MS))
+    driver.submit(task(), project="p.t-12345678")
+    driver.plan()
+    assert shelve(driver, "a", 0, ONE, Shelf.EVENTS) == "ok"
+    driver.say(c.DeleteTestProject(START_MS, "p.t-12345678"))
+    assert (shelve(driver, "a", 0, ONE, Shelf.EVENTS), shelves(driver)) == ("unknown_job", {})
