@@ -17,11 +17,11 @@ from agent.replication.replica import Replica
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.dependencies import JobKey
 from agent.store.errors import NoRoom
-from agent.store.value_eviction import Demand, DemandOf, Needs, demands, evicted
+from agent.store.value_eviction import Demand, DemandOf, Needs, Rank, demands, evicted, evicted_artifacts, rank_of
 from agent.store.values import Opener, ValueStore, crc32c_of
 from agent.util.notify import Notify
 from agent.util.pacing import in_slices
-from agent.util.value_file import Held
+from agent.util.value_file import Held, Kind
 
 log = logging.getLogger(__name__)
 
@@ -30,8 +30,11 @@ MIB: Final = 1024 * 1024
 CHECK_S: Final = 2.0  # between two checks of the limits
 RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
 SPARE_MAX: Final = 5000  # P12: spare files can be tiny, and `ListValues` names every file
+ARTIFACTS_MAX: Final = 10_000  # values, each with the files of one attempt
+UNCLAIMED_MS: Final = 3_600_000  # how long an upload waits for a run that names it
 CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
 CURE: Final = "raise that, lower the --parallel of a backfill, or give the job a store"
+ARTIFACT_LIMITS: Final = f"within the limits for artifacts (half of values-max, and {ARTIFACTS_MAX} attempts)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,10 +54,10 @@ class LocalValues:
 
     Attributes:
         held: the complete ones, by id.
-        of_jobs: the same by project and job.
+        of_jobs: the results among them, by project and job.
         changes: the jobs (`project/job`) whose entry in `of_jobs` or `sizes` has changed.
         causes: why it has deleted or refused others, by id.
-        sizes: by project and job, that of the largest value that this agent has had or was offered.
+        sizes: by project and job, that of the largest result that this agent has had or was offered.
         demand: returns how much a value is still wanted.
     """
 
@@ -68,7 +71,8 @@ class LocalValues:
         for held in stored:
             self._add(held)
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
-        self.sizes = {(held.project, held.job): held.size for held in sorted(stored, key=lambda held: held.size)}
+        results = sorted((held for held in stored if held.kind is Kind.RESULT), key=lambda held: held.size)
+        self.sizes = {(held.project, held.job): held.size for held in results}
         self.demand: DemandOf = _unknown_demand
         self.causes: dict[str, str] = {}
         self._changed = Notify()
@@ -77,16 +81,18 @@ class LocalValues:
     def _add(self, held: Held) -> None:
         self._drop(held.id)
         self.held[held.id] = held
-        self.of_jobs.setdefault((held.project, held.job), {})[held.id] = held
-        self.changes.add(f"{held.project}/{held.job}")
+        if held.kind is Kind.RESULT:
+            self.of_jobs.setdefault((held.project, held.job), {})[held.id] = held
+            self.changes.add(f"{held.project}/{held.job}")
 
     def _drop(self, value_id: str) -> bool:
         """Forget a value, and return whether it was here."""
         held = self.held.pop(value_id, None)
         if held is None:
             return False
-        del self.of_jobs[held.project, held.job][value_id]
-        self.changes.add(f"{held.project}/{held.job}")
+        if held.kind is Kind.RESULT:
+            del self.of_jobs[held.project, held.job][value_id]
+            self.changes.add(f"{held.project}/{held.job}")
         return True
 
     @property
@@ -107,8 +113,9 @@ class LocalValues:
             pieces: its content.
             opener: opens a file with that content, which is linked in place of a copy if that is safe.
         """
-        self.sizes[held.project, held.job] = max(held.size, self.sizes.get((held.project, held.job), 0))
-        self.changes.add(f"{held.project}/{held.job}")
+        if held.kind is Kind.RESULT:
+            self.sizes[held.project, held.job] = max(held.size, self.sizes.get((held.project, held.job), 0))
+            self.changes.add(f"{held.project}/{held.job}")
         try:
             async with self._evicting:
                 await self._make_room(held)
@@ -159,6 +166,12 @@ class LocalValues:
         """The cause for an expired value."""
         return f"it has expired after {duration.format(timedelta(seconds=self.limits.keep_s))} (values-keep)"
 
+    def has_expired(self, held: Held) -> bool:
+        """Return whether a value is too old to be kept, unless an unfinished run needs it."""
+        if held.is_unclaimed:
+            return held.at_ms < self._replica.clock_ms() - UNCLAIMED_MS
+        return held.at_ms < self.oldest_ms
+
     async def spare_bytes(self) -> int:
         """Return the free space of the disk beyond what the log and the history get first. Raises OSError."""
         free, size = await asyncio.to_thread(self._store.disk)
@@ -174,6 +187,8 @@ class LocalValues:
     async def _evicted(self, size: int, demand: DemandOf, new: Held | None = None) -> list[Held]:
         if size <= 0:
             return []
+        if new is not None and rank_of(new) <= Rank.UNCLAIMED:  # it displaces nothing that a run could need
+            return evicted(self.held.values(), size, Needs(), new)
         needs = await self.needs()
         wanted = await demands((held for held in self.held.values() if not needs(held)), size, demand)
         return evicted(self.held.values(), size, await self.needs(), new, wanted)  # runs have begun meanwhile
@@ -184,10 +199,25 @@ class LocalValues:
         async def demand(held: Held) -> Demand:
             return Demand.AWAITED if is_awaited(held) else await self.demand(held)
 
-        return [*filter(is_awaited, await self._evicted(self.used_bytes + size - self.limits.bytes_max, demand))]
+        found = await self._evicted(self.used_bytes + size - self.limits.bytes_max, demand)
+        return [held for held in found if held.kind is Kind.RESULT and is_awaited(held)]
+
+    def _surplus_artifacts(self, *new: Held) -> list[Held]:
+        """Return the artifacts that exceed the limits of their class. Those in `new` can be among them."""
+        pool = [held for held in (*self.held.values(), *new) if held.kind is Kind.ARTIFACT]
+        counted = pool + [held for held in self._coming.values() if held.kind is Kind.ARTIFACT]
+        beyond_half = sum(held.size for held in counted) - self.limits.bytes_max // 2
+        found = evicted_artifacts(pool, beyond_half, lambda held: held.size)
+        ids = {held.id for held in found}
+        rest = (held for held in pool if held.id not in ids)
+        return found + evicted_artifacts(rest, len(counted) - len(found) - ARTIFACTS_MAX, lambda _held: 1)
 
     async def _make_room(self, new: Held) -> None:
         """Delete values so that a new one fits. Raises NoRoom if that cannot make enough room, and OSError."""
+        if new.kind is Kind.ARTIFACT:
+            if new in (surplus := self._surplus_artifacts(new)):
+                raise NoRoom(f"there was no room for its {new.size} bytes {ARTIFACT_LIMITS}")
+            await self.remove(surplus, f"it was deleted to make room {ARTIFACT_LIMITS}")
         coming = sum(held.size for held in self._coming.values())
         on_disk = coming + new.size - await self.spare_bytes()
         beyond_max = self.used_bytes + new.size - self.limits.bytes_max
@@ -195,9 +225,10 @@ class LocalValues:
             return
         found = await self._evicted(size, self.demand, new)
         limit = "on the disk of an agent" if on_disk > beyond_max else f"in values-max ({self.limits.bytes_max} bytes)"
-        if sum(held.size for held in found) < size:
-            raise NoRoom(f"there was no room for its {new.size} bytes {limit}; {CURE}")
-        awaited = [held for held in found if await self.demand(held) is Demand.AWAITED]
+        if new in found or sum(held.size for held in found) < size:
+            cure = f"; {CURE}" if new.kind is Kind.RESULT else ""
+            raise NoRoom(f"there was no room for its {new.size} bytes {limit}{cure}")
+        awaited = [held for held in found if held.kind is Kind.RESULT and await self.demand(held) is Demand.AWAITED]
         await self.remove(awaited, f"the values that wait for their readers did not all fit {limit}; {CURE}")
         await self.remove(found, f"it was deleted to make room {limit}")
 
@@ -226,9 +257,12 @@ class LocalValues:
         spare = sorted((held for held in self.held.values() if held.spare), key=lambda held: held.at_ms)
         await self.remove(spare[:-SPARE_MAX], f"the agents keep only the newest {SPARE_MAX} such files")
         oldest_ms = self.oldest_ms
-        if old := [held for held in self.held.values() if held.at_ms < oldest_ms]:
+        suspects = (held for held in self.held.values() if held.at_ms < oldest_ms or not held.run)
+        if old := [*filter(self.has_expired, suspects)]:
             needs = await self.needs()
-            await self.remove([held for held in old if not needs(held)], self.expiry)
+            old = [held for held in old if not needs(held) and self.held.get(held.id) is held]
+            await self.remove([held for held in old if held.is_unclaimed], "no run used it within an hour")
+            await self.remove([held for held in old if not held.is_unclaimed], self.expiry)
 
     async def remove(self, values: Sequence[Held], cause: str) -> None:
         """Delete values, and remember why. Raises OSError."""

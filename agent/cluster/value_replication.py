@@ -24,7 +24,7 @@ from agent.store.errors import BlobMissing, NoRoom, ValueGone
 from agent.store.value_eviction import Needs
 from agent.store.values import Opener, ValueStore, crc32c_of, is_intact
 from agent.util.notify import Notify
-from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of, hash_of, header_of, span_of
+from agent.util.value_file import PIECE_BYTES, Header, Held, Kind, blob_of, hash_of, header_of, span_of
 from transport.frames import Lane
 
 log = logging.getLogger(__name__)
@@ -70,6 +70,19 @@ class FoundValues(Response, frozen=True):
     causes: tuple[str | None, ...]
 
 
+class DescribeValue(Request, frozen=True):
+    """Request for a value of which the sender knows only the ID."""
+
+    id: str
+
+
+class DescribedValue(Response, frozen=True):
+    """Response with a value. If the agent lacks it, `cause` is as in `FoundValues`."""
+
+    held: Held | None
+    cause: str
+
+
 class ListValues(Request, frozen=True):
     """Request for the newest values that the sender lacks, and for which it has room."""
 
@@ -96,6 +109,7 @@ class Values:
         self._calls = calls
         self._offered: dict[str, Callable[[int, int], bytes]] = {}  # values that the others pull from a task's file
         self._pulling: set[str] = set()
+        self._declined: set[str] = set()  # artifacts of other agents that the limits here would evict first
         self._fetching = asyncio.Lock()
         self.missing_count = 0 if calls is None else 1  # until it has fetched from a majority; a learner waits for that
         self._changed = Notify()
@@ -104,6 +118,7 @@ class Values:
             calls.serve(GetValue, self._get)
             calls.serve(HoldValue, self._hold)
             calls.serve(FindValues, self._find)
+            calls.serve(DescribeValue, self._describe)
             calls.serve(ListValues, self._list)
 
     # -- storing -------------------------------------------------------------------------------------------------------
@@ -227,6 +242,39 @@ class Values:
         else:
             async for piece in self._range(header.held, offset, size, []):
                 yield piece
+
+    def read(self, held: Held, offset: int, size: int) -> AsyncIterator[bytes]:
+        """Yield a range of a value. Raises as `content`."""
+        return self._range(held, offset, size, [])
+
+    async def find(self, value_id: str) -> Held:
+        """Return the value with an ID. Raises ValueGone, and BlobMissing while too few agents are reachable."""
+        if (held := self.local.held.get(value_id)) is not None:
+            return held
+        me = self._replica.driver.node
+        causes = {me.id: self.local.causes.get(value_id, "")}
+        if self._calls is not None:
+            requests = [asyncio.create_task(self._request_description(node, value_id)) for node in self._durable()]
+            try:
+                for request in asyncio.as_completed(requests):
+                    with suppress(Refusal):
+                        node, described = await request
+                        if described.held is not None:
+                            return described.held
+                        causes[node] = described.cause
+            finally:
+                for task in requests:
+                    task.cancel()
+            if not is_majority(me.config, {*causes}):
+                raise BlobMissing("too few agents are reachable to find the file")
+        raise ValueGone(next(filter(None, causes.values()), UNKNOWN_CAUSE))
+
+    async def _request_description(self, node: int, value_id: str) -> tuple[int, DescribedValue]:
+        assert self._calls is not None
+        return node, await self._calls.request(node, DescribeValue(value_id), DescribedValue, lane=Lane.BULK)
+
+    async def _describe(self, _sender: Sender, request: DescribeValue) -> DescribedValue:
+        return DescribedValue(self.local.held.get(request.id), self.local.causes.get(request.id, ""))
 
     async def _range(self, held: Held, offset: int, size: int, nodes: list[int]) -> AsyncIterator[bytes]:
         """Yield a range of a value. nodes: some that have it."""
@@ -370,12 +418,18 @@ class Values:
         room = min(bytes_max - self.local.used_bytes, await self.local.spare_bytes() - RESERVE_BYTES[0])
         if room < MIB:
             return False
-        request = ListValues((*self.local.held,), self.local.oldest_ms, room)
+        request = ListValues((*self.local.held, *self._declined), self.local.oldest_ms, room)
         listed = (await self._calls.request(node, request, ListedValues, lane=Lane.BULK)).values
         for held in listed:
-            with suppress(ValueGone):  # there is no room, or the other agent has just deleted it
+            try:
                 await self._copy(held, node)
-        return len(listed) == LISTED_MAX and any(held.id in self.local.held for held in listed)
+            except ValueGone as error:  # there is no room, or the other agent has just deleted it
+                if held.kind is Kind.ARTIFACT and isinstance(error, NoRoom):
+                    self._declined.add(held.id)
+                    self.local.remember([held.id], str(error))
+        self._declined.intersection_update(self.local.causes)  # P12
+        has_progressed = any(held.id in self.local.held or held.id in self._declined for held in listed)
+        return len(listed) == LISTED_MAX and has_progressed
 
     async def _list(self, _sender: Sender, request: ListValues) -> ListedValues:
         found = list[Held]()
@@ -383,7 +437,8 @@ class Values:
         needs = await self.local.needs() if self.local.held.keys() - request.has else Needs()
         lacking = map(self.local.held.__getitem__, self.local.held.keys() - request.has)
         for held in sorted(lacking, key=lambda held: -held.at_ms):
-            is_kept = held.at_ms >= request.since_ms or needs(held)
+            has_expired = self.local.has_expired(held) if held.is_unclaimed else held.at_ms < request.since_ms
+            is_kept = not has_expired or needs(held)
             if is_kept and held.size <= room and len(found) < LISTED_MAX:
                 found.append(held)
                 room -= held.size

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -10,7 +11,7 @@ from enum import IntEnum
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
 from agent.util.pacing import in_slices
-from agent.util.value_file import Held
+from agent.util.value_file import Held, Kind
 
 
 class Demand(IntEnum):
@@ -19,6 +20,24 @@ class Demand(IntEnum):
     SPENT = 0  # all its readers have read it
     OPEN = 1  # a reader has failed or has had no run, or no reader is known
     AWAITED = 2  # a schedule, a repair or a replay will run a reader
+
+
+class Rank(IntEnum):
+    """The order in which the classes of values give way. A new value displaces none of a higher rank."""
+
+    ARTIFACT = 0
+    UNCLAIMED = 1  # an upload that no run has named
+    SPARE = 2
+    ORDINARY = 3  # a return value, or the upload of a run
+
+
+def rank_of(held: Held) -> Rank:
+    """Return the rank of a value."""
+    if held.kind is Kind.ARTIFACT:
+        return Rank.ARTIFACT
+    if held.is_unclaimed:
+        return Rank.UNCLAIMED
+    return Rank.SPARE if held.spare else Rank.ORDINARY
 
 
 DemandOf = Callable[[Held], Awaitable[Demand]]
@@ -40,6 +59,8 @@ class Needs:
 
     def __call__(self, held: Held) -> bool:
         """Return whether a value is needed."""
+        if held.kind is not Kind.RESULT:
+            return False
         return held.run in self._runs or (held.project, held.namespace, held.job, held.tick_ms) in self._ticks
 
 
@@ -48,9 +69,34 @@ async def demands(values: Iterable[Held], size: int, demand: DemandOf) -> dict[s
     found = {}
     spent = Counter[tuple[str, str]]()
     async for held in in_slices(sorted(values, key=lambda held: held.at_ms)):
-        if not held.spare and spent[held.project, held.namespace] < size:
-            found[held.id] = await demand(held)
+        if rank_of(held) is Rank.ORDINARY and spent[held.project, held.namespace] < size:
+            found[held.id] = await demand(held) if held.kind is Kind.RESULT else Demand.OPEN
             spent[held.project, held.namespace] += held.size if found[held.id] is Demand.SPENT else 0
+    return found
+
+
+def evicted_artifacts(artifacts: Iterable[Held], amount: int, weight: Callable[[Held], int]) -> list[Held]:
+    """Return artifacts whose weights add up to an amount, or all of them.
+
+    The job that uses the most loses its oldest first, starting with successful attempts. Its newest go last.
+    """
+    if amount <= 0:
+        return []
+    by_job = defaultdict[tuple[str, str], list[Held]](list)
+    for held in sorted(artifacts, key=lambda held: -held.at_ms):
+        by_job[held.project, held.job].append(held)
+    for queue in by_job.values():  # the next to go is at the end
+        queue[1:] = sorted(queue[1:], key=lambda held: not held.failed)
+    largest = [(-sum(map(weight, queue)), queue[-1].at_ms, job) for job, queue in by_job.items()]
+    heapq.heapify(largest)
+    found = []
+    while amount > 0 and largest:
+        negated_use, _at_ms, job = heapq.heappop(largest)
+        queue = by_job[job]
+        found.append(held := queue.pop())
+        amount -= weight(held)
+        if queue:
+            heapq.heappush(largest, (negated_use + weight(held), queue[-1].at_ms, job))
     return found
 
 
@@ -63,23 +109,43 @@ def evicted(
 ) -> list[Held]:
     """Return values that have a size together, or less if the rest is needed.
 
-    Spare files come first, and a new one displaces no value. Spent values are next.
-    Then the largest namespace loses its least wanted values, and of those the oldest.
+    They give way by rank. New artifacts compete with the stored ones, so `new` itself can be in the result.
 
-    new: the value for which the room is. It displaces only spent values of a namespace that is smaller than its own.
+    new: the value for which the room is. An unclaimed upload displaces nothing.
     wanted: the result of `demands`.
+    """
+    highest = Rank.ORDINARY if new is None else rank_of(new)
+    if highest is Rank.UNCLAIMED:
+        return []
+    ranked = defaultdict[Rank, list[Held]](list)
+    for held in values:
+        ranked[rank_of(held)].append(held)
+    if new is not None and highest is Rank.ARTIFACT:
+        return evicted_artifacts([*ranked[Rank.ARTIFACT], new], size, lambda held: held.size)
+    found = evicted_artifacts(ranked[Rank.ARTIFACT], size, lambda held: held.size)
+    size -= sum(held.size for held in found)
+    unused = [held for held in ranked[Rank.UNCLAIMED] if not is_needed(held)] + ranked[Rank.SPARE]
+    for held in sorted(unused, key=lambda held: (rank_of(held), held.at_ms)):
+        if size > 0:
+            found.append(held)
+            size -= held.size
+    if highest is Rank.SPARE:
+        return found
+    return found + _evicted_ordinary(ranked[Rank.ORDINARY], size, is_needed, new, wanted or {})
+
+
+def _evicted_ordinary(
+    values: list[Held], size: int, is_needed: Callable[[Held], bool], new: Held | None, wanted: Mapping[str, Demand]
+) -> list[Held]:
+    """Return spent values first. Then the largest namespace loses its least wanted values, and of those the oldest.
+
+    `new` displaces only spent values of a namespace that is smaller than its own.
     """
 
     def demand(held: Held) -> Demand:
-        return (wanted or {}).get(held.id, Demand.AWAITED)
+        return wanted.get(held.id, Demand.AWAITED)
 
-    values = sorted(values, key=lambda held: (held.spare, -held.at_ms))
     found = []
-    while size > 0 and values and values[-1].spare:
-        found.append(values.pop())
-        size -= found[-1].size
-    if new is not None and new.spare:
-        return found
     used = Counter[tuple[str, str]]()
     spare = defaultdict[tuple[str, str], list[Held]](list)
     for held in sorted(values, key=lambda held: (demand(held), held.at_ms), reverse=True):

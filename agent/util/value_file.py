@@ -5,6 +5,7 @@ Tasks write the file with `prime/_values.py`. Agents read its header, and never 
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Annotated, Final
 
 import msgspec
@@ -33,6 +34,14 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     columns: tuple[Column, ...] = ()
 
 
+class Kind(StrEnum):
+    """The class of a stored value, which decides what it may displace and when it expires."""
+
+    RESULT = "result"  # a function's return value, or the compiled SQL of dbt
+    ARTIFACT = "artifact"  # the files that were collected after one attempt
+    UPLOAD = "upload"  # the file of a param
+
+
 class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     """A value in the stores of the agents.
 
@@ -41,7 +50,9 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
         run, tick_ms: the run that has produced it, and its scheduled time.
         at_ms: when it was stored.
         pieces: the CRC-32C of each piece, or its SHA-256 if the cluster had an agent of 0.24.0 or older.
-        spare: no task reads it, as with the compiled SQL of dbt. It gives way to any value.
+        spare: no task reads it, as with the compiled SQL of dbt. It gives way to any return value.
+        name: of an upload, its file name.
+        failed: of artifacts, their attempt did not succeed.
     """
 
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
@@ -54,6 +65,14 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     size: int
     pieces: tuple[str, ...] = ()
     spare: bool = False
+    kind: Kind = Kind.RESULT
+    name: str = ""
+    failed: bool = False
+
+    @property
+    def is_unclaimed(self) -> bool:
+        """Whether it is an upload that no run has named."""
+        return self.kind is Kind.UPLOAD and not self.run
 
 
 class Header(msgspec.Struct, frozen=True, omit_defaults=True):

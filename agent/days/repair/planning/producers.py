@@ -173,8 +173,9 @@ class Producers:
             return
         self._has_estimated_room = True
         store = values.local
-        first_read_ms = min((held.tick_ms for held in store.stored if self._is_read(held)), default=0)
-        least_bytes, most_bytes = _room_needed(plan, store.stored, first_read_ms, parallel)
+        results = [held for of_job in store.of_jobs.values() for held in of_job.values()]
+        first_read_ms = min((held.tick_ms for held in results if self._is_read(held)), default=0)
+        least_bytes, most_bytes = _room_needed(plan, results, first_read_ms, parallel)
         # The new values fit without displacing one that the plan reads.
         if not least_bytes or not await store.displaced(least_bytes, self._is_read):
             return

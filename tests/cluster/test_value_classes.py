@@ -1,0 +1,109 @@
+"""Artifacts and uploads in the value store: what they displace, and when they give way."""
+
+import asyncio
+import hashlib
+
+import pytest
+
+from agent.cluster import local_values
+from agent.cluster.local_values import MIB, UNCLAIMED_MS, ValueLimits
+from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
+from agent.store.errors import BlobMissing, NoRoom, ValueGone
+from agent.store.value_eviction import Needs, evicted, evicted_artifacts
+from agent.store.values import ValueStore
+from agent.util.value_file import Held, Kind
+from tests.cluster.replicas import cluster
+from tests.framework.virtual_time import in_virtual_time
+from tests.runtable.builders import START_MS
+
+
+def value(name, size=10, age_ms=0, job="j", run="ended", **keys):
+    return Held(hashlib.sha256(name.encode()).hexdigest()[:32], "p", "n", job, run, 0, START_MS - age_ms, size, **keys)
+
+
+def artifact(name, size=10, age_ms=0, job="j", *, failed=False):
+    return value(name, size, age_ms, job, kind=Kind.ARTIFACT, failed=failed)
+
+
+def values_of(member, **limits):
+    store = ValueStore(member.directory / "values")
+    return Values(store, store.load(), member.replica, member.calls, ValueLimits(**limits))
+
+
+async def put(values, held):
+    async def pieces():
+        yield bytes(held.size)
+
+    return await values.local.put(held, pieces())
+
+
+def test_values_give_way_by_class_and_displace_no_higher_class():
+    files, unclaimed = artifact("files"), value("unclaimed", age_ms=1, run="", kind=Kind.UPLOAD)
+    sql, returned = value("sql", age_ms=2, spare=True), value("returned", age_ms=3)
+    stored = [returned, sql, unclaimed, files]
+    assert evicted(stored, 10, Needs(), value("new")) == [files]
+    assert evicted(stored, 99, Needs(), value("new")) == [files, unclaimed, sql, returned]
+    assert evicted(stored, 99, Needs(), value("new", spare=True)) == [files, unclaimed, sql]
+    assert evicted(stored, 99, Needs(), value("new", run="", kind=Kind.UPLOAD)) == []
+    assert evicted(stored, 99, Needs(), new := artifact("new", age_ms=-1)) == [files, new]
+    assert evicted(stored, 30, lambda held: held is unclaimed) == [files, sql, returned]
+
+
+def test_the_job_with_the_most_artifacts_loses_its_oldest_successes_first_and_its_newest_last():
+    report = artifact("report", 5, 99, "monthly")
+    failure, old, young = artifact("failure", 10, 9, failed=True), artifact("old", 10, 5), artifact("young", 10, 2)
+    newest = artifact("newest")
+    found = evicted_artifacts([newest, report, young, failure, old], 99, lambda held: held.size)
+    assert found == [old, young, failure, newest, report]
+
+
+@pytest.mark.parametrize(("size", "kept"), [(100, 4), (1, 7)])
+@in_virtual_time
+async def test_a_frequent_job_evicts_only_its_own_artifacts(tmp_path, monkeypatch, size, kept):
+    monkeypatch.setattr(local_values, "ARTIFACTS_MAX", 8)
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1], bytes_max=1000)
+        others = [value("returned", 300, 99, "a"), value("sql", 50, 99, "b", spare=True), artifact("r", 90, 99, "c")]
+        others = [await put(values, held) for held in others]
+        own = [await put(values, artifact(str(age), size, age)) for age in range(12, 0, -1)]
+        with pytest.raises(NoRoom):
+            await put(values, artifact("more than half", 501))
+        assert values.local.stored == [*others, *own[-kept:]]
+        assert [*values.local.sizes] == [*values.local.of_jobs] == [("p", "a"), ("p", "b")]  # these pace backfills
+
+
+@in_virtual_time
+async def test_only_an_unclaimed_upload_expires_after_an_hour(tmp_path):
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1])
+        await put(values, value("old", age_ms=2 * UNCLAIMED_MS, run="", kind=Kind.UPLOAD))
+        kept = [value("young", run="", kind=Kind.UPLOAD), value("claimed", age_ms=2 * UNCLAIMED_MS, kind=Kind.UPLOAD)]
+        kept = [await put(values, held) for held in kept]
+        await values.local.expire()
+        assert values.local.stored == kept
+
+
+@in_virtual_time
+async def test_any_agent_finds_a_value_by_its_id_and_only_a_majority_calls_it_gone(tmp_path):
+    async with cluster(tmp_path) as one:
+        first, second, _third = map(values_of, one.up)
+        held = await put(first, artifact("a"))
+        assert await second.find(held.id) == held
+        one.cut([1], [2], [3])
+        with pytest.raises(BlobMissing):
+            await second.find(held.id)
+        one.cut([1], [2, 3])
+        with pytest.raises(ValueGone) as gone:
+            await second.find(held.id)
+        assert str(gone.value) == UNKNOWN_CAUSE
+
+
+@in_virtual_time
+async def test_a_late_agent_fetches_the_newest_artifacts_and_does_not_hold_up_a_hand_over(tmp_path, monkeypatch):
+    async with cluster(tmp_path) as one:
+        first, late, _third = (values_of(member, bytes_max=99 * MIB) for member in one.up)
+        stored = [await put(first, artifact(str(age), age_ms=age)) for age in range(4)]
+        monkeypatch.setattr(local_values, "ARTIFACTS_MAX", 2)
+        await asyncio.wait_for(late.fetch_all(), 60)
+        assert late.local.stored == stored[:2]
+        assert await first.unknown_to([2]) == []
