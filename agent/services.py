@@ -39,6 +39,7 @@ from agent.service.states import States
 from agent.service.submit.runs import Runs
 from agent.service.submit.scheduled_runs import ScheduledRuns
 from agent.service.submit.tick_alerts import TickAlerts
+from agent.service.submit.triggered_runs import TriggeredRuns
 from agent.service.submit.webhooks import Webhooks
 from agent.service.tests import Tests
 
@@ -85,6 +86,7 @@ class Service:
         self.pipelines = Pipelines(context, self.catalog, self.queries, self.runs)
         self.replays = Replays(context, self.catalog, self.runs)
         self.scheduled_runs = ScheduledRuns(context, self.catalog, self.runs)
+        self.triggered_runs = TriggeredRuns(context, self.catalog, self.runs)
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
 

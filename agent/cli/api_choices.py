@@ -5,7 +5,7 @@
 from typing import Final
 
 RUN_STATES: Final = ("cancelled", "failed", "queued", "running", "skipped", "success", "upstream_failed")
-ORIGINS: Final = ("event", "external", "manual", "pipeline", "replay", "schedule", "test")
+ORIGINS: Final = ("continuous", "event", "external", "manual", "pipeline", "replay", "schedule", "test")
 REPLAY_STATES: Final = ("cancelled", "failed", "running", "success")
 ROLES: Final = ("admin", "operator", "user", "viewer")
 REPROCESS: Final = ("completed", "failed", "none")

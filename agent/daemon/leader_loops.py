@@ -19,6 +19,7 @@ from agent.leader.replay_scheduler import run_replays
 from agent.leader.schedules.record_fills import run_record_fills
 from agent.leader.schedules.scheduler import run_schedules
 from agent.leader.schedules.tick_deadlines import run_tick_deadlines
+from agent.leader.triggered_runs import run_triggered
 from agent.leader.worker_updates import run_worker_updates
 from agent.replication.replica import Replica
 from agent.runtable.table import Table
@@ -52,6 +53,7 @@ def leader_loops(
         "automatic repairs": tracking(lambda: service.automatic_repairs.run_forever()),
         "replays": partial(run_replays, replica, service.replays.gates_of),
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
+        "triggered runs": partial(run_triggered, replica, service.triggered_runs.make),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
         "doubts": tracking(lambda: service.doubts.run_forever()),
         "problem alerts": tracking(lambda: service.problem_alerts.run_forever()),

@@ -29,6 +29,7 @@ RETRY_COUNT: Final = 3
 """Retries if there is a `retry` block without a count, as in Optimus. Without a block there are none."""
 RETRY_DELAY_S: Final = 300.0
 START_WITHIN_S_MIN: Final = 60.0
+CONTINUOUS: Final = "@continuous"
 COMMAND_EVERY_S: Final = 60.0
 WAIT_S_MIN: Final = 5.0  # between two tries that use up no retry: each is some entries in the log
 
@@ -101,6 +102,7 @@ class ScheduleSpec:
         interval: also has the keys `except`, `times` and `final` (`timing/cron_sets.py`, `timing/time_lists.py`).
         after: the job whose successful ticks are the ticks of this one, as `name` or `project/name`. In a bundle the
             other fields are then those of that job.
+        continuous: True for `interval: "@continuous"`. Such a job has no ticks, so `interval` and `text` are empty.
     """
 
     start_date: str = ""
@@ -108,6 +110,7 @@ class ScheduleSpec:
     interval: str = ""
     location: str = "UTC"
     after: str = ""
+    continuous: bool | UnsetType = UNSET
 
     @property
     def text(self) -> str:

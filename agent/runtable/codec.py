@@ -73,6 +73,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     21: (c.PutLedger, c.PutDoubts, c.DismissDoubts),
     22: (c.SubmitWithCode, c.SubmitCorrecting, c.DismissGaps),
     24: (c.StartRepairBatch,),
+    25: (c.StartTriggered,),
 }
 LEVELS: Final = {command: level for level, added in _ADDED.items() for command in added}
 

@@ -27,6 +27,7 @@ from agent.runtable.indexes.ready_queue import SchedulingKey, Waiting, need_of
 from agent.runtable.indexes.replay_index import Replaying
 from agent.runtable.indexes.schedule_index import ScheduleChanges
 from agent.runtable.indexes.table_claims import Claims
+from agent.runtable.indexes.trigger_index import Triggers
 from agent.runtable.rows import later_fields
 from agent.runtable.rows.access_rows import Access, scope_of
 from agent.runtable.rows.agent_rows import Agent
@@ -53,6 +54,7 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Schedule, shared
 from agent.runtable.rows.state_rows import StoredState
 from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.snapshot import Image, ImageReader
 
@@ -95,6 +97,7 @@ class Table:
         run_changes: the ids of runs and replays that were changed, or have left the table.
         work_changes: the jobs (`project/job`) whose unfinished runs or tick record were changed.
         schedule_changes: which schedules have changed, and the runs that catch up.
+        triggers: which triggered jobs have changed, and which jobs each success starts.
         outbox: by endpoint, the notifications that wait for it, oldest first.
     """
 
@@ -229,7 +232,9 @@ class Table:
 
     def _note_change(self, run: Run) -> None:
         self.run_changes.add(run.id)
-        self.work_changes.add(f"{run.project}/{run.job}")
+        self.work_changes.add(path := f"{run.project}/{run.job}")
+        if path in self.rows.triggered:
+            self.triggers.add(path)
 
     def count_sizes(self) -> None:
         """Encode the runs that `size_later` has left."""
@@ -566,6 +571,21 @@ class Table:
         self.put_record(key, None)
         del self.rows.high_water[key]
 
+    def put_triggered(self, path: str, row: Triggered | None) -> None:
+        """Store the row of a triggered job. None deletes it, if it exists."""
+        old = self.rows.triggered.get(path)
+        if row == old:
+            return
+        if row is None:
+            del self.rows.triggered[path]
+        else:
+            self.rows.triggered[path] = row
+        self._index_triggered(path, old, row)
+
+    def _index_triggered(self, path: str, old: Triggered | None, new: Triggered | None) -> None:
+        self.triggers.replace(path, old, new)
+        self.size(f"triggered/{path}", new)
+
     def put_state(self, key: str, row: StoredState | None) -> None:
         """Store the state of a job or an asset. None deletes it."""
         if row is None:
@@ -645,6 +665,7 @@ class Table:
         self.work_changes = ChangeList()
         self.job_changes = 0
         self.schedule_changes = ScheduleChanges()
+        self.triggers = Triggers()
         self.concurrency = ConcurrencySlots()
         self.deadlines = Deadlines(self.rows)
         self.awaiting = Awaiting(self.rows)
@@ -719,6 +740,8 @@ class Table:
         for key, schedule in rows.schedules.items():
             rows.schedules[key] = schedule = replace(schedule, terms=shared(schedule.terms))
             self._index_schedule(key, schedule)
+        for key, triggered in rows.triggered.items():
+            self._index_triggered(key, None, triggered)
         for key, record in rows.records.items():
             self._index_record(key, None, record)
         self._size_states()

@@ -166,7 +166,7 @@ def _check_scheduled_params(job: JobSpec, report: _Report) -> None:
 
 def _check_schedule(job: JobSpec, report: _Report) -> None:
     """Warn about what has no effect without a schedule."""
-    if job.schedule.text:
+    if job.schedule.text or job.schedule.continuous:
         return
     if job.behavior.start_within_s is not None:
         message = "has no effect without schedule.interval, because it is measured from a run's scheduled time"

@@ -21,6 +21,7 @@ from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.conditions import check_conditions
+from agent.jobspec.files.continuous import check_continuous
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.environment import read_environment
@@ -39,6 +40,7 @@ from agent.jobspec.files.volumes import read_volumes
 from agent.jobspec.files.workdir import with_workdir
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
+    CONTINUOUS,
     DEPENDENCY_TIMEOUT_S,
     QUEUE_TIMEOUT_S,
     RUN_TIMEOUT_S,
@@ -258,6 +260,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)
+    check_continuous(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED)
@@ -310,6 +313,11 @@ def _schedule(reader: Reader) -> ScheduleSpec:
     if after and interval:
         reader.problem(key, f"conflicts with `after`, which runs the job when {after} succeeds; remove one of them")
         interval = ""
+    continuous = interval.lower() == CONTINUOUS
+    if CONTINUOUS in interval.lower():
+        if not continuous:
+            reader.problem(key, f"{CONTINUOUS} cannot be combined with other intervals or `except`; remove them")
+        interval = ""
     if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
         cure = 'set the first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
         reader.missing("start_date", f"a job with {'`times`' if times else '`interval`'} requires a start date; {cure}")
@@ -333,6 +341,7 @@ def _schedule(reader: Reader) -> ScheduleSpec:
         interval=interval,
         location=location or "UTC",
         after=after,
+        continuous=continuous or UNSET,
     )
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.jobspec import CONTINUOUS, JobSpec
 from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron import load_location
 
@@ -26,6 +26,9 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain: dict[str, Any] = _plain(job)
     plain.pop("partition", None)
     plain.pop("inherits_workdir", None)
+    if job.schedule.continuous:
+        del plain["schedule"]["continuous"]
+        plain["schedule"]["interval"] = CONTINUOUS
     if time_lists.is_list(job.schedule.interval):
         listed = time_lists.list_of(plain["schedule"].pop("interval"))
         zone = load_location(job.schedule.location)

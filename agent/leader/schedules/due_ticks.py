@@ -70,9 +70,9 @@ class Upcoming:
                 self._gaps.clear()
             self._gaps[key] = gap
         before_ms, next_ms = gap
-        if timetable.start_date and before_ms < _date_ms(timetable.start_date, timetable.location):
+        if timetable.start_date and before_ms < date_ms(timetable.start_date, timetable.location):
             return _next_ms(timetable, after_ms)
-        if timetable.end_date and before_ms > _date_ms(timetable.end_date, timetable.location):
+        if timetable.end_date and before_ms > date_ms(timetable.end_date, timetable.location):
             return None
         return next_ms
 
@@ -99,7 +99,7 @@ def _next_ms(timetable: Timetable, after_ms: int) -> int | None:
 
 
 @lru_cache(maxsize=MEMO_MAX)
-def _date_ms(date: str, location: str) -> int:
+def date_ms(date: str, location: str) -> int:
     """Return a start_date or an end_date in a time zone."""
     return milliseconds(datetime.fromisoformat(date).replace(tzinfo=load_location(location)))
 

@@ -43,6 +43,7 @@ from agent.runtable.rows.schedule_rows import Dag, MissedReason, Schedule
 from agent.runtable.rows.session_rows import Session
 from agent.runtable.rows.state_rows import StoredState
 from agent.runtable.rows.tick_rows import TickRecord, TickResult
+from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.rows.workspace_rows import Workspace
 
 
@@ -124,6 +125,7 @@ class Origin(StrEnum):
     TEST = "test"
     EXTERNAL = "external"  # another scheduler ran it and it was imported (`external_runs.py`)
     EVENT = "event"  # a webhook; the rules treat it as a manual run
+    CONTINUOUS = "continuous"  # `@continuous`; like an event's run, it has no tick
 
 
 class Past(StrEnum):
@@ -884,6 +886,7 @@ class TableImage(Row):
     partition_sets: dict[str, PartitionSet] = {}  # by `project/namespace/set`
     generation_set_back_ms: Count = 0  # how far clock corrections have lowered `generation_ms`, over all generations
     shelves: dict[str, dict[str, StoredState]] = {}  # by `job_shelf` or `events_shelf`, and then by name
+    triggered: dict[str, Triggered] = {}  # by `project/job`
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

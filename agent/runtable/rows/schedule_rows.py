@@ -48,6 +48,22 @@ class TickLimits(NamedTuple):
 ALL_TICKS: Final = TickLimits()
 
 
+class Starts(FrozenRow, frozen=True):
+    """What starts a job without ticks (`triggered_rows.py`).
+
+    Attributes:
+        continuous: the end of its previous run does, from `first_ms` through `last_ms`.
+        success: the success of any of these jobs in its namespace does.
+        target: for a generated watcher, the job whose events it reads.
+    """
+
+    continuous: bool = False
+    success: tuple[str, ...] = ()
+    target: str = ""
+    first_ms: int = NEVER
+    last_ms: int = FOR_EVER
+
+
 class ScheduleTerms(FrozenRow, frozen=True):
     """What a job file says about its schedule.
 
@@ -67,6 +83,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
         compare_data: a run whose data has the hash of its tick's previous run is unchanged (`unchanged_runs.py`).
         limits: the ticks of a member; None for any other job.
         of_family: the schedule belongs to a family, which gets no runs itself.
+        starts: set if the job is continuous or has `trigger.success`.
     """
 
     timetable: Timetable
@@ -87,6 +104,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
     compare_data: bool = False
     limits: TickLimits | None = None
     of_family: bool = False
+    starts: Starts | None = None
 
     @property
     def ticks(self) -> TickLimits:

@@ -57,6 +57,7 @@ def _copy_catalog(rows: TableImage) -> TableImage:
         high_water=dict(rows.high_water),
         records=dict(rows.records),
         dags=dict(rows.dags),
+        triggered=dict(rows.triggered),
         families=dict(rows.families),
         partition_sets=dict(rows.partition_sets),
     )

@@ -26,9 +26,10 @@ from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.triggered import watcher_of
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
-from agent.runtable.ticks.schedules import is_elsewhere, key_of
+from agent.runtable.ticks.schedules import is_elsewhere, key_of, switch_of
 from agent.service import family_hints
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
@@ -171,9 +172,12 @@ class Schedules:
         return Accepted(index, names=tuple(changed), notes=tuple(notes))
 
     async def _switchable(self, project: str, names: Sequence[str]) -> dict[str, Job]:
-        """Return these jobs. Raises Refusal unless each is applied, and has a schedule or is a DAG."""
+        """Return these jobs, or their watchers. Raises Refusal unless each is applied and has a switch."""
+        rows = self._catalog.table.rows
+        names = [watcher_of(rows, project, name) or name for name in names]
         jobs = {name: self._catalog.definition(project, name) for name in names}
-        missing = [name for name, job in jobs.items() if not job.interval and not self.is_dag(project, name)]
+        tickless = (name for name, job in jobs.items() if not job.interval and not self.is_dag(project, name))
+        missing = [name for name in tickless if key_of(project, name) not in rows.triggered]
         if not missing:
             return jobs
         text = f"without schedule.interval: {listed(missing, NAMED_MAX)}"
@@ -187,9 +191,7 @@ class Schedules:
 
     def _off(self, project: str, name: str) -> Off | None:
         """Return why a schedule or a DAG is disabled, or None. Another scheduler runs the jobs that 0.1.0 stored."""
-        rows = self._context.replica.table.rows
-        key = key_of(project, name)
-        switch = rows.schedules.get(key) or rows.dags.get(key)
+        switch = switch_of(self._context.replica.table.rows, key_of(project, name))
         return Off(OffReason.NOT_TAKEN_OVER, NEVER) if switch is None else switch.off
 
     async def rename(self, project: str, name: str, new_name: str, caller: Caller = ANONYMOUS) -> Accepted:

@@ -6,9 +6,11 @@ from agent.jobspec import lookback
 from agent.jobspec.jobspec import BehaviorSpec, JobSpec, NeedsTicks
 from agent.jobspec.needed_ticks import is_whole_function
 from agent.jobspec.render.notifications import deadlines_of
+from agent.leader.schedules.due_ticks import date_ms
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.base_row import FOR_EVER, NEVER
 from agent.runtable.rows.model import Overlap
-from agent.runtable.rows.schedule_rows import OnStale, ScheduleTerms, Timetable
+from agent.runtable.rows.schedule_rows import OnStale, ScheduleTerms, Starts, Timetable
 
 
 def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
@@ -39,6 +41,21 @@ def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
         on_stale=OnStale[behavior.when_stale.name],
         lookback_ms=lookback.length_ms(behavior.lookback) if behavior.lookback else 0,
         compare_data=behavior.compare_data is True,
+        starts=starts_of(job),
+    )
+
+
+def starts_of(job: JobSpec) -> Starts | None:
+    """Return what starts a job without ticks, or None if only requests do."""
+    schedule = job.schedule
+    if job.trigger and job.trigger.success:
+        return Starts(success=job.trigger.success)
+    if not schedule.continuous:
+        return None
+    return Starts(
+        continuous=True,
+        first_ms=date_ms(schedule.start_date, schedule.location) if schedule.start_date else NEVER,
+        last_ms=date_ms(schedule.end_date, schedule.location) if schedule.end_date else FOR_EVER,
     )
 
 

@@ -1,0 +1,34 @@
+"""The rows of triggered jobs, which the cluster starts without ticks (docs/design/triggered.md)."""
+
+from __future__ import annotations
+
+from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
+from agent.runtable.rows.schedule_rows import Off, Starts
+
+
+class Triggered(FrozenRow, frozen=True):
+    """An applied job that is continuous or has `trigger.success`. The row is deleted with the job.
+
+    Attributes:
+        off: why it is disabled, or None.
+        due_ms: from when it needs another run. None if no upstream job has succeeded since its last run was created.
+        cause: the upstream run that has succeeded last, as `JOB/RUN`.
+        run, started_ms: the last run that the cluster has created for it, and that run's scheduled time.
+        obstacle: why the leader could not make a run when it last tried, or "".
+        failures: how many runs of a continuous job have failed since its last success.
+        first_failed, failing_since_ms: the first of these runs, and when it ended.
+        failed_run, failed_ms: the same for the last of them.
+    """
+
+    starts: Starts
+    off: Off | None = None
+    due_ms: int | None = None
+    cause: str = ""
+    run: str = ""
+    started_ms: int = NEVER
+    obstacle: str = ""
+    failures: Count = 0
+    first_failed: str = ""
+    failing_since_ms: int = NEVER
+    failed_run: str = ""
+    failed_ms: int = NEVER

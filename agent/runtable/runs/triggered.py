@@ -1,0 +1,130 @@
+"""When continuous jobs and jobs with `trigger.success` are due (docs/design/triggered.md).
+
+The commands that apply a job or finish a run set `Triggered.due_ms`, and the leader then proposes `StartTriggered`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable.rows.model import RUN_FAILED, Reason, Run, RunState, TableImage
+from agent.runtable.rows.schedule_rows import Off, Starts
+from agent.runtable.rows.triggered_rows import Triggered
+from agent.runtable.table import Table
+
+SPACING_MS: Final = 5_000  # between the starts of two runs of a continuous job
+PAUSE_MS_MAX: Final = 300_000  # after a failure
+WATCHER_SUFFIX: Final = "--watch"
+
+
+def watcher_of(rows: TableImage, project: str, job: str) -> str:
+    """Return the name of a job's generated watcher, or "" if it has none."""
+    name = job + WATCHER_SUFFIX
+    row = rows.triggered.get(f"{project}/{name}")
+    return name if row is not None and row.starts.target == job else ""
+
+
+def due_ms(table: Table, path: str) -> int | None:
+    """Return from when a job may get its next run, or None if something else must happen first."""
+    row = table.rows.triggered.get(path)
+    if row is None or row.off is not None or row.due_ms is None:
+        return None
+    now_ms = table.rows.time_ms
+    at_ms = row.due_ms if row.due_ms <= now_ms + PAUSE_MS_MAX else now_ms  # else the clock was set back
+    if not row.starts.continuous:
+        last = table.rows.runs.get(row.run)
+        return None if last is not None and last.state is RunState.QUEUED else at_ms
+    at_ms = max(at_ms, row.starts.first_ms)
+    has_ended = max(at_ms, now_ms) > row.starts.last_ms
+    return None if has_ended or is_running(table, path) else at_ms
+
+
+def is_running(table: Table, path: str) -> bool:
+    """Return whether a job is continuous and has an unfinished run."""
+    row = table.rows.triggered.get(path)
+    if row is None or not row.starts.continuous:
+        return False
+    return next(table.listing.newest(*path.split("/", 1)), None) is not None
+
+
+def applied(table: Table, path: str, starts: Starts | None, off: Off | None) -> None:
+    """Store how an applied job starts. An apply may have fixed the job, so it ends the pause after a failure.
+
+    `off` is the job's switch if it was not triggered before.
+    """
+    old = table.rows.triggered.get(path)
+    if starts is None:
+        table.put_triggered(path, None)
+        return
+    if old is None or old.starts.continuous != starts.continuous:
+        old = Triggered(starts, off if old is None else old.off)
+    table.put_triggered(path, _without_pause(table, replace(old, starts=starts, obstacle="")))
+
+
+def switch(table: Table, path: str, off: Off | None) -> None:
+    """Disable a triggered job, or enable it with None."""
+    row = table.rows.triggered.get(path)
+    if row is not None:
+        table.put_triggered(path, _without_pause(table, replace(row, off=off)))
+
+
+def _without_pause(table: Table, row: Triggered) -> Triggered:
+    now_ms = table.rows.time_ms
+    if row.starts.continuous:
+        return replace(row, due_ms=max(now_ms, row.started_ms + SPACING_MS))
+    return row if row.due_ms is None else replace(row, due_ms=now_ms)
+
+
+def renamed(table: Table, project: str, job: str, name: str, starts: Starts | None) -> None:
+    """Give a job's row its new name, and update the triggers that name the job."""
+    path = f"{project}/{job}"
+    row = table.rows.triggered.get(path)
+    if row is not None and starts is not None:
+        starts = replace(starts, success=row.starts.success)  # its spec can have an upstream job's former name
+        table.put_triggered(path, None)
+        table.put_triggered(f"{project}/{name}", replace(row, starts=starts))
+    for other in sorted(table.triggers.after(path)):
+        row = table.rows.triggered[other]
+        success = tuple(dict.fromkeys(name if one == job else one for one in row.starts.success))
+        table.put_triggered(other, replace(row, starts=replace(row.starts, success=success)))
+
+
+def started(table: Table, path: str, run_id: str, at_ms: int) -> None:
+    """Record the run that the cluster has created for a job. It stands for all upstream successes so far."""
+    row = table.rows.triggered[path]
+    next_ms = table.rows.time_ms + SPACING_MS if row.starts.continuous else None
+    table.put_triggered(path, replace(row, due_ms=next_ms, run=run_id, started_ms=at_ms, obstacle=""))
+
+
+def run_ended(table: Table, run: Run) -> None:
+    """Update the jobs that depend on the result of a run that has just ended or was marked."""
+    path = f"{run.project}/{run.job}"
+    row = table.rows.triggered.get(path)
+    if row is not None and is_latest(row, run):
+        table.put_triggered(path, _with_result(row, run, table.rows.time_ms))
+    if run.state is not RunState.SUCCESS:
+        return
+    for other in sorted(table.triggers.after(path)):
+        if table.rows.jobs[run.project][other.partition("/")[2]].namespace == run.namespace:
+            row = table.rows.triggered[other]
+            since_ms = table.rows.time_ms if row.due_ms is None else row.due_ms
+            table.put_triggered(other, replace(row, due_ms=since_ms, cause=f"{run.job}/{run.id}"))
+
+
+def is_latest(row: Triggered, run: Run) -> bool:
+    """Return whether a run that has just ended is a continuous job's latest result. Marking an old run is not."""
+    return row.starts.continuous and (run.reason is not Reason.MARKED or run.id in {row.run, row.failed_run})
+
+
+def _with_result(row: Triggered, run: Run, now_ms: int) -> Triggered:
+    next_ms = max(now_ms, min(row.due_ms or 0, now_ms + SPACING_MS))
+    if run.state is RunState.SUCCESS:
+        return Triggered(row.starts, row.off, next_ms, run=row.run, started_ms=row.started_ms)
+    if run.state not in RUN_FAILED:
+        return replace(row, due_ms=next_ms)
+    if not row.failures:
+        row = replace(row, first_failed=run.id, failing_since_ms=now_ms)
+    pause_ms = min(SPACING_MS << min(row.failures + 1, 10), PAUSE_MS_MAX)
+    return replace(row, due_ms=now_ms + pause_ms, failures=row.failures + 1, failed_run=run.id, failed_ms=now_ms)
