@@ -179,6 +179,7 @@ if TYPE_CHECKING:
         steps: Sequence[Callable[..., Any]] = ...,
         for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
+        typed_params: bool = ...,
         state: Mapping[str, Any] = ...,
         check_rows: bool = ...,
         expect_gaps: bool = ...,
@@ -244,6 +245,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         for_each: call the function once per value, passed as `item`. Also accepts a step or an upstream job that
             returns the values.
         args: constant arguments for the function. Strings can contain variables, such as "{{ .proj.schema }}".
+        typed_params: also make params of arguments annotated as `T | None`, `datetime`, an `Enum`, `list[T]` or
+            `File`, and convert `partition` to its annotated type.
         state: keys that persist between runs, with their initial values. A `State` argument receives them.
         approval: require manual approval before the function starts. Accepts `text`, `by` and `within`, all optional.
         store: the fsspec URL of a folder for return values over 1 MiB. By default, the agents store them.

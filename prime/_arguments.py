@@ -6,7 +6,6 @@ A source names where a value comes from. `agent/jobspec/python_calls.py` and `_t
 from __future__ import annotations
 
 import ast
-import builtins
 import inspect
 import json
 import re
@@ -14,12 +13,15 @@ import sys
 import types
 import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
-from datetime import date
+from datetime import date, datetime
+from enum import Enum
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 import prime
+from prime import _typed
+from prime._contract import ANNOTATED
 from prime._habits import equivalent
 
 Source = dict[str, Any]
@@ -32,7 +34,12 @@ _COMPUTED: Final = object()  # a default that is no literal
 
 
 def sources_of(
-    function: Callable[..., Any], given: Mapping[str, Source], args: Mapping[str, Any], declared: Collection[str]
+    function: Callable[..., Any],
+    given: Mapping[str, Source],
+    args: Mapping[str, Any],
+    declared: Collection[str],
+    *,
+    typed: bool = False,
 ) -> dict[str, Source]:
     """Return the source of each argument. Raises ValueError.
 
@@ -40,8 +47,9 @@ def sources_of(
         given: the sources that an argument gets by its name: steps, upstream jobs and the item.
         args: the constants.
         declared: the params that the job's keywords declare.
+        typed: whether the job has `typed_params=True`.
     """
-    arguments = _arguments(function)
+    arguments = _typed.arguments_of(function)
     sources = {}
     takes_any = any(argument.kind is argument.VAR_KEYWORD for argument, _hint in arguments.values())
     named = _named(function)
@@ -54,8 +62,14 @@ def sources_of(
         source = {"state": True} if hint is prime.State else source
         if name in args and source and "item" not in source:
             raise ValueError(f"args: {name!r} already receives the {next(iter(source))} of that name; rename it")
-        if name not in args:
-            sources[name] = _with_hint(source, name, hint) if source else _own_source(argument, hint, given, declared)
+        if name in args:
+            continue
+        if typed and "partition" in source and _typed.converts_key(hint):
+            sources[name] = {"partition": ANNOTATED}
+        elif source:
+            sources[name] = _with_hint(source, name, hint)
+        else:
+            sources[name] = _own_source(argument, hint, given, declared, typed=typed)
     return sources | {name: _constant(name, value) for name, value in args.items()}
 
 
@@ -87,10 +101,19 @@ def key_warning(function: Callable[..., Any]) -> str:
     if hint in (inspect.Parameter.empty, None) or _fits_string(hint):
         return ""
     name = hint.__name__ if isinstance(hint, type) else str(hint).removeprefix("typing.")
+    if _typed.converts_key(hint):
+        return f"`partition` is annotated as {name}, but receives a string; add typed_params=True to convert it"
     example = f", as in {name}(partition)" if isinstance(hint, type) else ""
     return (
         f"`partition` is annotated as {name}, but keys are always strings; annotate it as str and convert it{example}"
     )
+
+
+def check_keys(function: Callable[..., Any], keys: Iterable[object]) -> None:
+    """Raise ValueError if one of a job's fixed keys cannot be converted to the type of the argument `partition`."""
+    _argument, hint = _named(function)["partition"]
+    for key in keys:
+        _typed.key_as(hint, str(key))
 
 
 def _fits_string(hint: Any) -> bool:
@@ -110,16 +133,23 @@ def _fits_string(hint: Any) -> bool:
         return True
 
 
-def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], declared: Collection[str]) -> Source:
+def _own_source(
+    argument: inspect.Parameter, hint: Any, given: Collection[str], declared: Collection[str], *, typed: bool
+) -> Source:
     """Return the source of an argument that is a secret or can be a param."""
     if hint is prime.Secret:
         return {"secret": argument.name.upper()}
     if hint is prime.PartitionSecret:
         return {"partition_secret": argument.name.upper()}
-    kind = _declaration(argument, hint).get("type")
-    if kind is None and argument.default is argument.empty and argument.name not in declared:
+    kind = _declaration(argument, hint, typed=typed).get("type")
+    has_default = argument.default is not argument.empty
+    if typed and kind and _typed.needs_conversion(hint, has_default=has_default):
+        return {"param": ANNOTATED}
+    if kind is None and not has_default and argument.name not in declared:
         known = f"available inputs: {', '.join(given)}" if given else "the job has no upstream jobs or steps"
         remedy = _remedy(argument.name)
+        if not typed and _typed.declaration(hint, has_default=False):
+            remedy = f"to make it a param, add typed_params=True to the job; {remedy}"
         raise ValueError(f"the argument {argument.name!r} has no value ({known}); {remedy}")
     return {"param": kind or "any"}
 
@@ -192,7 +222,10 @@ def unrendered(source: Source) -> str:
 
 
 def params_of(
-    calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], of_webhook: Collection[str]
+    calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]],
+    of_webhook: Collection[str],
+    *,
+    typed: bool = False,
 ) -> dict[str, Any]:
     """Return the params that the annotations of a job's functions declare. Raises ValueError.
 
@@ -204,9 +237,10 @@ def params_of(
     for function, sources in calls:
         for name, (argument, hint) in _named(function).items():
             if "param" in sources[name]:
-                declared = _declaration(argument, hint) or ({"type": "json"} if name in of_webhook else {})
-                uses.setdefault(name, []).append((declared, _default(function, argument)))
-                now.setdefault(name, []).append(argument.default)
+                declared = _declaration(argument, hint, typed=typed) or ({"type": "json"} if name in of_webhook else {})
+                default = _typed_default(function, argument, hint) if typed else _default(function, argument)
+                uses.setdefault(name, []).append((declared, default))
+                now.setdefault(name, []).append(_typed.plain(argument.default) if typed else argument.default)
     params = {}
     for name, each in uses.items():
         declarations = [declared for declared, _ in each if declared]
@@ -229,14 +263,20 @@ def params_of(
 
 def _fits(param: Mapping[str, Any], value: object) -> bool:
     """Return whether a param can have a value, which JSON can then have too."""
+    if param.get("multiple"):
+        return isinstance(value, list) and all(_fits({**param, "multiple": False}, one) for one in value)
+    if param["type"] == "datetime":
+        return isinstance(value, datetime)
     kind = next((name for known, name in _TYPES.items() if type(value) is known), None)
     has_type = kind == param["type"] or (kind, param["type"]) == ("integer", "number")
     is_finite = kind == "date" or is_json(value)
     return has_type and is_finite and value in param.get("choices", [value])
 
 
-def _declaration(argument: inspect.Parameter, hint: Any) -> dict[str, Any]:
+def _declaration(argument: inspect.Parameter, hint: Any, *, typed: bool) -> dict[str, Any]:
     """Return the type and the choices of the param that an annotation declares, {} if it declares none."""
+    if typed and (declared := _typed.declaration(hint, has_default=argument.default is not argument.empty)):
+        return declared
     if argument.default is argument.empty and (typing.get_origin(hint) or hint) in (dict, list):
         return {"type": "json"}
     choices = typing.get_args(hint) if typing.get_origin(hint) is typing.Literal else ()
@@ -249,13 +289,38 @@ def _default(function: Callable[..., Any], argument: inspect.Parameter) -> objec
     """Return the default of an argument if its `def` has it as a literal, else _COMPUTED."""
     if argument.default is argument.empty:
         return argument.default
+    return argument.default if _is_literal(_written_default(function, argument), argument.default) else _COMPUTED
+
+
+def _typed_default(function: Callable[..., Any], argument: inspect.Parameter, hint: Any) -> object:
+    """Return `_default` in a job with `typed_params`. An optional argument without a default has None."""
+    if argument.default is argument.empty:
+        return None if _typed.unwrapped(hint)[1] else argument.default
+    is_literal = _is_typed_literal(_written_default(function, argument), argument.default)
+    return _typed.plain(argument.default) if is_literal and _typed.unwrapped(hint)[0] is not prime.File else _COMPUTED
+
+
+def _is_literal(node: ast.expr | None, value: object) -> bool:
+    if isinstance(node, ast.Call) and type(value) is date and ast.unparse(node.func).endswith("date"):
+        return len(node.args) == 3 and all(isinstance(part, ast.Constant) for part in node.args)
+    return isinstance(node.operand if isinstance(node, ast.UnaryOp) else node, ast.Constant)
+
+
+def _is_typed_literal(node: ast.expr | None, value: object) -> bool:
+    """Return whether a default is a literal, an enum member, a `datetime(...)` of constants, or a list of them."""
+    if isinstance(node, ast.List | ast.Tuple) and isinstance(value, list | tuple):
+        return len(node.elts) == len(value) and all(map(_is_typed_literal, node.elts, value))
+    if isinstance(value, Enum):
+        return isinstance(node, ast.Attribute) and node.attr == value.name
+    if isinstance(node, ast.Call) and type(value) is datetime and ast.unparse(node.func).endswith("datetime"):
+        parts = [*node.args, *(keyword.value for keyword in node.keywords if keyword.arg != "tzinfo")]
+        return all(isinstance(part, ast.Constant) for part in parts)
+    return _is_literal(node, value)
+
+
+def _written_default(function: Callable[..., Any], argument: inspect.Parameter) -> ast.expr | None:
     code = getattr(inspect.unwrap(function), "__code__", None)
-    node = _written_defaults(code.co_filename).get((code.co_firstlineno, argument.name)) if code else None
-    if isinstance(node, ast.Call) and type(argument.default) is date and ast.unparse(node.func).endswith("date"):
-        is_literal = len(node.args) == 3 and all(isinstance(part, ast.Constant) for part in node.args)
-    else:
-        is_literal = isinstance(node.operand if isinstance(node, ast.UnaryOp) else node, ast.Constant)
-    return argument.default if is_literal else _COMPUTED
+    return _written_defaults(code.co_filename).get((code.co_firstlineno, argument.name)) if code else None
 
 
 @cache
@@ -284,33 +349,4 @@ def _written_defaults(file: str) -> dict[tuple[int, str], ast.expr | None]:
 def _named(function: Callable[..., Any]) -> dict[str, tuple[inspect.Parameter, Any]]:
     """Return the arguments of a function without `*args` and `**kwargs`."""
     variadic = inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD
-    return {name: pair for name, pair in _arguments(function).items() if pair[0].kind not in variadic}
-
-
-@cache
-def _arguments(function: Callable[..., Any]) -> dict[str, tuple[inspect.Parameter, Any]]:
-    """Return the arguments of a function by name, each with its annotation."""
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):  # it would evaluate names that exist only for type checkers
-        from annotationlib import Format
-
-        options["annotation_format"] = Format.STRING
-    names = _Names({**vars(builtins), **getattr(inspect.unwrap(function), "__globals__", {})})
-    arguments = inspect.signature(function, **options).parameters
-    return {name: (argument, _evaluated(argument.annotation, names)) for name, argument in arguments.items()}
-
-
-class _Names(dict[str, Any]):
-    """The global names of a module. A missing name, such as an import for type checkers, gives `object`."""
-
-    def __missing__(self, _name: str) -> object:
-        return object
-
-
-def _evaluated(annotation: object, names: _Names) -> object:
-    if not isinstance(annotation, str):
-        return annotation
-    try:
-        return eval(annotation, {}, names)  # noqa: S307  as `typing.get_type_hints`, which gives up at one unknown name
-    except (AttributeError, SyntaxError, TypeError):
-        return prime.Ticks if re.match(r"(prime\.)?Ticks\b", annotation) else None
+    return {name: pair for name, pair in _typed.arguments_of(function).items() if pair[0].kind not in variadic}

@@ -32,7 +32,7 @@ class Skip(Exception):
 
 
 class File:
-    """A file or folder returned with its contents. Each consumer gets its own copy at `path`."""
+    """A returned file or folder, or the file of a param. Each consumer gets its own copy at `path`."""
 
     __module__ = "prime"
 

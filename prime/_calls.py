@@ -13,6 +13,7 @@ import prime
 from prime._arguments import (
     Source,
     as_template,
+    check_keys,
     escaped,
     is_json,
     key_warning,
@@ -21,7 +22,7 @@ from prime._arguments import (
     unrendered,
     watch_arguments,
 )
-from prime._contract import CALL, IDLE, NAME_MAX, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
+from prime._contract import ANNOTATED, CALL, IDLE, NAME_MAX, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
 
 Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
@@ -103,6 +104,7 @@ class Calls:
         """job_named: returns the name of the job that a function defines, or ""."""
         assert job.function is not None
         self._keys = job.keys
+        self._typed: bool = job.keys.get("typed_params", False)
         self._upstreams = upstreams
         self._job_named = job_named
         self._functions = _functions(job.function, job.keys.get("steps", ()), upstreams)
@@ -135,9 +137,12 @@ class Calls:
     def _spec(self, function: _Function, last: str) -> Spec:
         keys = self._keys
         calls = [(self._functions[name], sources) for name, sources in self._sources.items()]
-        more = {"description": inspect.getdoc(function), "params": params_of(calls, _trigger_params(self._keys))}
+        params = params_of(calls, _trigger_params(self._keys), typed=self._typed)
+        more = {"description": inspect.getdoc(function), "params": params}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
         spec["requires_prime"] = "0.23"  # an older agent would call the function without its arguments
+        if self._typed:
+            spec["requires_prime"] = "0.29"
         task = dict(keys.get("task", {}))
         if len(self._steps) == 1 and "steps" not in keys and _step_keys(function) is None:
             own = {key: value for key, value in self._steps[last].items() if key != "after"}
@@ -187,13 +192,15 @@ class Calls:
         if name == [*self._functions][-1]:
             reads["after"] = step["after"]  # so that an agent does not warn when one of them skips the function
         declared = [*self._keys.get("params", ()), *_trigger_params(self._keys)]
-        sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
+        sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared, typed=self._typed)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
             raise ValueError('prime.State requires the `state` keyword with initial values, such as state={"last": ""}')
         if any("partition_secret" in source for source in sources.values()) and not self._keys.get("partitions"):
             raise ValueError("prime.PartitionSecret requires the `partitions` keyword; add it, or use prime.Secret")
         if sources.get("partition") is _PARTITION and (warning := key_warning(function)):
             self.warnings.append(warning)
+        if sources.get("partition") == {"partition": ANNOTATED} and not isinstance(self._keys["partitions"], str):
+            check_keys(function, self._keys["partitions"])
         merge(step, self._task(function, sources, reads))
         merge(step, retry_of(keys) | approval_of(keys))
         merge(step, self.condition(keys.get("when")))

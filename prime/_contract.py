@@ -54,6 +54,7 @@ PLUGIN_FOLDER: Final = ".prime-plugin"  # in `in/`: the programs of the plugin
 CALL_FILE: Final = ".call.json"  # in `in/`: the call, with the sources that the agent has resolved
 INPUTS_FILE: Final = ".inputs.json"  # in `in/` of a job with `inputs`: the outputs of its upstream jobs
 LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
+PARAMS_FOLDER: Final = ".prime-params"  # in `in/`: a folder for each file param, with its upload
 VALUES_FOLDER: Final = ".values"  # in `in/`: the values that a function reads
 RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"  # which of them belong to the steps of its run, and to its item
 COPY_FOLDER: Final = ".prime-job"  # beside `in/`: has the copy of it in which some Python tasks start
@@ -81,7 +82,7 @@ QUESTION_BYTES_MAX: Final = 16 * 1024  # of the text of a question to a person
 CHOICES_MAX: Final = 100  # options of a question, and names of those who may decide it
 NAME_MAX: Final = 100  # characters in the name of an instance
 DEPTH_MAX: Final = 32  # of nested lists and maps in outputs
-VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
+VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep, or of an upload
 
 # -- shapes ------------------------------------------------------------------------------------------------------------
 
@@ -103,6 +104,7 @@ STATE_SAVE: Final = "state-save"
 APPROVAL_OF: Final = "approve-"  # before the name of a step, in that of its generated approval
 APPROVE: Final = "Approve"  # the options of an approval. The words are Airflow's
 REJECT: Final = "Reject"
+ANNOTATED: Final = "annotated"  # in a source of CALL: the task converts this param or key by its annotation
 IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
 _HEAD: Final = ('{"function": ', ', "split": ')
 
@@ -120,6 +122,12 @@ def call_text(function: str, split: str, sources: Iterable[tuple[str, str]]) -> 
     head = "".join(key + json.dumps(text) for key, text in zip(_HEAD, (function, split), strict=True) if text)
     lines = ",".join(f"\n{name}: {source}" for name, source in sources)
     return f'{head}, "sources": {{{lines}\n}}}}'
+
+
+def call_has_source(text: str, source: str, argument: str = "") -> bool:
+    """Return whether an argument of a config CALL, by default any, has a source without a template."""
+    lines = (line.rstrip(",").partition(": ") for line in text.splitlines()[1:])
+    return any(found == source and argument in ("", name.strip('"')) for name, _colon, found in lines)
 
 
 def call_tick_inputs(text: str) -> list[str]:

@@ -34,7 +34,7 @@ _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _OF_TASK: Final = ("for_each", "approval")
 _OF_BEHAVIOR: Final = ("on_stale", "lookback", "check_rows", "compare_data", "expect_gaps", "batch_size")
 _OF_ATTEMPTS: Final = ("timeout", "pool", "memory")
-_OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store")
+_OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store", "typed_params")
 _SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OF_ATTEMPTS, *_OTHERS}
 _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state", "partitions"),
@@ -135,6 +135,8 @@ def _check_keywords(keys: Spec) -> None:
         raise TypeError(
             "state: expected a dict of strings, numbers, booleans, None, lists and dicts; write dates as strings"
         )
+    if not isinstance(keys.get("typed_params", False), bool):
+        raise TypeError(f"typed_params: expected True or False, got {keys['typed_params']!r}")
     if "when" in keys:
         raise ValueError(f"when: {NOT_CONDITIONAL}")
     if unknown := sorted(keys.keys() - _SHORT - _KEYS):
@@ -156,7 +158,7 @@ def _hint_for(keyword: str) -> str:
 
 def _without_function(keys: Spec) -> Spec:
     """Return the task or the steps of a job from `prime.spec`."""
-    for keyword in keys.keys() & {"args", "store"}:
+    for keyword in keys.keys() & {"args", "store", "typed_params"}:
         raise ValueError(f"{keyword}: only supported for @prime.job functions")
     steps = keys.get("steps", {})
     tasks = (

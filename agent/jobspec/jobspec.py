@@ -84,7 +84,7 @@ class DependencyType(StrEnum):
 
 
 class ParamType(StrEnum):
-    """The scalar types of JSON Schema, a day as the text `YYYY-MM-DD`, and any JSON value."""
+    """The scalar types of JSON Schema, a day as `YYYY-MM-DD`, any JSON value, a time in RFC 3339, and an upload."""
 
     STRING = "string"
     INTEGER = "integer"
@@ -92,6 +92,8 @@ class ParamType(StrEnum):
     BOOLEAN = "boolean"
     DATE = "date"
     JSON = "json"
+    DATETIME = "datetime"
+    FILE = "file"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -504,6 +506,8 @@ class ParamSpec:
     choices: the only values that it takes, as written. UNSET = any.
     required: False if a run may have no value for it, else UNSET.
     template_default: what templates read in such a run, as written.
+    multiple: True if its value is a list of its type, else UNSET. Its defaults are then JSON.
+    timezone: of a datetime, the job's time zone, for values without an offset. It is never written in a file.
     """
 
     type: ParamType = ParamType.STRING
@@ -513,6 +517,8 @@ class ParamSpec:
     choices: tuple[str, ...] | UnsetType = UNSET
     required: bool | UnsetType = UNSET
     template_default: str | UnsetType = UNSET
+    multiple: bool | UnsetType = UNSET
+    timezone: str | UnsetType = UNSET
 
     @property
     def must_be_set(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -9,9 +10,20 @@ from typing import Any, Final
 
 import msgspec
 
-from agent.jobspec.jobspec import JobSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
+from agent.jobspec.files import file_params
+from agent.jobspec.jobspec import JobSpec, ParamSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
 from agent.jobspec.partitions import rendered_key, split_member
-from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head, call_tick_inputs
+from prime._contract import (
+    ANNOTATED,
+    CALL,
+    DAG_ROLE,
+    IDLE,
+    NO_RETRY,
+    VALUES,
+    call_has_source,
+    call_head,
+    call_tick_inputs,
+)
 
 
 class Kind(StrEnum):
@@ -80,6 +92,26 @@ def jobs_read_by_tick(job: JobSpec) -> set[str]:
     return named.union(name for name in job.inputs or () if split_member(name, families)) if families else named
 
 
+def has_argument(job: JobSpec, source: Mapping[str, str], name: str = "") -> bool:
+    """Return whether an argument of a job's functions, by default any, has a source."""
+    calls = (task.config.get(CALL, "") for task in job.steps or (job.task,))
+    return any(call_has_source(call, json.dumps(source), name) for call in calls)
+
+
+def reads_annotations(job: JobSpec) -> bool:
+    """Return whether a job's tasks convert a param or the partition key by its annotation."""
+    return has_argument(job, {"param": ANNOTATED}) or has_argument(job, {"partition": ANNOTATED})
+
+
+def has_typed_arguments(job: JobSpec) -> bool:
+    """Return whether a job's functions need a `python` plugin that knows `typed_params`."""
+    return reads_annotations(job) or (has_sources(job) and any(map(_is_typed, job.params.values())))
+
+
+def _is_typed(param: ParamSpec) -> bool:
+    return bool(param.multiple) or param.type in (ParamType.DATETIME, ParamType.FILE)
+
+
 def is_dag(job: JobSpec) -> bool:
     """Return whether a job runs a DAG of Airflow."""
     return any(step_kind(step.config).of_dag for step in job.steps or ())
@@ -120,6 +152,10 @@ def _arguments(call: _Call, job: JobSpec, params: Mapping[str, object], item: ob
     """Yield the source of each argument. A param and an item become values, and the task reads the other sources."""
     for name, source in call.sources.items():
         match source:
+            case {"param": kind} if kind == ANNOTATED or (name in params and _is_typed(job.params[name])):
+                yield name, _typed_param(job, name, params, annotated=kind == ANNOTATED)
+            case {"partition": form} if form == ANNOTATED:
+                yield name, {"typed": {"type": "key", "value": rendered_key(job), "annotated": True}}
             case {"param": kind} if name in params:
                 kind = job.params[name].type if kind == "any" else kind
                 yield name, {str(kind) if kind in (ParamType.DATE, ParamType.NUMBER) else "value": params[name]}
@@ -135,3 +171,10 @@ def _arguments(call: _Call, job: JobSpec, params: Mapping[str, object], item: ob
                 yield name, {"tagged" if form == "tagged" else "value": item}
             case _:
                 yield name, source
+
+
+def _typed_param(job: JobSpec, name: str, params: Mapping[str, object], *, annotated: bool) -> dict[str, object]:
+    """Return the source of a param that the task converts. The value of a file is its path in `in/`."""
+    file = file_params.files_in(job.params, params).get(name)
+    value = params.get(name) if file is None else file_params.path_of(name, file)
+    return {"typed": {"type": job.params[name].type, "value": value, "annotated": annotated}}

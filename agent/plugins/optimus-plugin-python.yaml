@@ -29,6 +29,7 @@ programs:
   - lib/prime/_tables.py
   - lib/prime/_task.py
   - lib/prime/_transfer.py
+  - lib/prime/_typed.py
   - lib/prime/_values.py
   - lib/prime/_wrote.py
 plugin_versions:

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from agent.cli.commands import local_job, named_run
-from agent.cli.commands.submission import params_of
+from agent.cli.commands.submission import param_texts
 from agent.cli.common import REFUSED, USAGE, client_errors, fail, listed, make_client
 from agent.cli.terminal.streams import plain
 from agent.client.errors import Refused
@@ -66,7 +66,7 @@ class SourceRun:
 
         declared = local_job.find(self.detail["run"]["job"])[2].params
         values = self.detail["params"]
-        own = params_of(but)
+        own = param_texts(but)
         if values is None and declared.keys() - own.keys():
             fail(f"the params for run {self.id} are not available; pass each one with --param", REFUSED)
         given = {name: as_given(declared[name], one) for name, one in (values or {}).items() if name in declared}

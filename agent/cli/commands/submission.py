@@ -204,48 +204,63 @@ def _check_new_name(name: str, option: str, names: ConfigNames, *, alone: bool) 
     formatting.note(f"note: {option}: {name} is not in the task's config, but is still passed to the task")
 
 
-def params_of(texts: tuple[str, ...]) -> dict[str, str]:
-    """Parse texts of one NAME=VALUE each. A value may contain commas."""
-    pairs = {}
+def param_texts(texts: tuple[str, ...]) -> dict[str, list[str]]:
+    """Parse texts of one NAME=VALUE each, and return the values of each name. A value may contain commas."""
+    found: dict[str, list[str]] = {}
     for text in texts:
         name, equals, value = text.partition("=")
         if not equals or not name.strip():
             fail(f"--param {text!r}: expected NAME=VALUE", USAGE)
-        if name.strip() in pairs:
-            fail(f"--param {name.strip()} was passed more than once", USAGE)
-        pairs[name.strip()] = value
-    return pairs
+        found.setdefault(name.strip(), []).append(value)
+    return found
 
 
-def typed_params(texts: tuple[str, ...], types: Mapping[str, str], zones: Zones) -> dict[str, str]:
-    """Do as `params_of`, with booleans and dates in the spelling that every release reads.
+def params_of(texts: tuple[str, ...]) -> dict[str, str]:
+    """Do as `param_texts`, for params that take one value."""
+    return {name: _only_value(name, values) for name, values in param_texts(texts).items()}
 
-    types: those of the job's params. Invalid values stay as they are, and are reported with the job's other problems.
+
+def _only_value(name: str, values: list[str]) -> str:
+    if len(values) > 1:
+        fail(f"--param {name} was passed more than once", USAGE)
+    return values[0]
+
+
+def typed_params(texts: tuple[str, ...], declared: Mapping[str, Mapping[str, Any]], zones: Zones) -> dict[str, Any]:
+    """Do as `params_of`, with booleans and dates in the spelling that every release reads. A list can be repeated.
+
+    declared: the job's params. Invalid values stay as they are, and are reported with the job's other problems.
     """
+    found: dict[str, Any] = {}
+    for name, values in param_texts(texts).items():
+        param = declared.get(name, {})
+        spelled = [_spelled(param.get("type", ""), text, zones) for text in values]
+        found[name] = spelled if param.get("multiple") and len(values) > 1 else _only_value(name, spelled)
+    return found
+
+
+def _spelled(kind: str, text: str, zones: Zones) -> str:
     from agent.jobspec.files.params import normalised
     from agent.jobspec.jobspec import ParamType
 
-    pairs = params_of(texts)
-    for name, text in pairs.items():
-        kind = types.get(name)
-        if kind == ParamType.DATE and dates.days_ago(text) is not None:
-            pairs[name] = resolved(RelativeDay(text.lower()), zones).isoformat()
-        elif kind in (ParamType.DATE, ParamType.BOOLEAN):
-            with suppress(ValueError):
-                pairs[name] = normalised(ParamType(kind), text)
-    return pairs
+    if kind in (ParamType.DATE, ParamType.DATETIME) and dates.days_ago(text) is not None:
+        return resolved(RelativeDay(text.lower()), zones).isoformat()
+    if kind in (ParamType.DATE, ParamType.BOOLEAN):
+        with suppress(ValueError):
+            return normalised(ParamType(kind), text)
+    return text
 
 
-def applied_params(client: api.Client, project: str, job: str, texts: tuple[str, ...]) -> dict[str, str]:
+def applied_params(client: api.Client, project: str, job: str, texts: tuple[str, ...]) -> dict[str, Any]:
     """Return `typed_params` for an applied job."""
-    if not params_of(texts):
+    if not param_texts(texts):
         return {}
     declared = client.get(("projects", project, "jobs", job))["spec"].get("params", {})
-    types = {name: param.get("type", "") for name, param in declared.items()}
-    return typed_params(texts, types, zones_of_job(client, project, job))
+    return typed_params(texts, declared, zones_of_job(client, project, job))
 
 
-def local_params(texts: tuple[str, ...], job: JobSpec | None, timing: Callable[[], Bundle]) -> dict[str, str]:
+def local_params(texts: tuple[str, ...], job: JobSpec | None, timing: Callable[[], Bundle]) -> dict[str, Any]:
     """Return `typed_params` for a job that is not applied. timing: returns its bundle."""
-    types = {name: param.type for name, param in job.params.items()} if job is not None else {}
-    return typed_params(texts, types, lambda: local_zones(timing()))
+    params = job.params if job is not None else {}
+    declared = {name: {"type": param.type, "multiple": param.multiple} for name, param in params.items()}
+    return typed_params(texts, declared, lambda: local_zones(timing()))

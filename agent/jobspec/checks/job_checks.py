@@ -26,12 +26,13 @@ from agent.jobspec.jobspec import (
     JobSpec,
     NeedsTicks,
     Overlap,
+    ParamType,
     SchedulerSpec,
     TaskSpec,
     TriggerRule,
 )
 from agent.jobspec.limits import argument_problem, asset_problems
-from agent.jobspec.python_calls import is_dag
+from agent.jobspec.python_calls import has_typed_arguments, is_dag
 from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
@@ -107,6 +108,7 @@ def check_job(
     _check_needs_ticks(job, presets, report)
     _check_schedulers(job, pools, queues, report)
     _check_scheduled_params(job, report)
+    _check_typed_arguments(job, known, report)
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
     _check_store(job, report)
@@ -159,9 +161,20 @@ def _check_scheduled_params(job: JobSpec, report: _Report) -> None:
     if not job.schedule.text:
         return
     for name, declared in job.params.items():
-        if declared.must_be_set:
+        if declared.must_be_set and declared.type is ParamType.FILE:
+            message = "a scheduled run cannot upload a file; make the param optional, or remove the schedule"
+            report(f"params.{name}", message)
+        elif declared.must_be_set:
             message = "has no default, so scheduled runs would have no value"
             report(f"params.{name}", message, Severity.WARNING)
+
+
+def _check_typed_arguments(job: JobSpec, plugins: Mapping[str, Plugin], report: _Report) -> None:
+    """Reject an old copy of the `python` plugin, which cannot pass the new param types to a function."""
+    names = {task.name for task in tasks_of(job).values()} if has_typed_arguments(job) else set()
+    for name in sorted(names & plugins.keys()):
+        if plugins[name].origin == "python" and "lib/prime/_typed.py" not in (plugins[name].programs or ()):
+            report("params", f"the project's {name} plugin predates `typed_params`; copy the plugin again")
 
 
 def _check_schedule(job: JobSpec, report: _Report) -> None:

@@ -17,8 +17,8 @@ _PARAM_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _JSON_WORD = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 
 
-def read_params(job: Reader) -> dict[str, ParamSpec]:
-    """Read the params of a job, in their written order."""
+def read_params(job: Reader, timezone: str) -> dict[str, ParamSpec]:
+    """Read the params of a job, in their written order. timezone: that of the job."""
     declared = {}
     for name, reader in job.named("params"):
         if not _PARAM_NAME.fullmatch(name):
@@ -26,8 +26,10 @@ def read_params(job: Reader) -> dict[str, ParamSpec]:
             reader.problem("", message)
         kind = reader.choice("type", ParamType, ParamType.STRING)
         pattern = _pattern(reader, kind)
-        spec = ParamSpec(type=kind, pattern=pattern or UNSET)
-        spec = replace(spec, choices=_choices(reader, spec) or UNSET)
+        spec = ParamSpec(
+            type=kind, pattern=pattern or UNSET, timezone=timezone if kind is ParamType.DATETIME else UNSET
+        )
+        spec = replace(spec, choices=_choices(reader, spec) or UNSET, multiple=_is_multiple(reader, kind) or UNSET)
         default, shown = (_checked(reader, spec, key) for key in ("default", "template_default"))
         spec = replace(spec, template_default=UNSET if shown is None else shown)
         spec = replace(spec, required=UNSET if reader.boolean("required", True) else False)
@@ -38,21 +40,39 @@ def read_params(job: Reader) -> dict[str, ParamSpec]:
 
 def _checked(param: Reader, spec: ParamSpec, key: str) -> str | None:
     """Return the text of a default if the param allows that value."""
-    default = _default(param, spec.type, key)
+    default = _default(param, spec, key)
     if default is None:
         return None
+    if spec.type is ParamType.FILE:
+        param.problem(key, "a file param cannot have a default; set `required: false` to make it optional")
+        return None
     try:
-        params.checked(spec, default)
+        value = params.checked(spec, default)
     except ValueError as error:
         param.problem(key, str(error))
         return None
-    return params.normalised(spec.type, default)
+    if spec.multiple:
+        return json.dumps(value, ensure_ascii=False)
+    return str(value) if spec.type is ParamType.DATETIME else params.normalised(spec.type, default)
 
 
-def _default(param: Reader, kind: ParamType, key: str) -> str | None:
-    """Return the text of the default. That of a JSON value can also be written as a list or mapping of YAML."""
+def _is_multiple(param: Reader, kind: ParamType) -> bool:
+    is_multiple = param.boolean("multiple", False)
+    if is_multiple and kind is ParamType.JSON:
+        param.problem("multiple", "a json param already accepts lists; remove this key")
+        return False
+    if is_multiple and kind is ParamType.FILE:
+        param.problem("multiple", "a file param takes one file; declare one param per file, or upload an archive")
+        return False
+    return is_multiple
+
+
+def _default(param: Reader, spec: ParamSpec, key: str) -> str | None:
+    """Return the text of the default. That of a list or a JSON value can also be a list or mapping of YAML."""
     node = param.find(key)
-    if kind is ParamType.JSON and isinstance(node, MappingNode | Sequence):
+    if spec.multiple and isinstance(node, Sequence):
+        return json.dumps(param.strings(key))
+    if spec.type is ParamType.JSON and isinstance(node, MappingNode | Sequence):
         param.warn_of_capital_booleans(key, node)
         return as_json(node)
     return None if node is None else param.string(key, None)
@@ -78,6 +98,9 @@ def _choices(param: Reader, spec: ParamSpec) -> tuple[str, ...]:
         return ()
     if spec.type is ParamType.JSON:
         param.problem("choices", "a json param accepts any value; use `type: string` to limit the choices")
+        return ()
+    if spec.type in (ParamType.DATETIME, ParamType.FILE):
+        param.problem("choices", f"{spec.type} params cannot have choices; remove this key")
         return ()
     if not 0 < len(choices) <= params.CHOICES_MAX:
         param.problem("choices", f"expected a list of 1 to {params.CHOICES_MAX} values, got {len(choices)}")

@@ -68,6 +68,7 @@ from agent.jobspec.jobspec import (
     ResourceSpec,
     SchedulerSpec,
     ScheduleSpec,
+    TaskSpec,
     TolerationSpec,
     TriggerRule,
     WebhookSpec,
@@ -241,7 +242,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         labels=reader.string_map("labels"),
         dependencies=tuple(dependencies),
         metadata=_metadata(reader.child("metadata")),
-        params=read_params(reader),
+        params=read_params(reader, _timezone(schedule, task)),
         files=_files(reader) or UNSET,
         **read_environment(reader),
         volumes=read_volumes(reader) or UNSET,
@@ -265,6 +266,12 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED)
     return job
+
+
+def _timezone(schedule: ScheduleSpec, task: TaskSpec) -> str:
+    """Return the job's time zone: that of its schedule, or else that of its window."""
+    of_window = task.window.location if task.window is not None else ""
+    return of_window if of_window and schedule.location == "UTC" else schedule.location
 
 
 def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:

@@ -29,6 +29,8 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     if job.schedule.continuous:
         del plain["schedule"]["continuous"]
         plain["schedule"]["interval"] = CONTINUOUS
+    for param in plain.get("params", {}).values():
+        param.pop("timezone", None)
     if time_lists.is_list(job.schedule.interval):
         listed = time_lists.list_of(plain["schedule"].pop("interval"))
         zone = load_location(job.schedule.location)

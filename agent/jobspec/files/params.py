@@ -5,13 +5,16 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
+from dataclasses import replace
+from datetime import UTC
 from decimal import Decimal
 from typing import Any, Final
 
 import msgspec
 
-from agent.jobspec.files import param_pattern
+from agent.jobspec.files import file_params, param_pattern
 from agent.jobspec.jobspec import ParamSpec, ParamType
+from agent.jobspec.timing.cron import load_location
 from agent.jobspec.yaml_document import nearest, shorten
 from agent.util import booleans, dates
 from agent.util.text import listed
@@ -30,8 +33,11 @@ _EXPECTED: Final = {
     ParamType.BOOLEAN: "true or false",
     ParamType.DATE: "a date as YYYY-MM-DD",
     ParamType.JSON: "a JSON value",
+    ParamType.DATETIME: "a time such as 2026-03-08T07:30:00Z",
+    ParamType.FILE: "a file",
 }
 CHOICES_MAX: Final = 1000
+ELEMENTS_MAX: Final = 1024  # of a list (P12)
 DEPTH_MAX: Final = 64  # of lists and objects in a JSON value (P12)
 DIGITS_MAX: Final = 308  # of a whole number: templates compare it with floats, which end soon after
 
@@ -43,6 +49,10 @@ def read(kind: ParamType, value: object, pattern: str = "") -> Value:
     """
     if kind is ParamType.JSON:
         return _json(value)
+    if kind is ParamType.FILE:
+        return file_params.read(value)
+    if kind is ParamType.DATETIME and isinstance(value, str):
+        return _time(value, "UTC")
     if pattern and isinstance(value, str) and not param_pattern.matches(pattern, value):
         expected = f"a string of at most {param_pattern.VALUE_MAX} characters that matches {pattern}"
         raise ValueError(f"expected {expected}, got {shorten(value)}")
@@ -82,6 +92,40 @@ def normalised(kind: ParamType, text: str) -> str:
     return text
 
 
+def _time(text: str, timezone: str) -> str:
+    """Return a time in RFC 3339. One without an offset is in the time zone, and a date means its midnight."""
+    try:
+        at = dates.beginning(dates.parse(text) if dates.has_clock(text) else dates.parse_day(text))
+        if at.tzinfo is None:
+            zone = load_location(timezone)
+            at = at.replace(tzinfo=zone).astimezone(UTC).astimezone(zone)  # moves a time that the clocks skip
+    except (dates.NoDate, OverflowError):
+        raise ValueError(f"expected {_EXPECTED[ParamType.DATETIME]}, got {shorten(text)}") from None
+    except ValueError as error:
+        raise ValueError(f"{shorten(text)} is not a time: {error}") from None
+    return re.sub(r"\+00:00$", "Z", at.isoformat())
+
+
+def _elements(spec: ParamSpec, given: object) -> list[object]:
+    """Return the unchecked elements of a list, its JSON text, or a text with commas. Raises ValueError."""
+    elements = given
+    if isinstance(given, str) and given.lstrip().startswith("["):
+        elements = _json(given)
+    elif isinstance(given, str):
+        if "," in given and _may_contain_comma(spec):
+            raise ValueError(f'{shorten(given)} could be one value or several; write a JSON list such as ["a", "b"]')
+        elements = [one.strip() for one in given.split(",")] if "," in given else [given] if given else []
+    if not isinstance(elements, list):
+        raise ValueError(f"expected a list, got {repr(given)[:100]}")  # noqa: TRY004  as for any other invalid value
+    if len(elements) > ELEMENTS_MAX:
+        raise ValueError(f"expected a list of at most {ELEMENTS_MAX} values, got {len(elements)}")
+    return elements
+
+
+def _may_contain_comma(spec: ParamSpec) -> bool:
+    return spec.type is ParamType.STRING and (not spec.choices or any("," in choice for choice in spec.choices))
+
+
 def _json(given: Any) -> Value:
     """Return a JSON value. A text is always read as JSON, so a string has its quotes."""
     try:
@@ -105,13 +149,24 @@ def as_given(spec: ParamSpec, value: Value) -> object:
 
 def checked(spec: ParamSpec, given: object) -> Value:
     """Return a value as `read` does, if the parameter allows it. Raises ValueError."""
+    choices = [read(spec.type, choice) for choice in spec.choices or ()]
+    if spec.multiple:
+        return [_allowed(replace(spec, multiple=False), one, choices) for one in _elements(spec, given)]
+    return _allowed(spec, given, choices)
+
+
+def _allowed(spec: ParamSpec, given: object, choices: list[Value]) -> Value:
+    if spec.timezone and isinstance(given, str):
+        return _time(given, spec.timezone)
     value = read(spec.type, given, spec.pattern or "")
-    if spec.choices and all(value != read(spec.type, choice) for choice in spec.choices):
+    if choices and value not in choices:
         raise ValueError(f"expected {_expected(spec)}, got {shorten(str(value))}")
     return value
 
 
 def _expected(spec: ParamSpec) -> str:
+    if spec.multiple:
+        return "a list"
     return f"one of {listed(list(map(shorten, spec.choices)))}" if spec.choices else _EXPECTED[spec.type]
 
 
@@ -131,13 +186,17 @@ def _bounded(value: int) -> int:
 
 def defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:
     """Return the values of the parameters that have a default."""
-    return {name: read(spec.type, spec.default) for name, spec in declared.items() if spec.default is not None}
+    return {name: _stored(spec, spec.default) for name, spec in declared.items() if spec.default is not None}
+
+
+def _stored(spec: ParamSpec, default: str) -> Value:
+    return _json(default) if spec.multiple else read(spec.type, default)
 
 
 def template_defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:
     """Return what templates read for the parameters that have no value in a run."""
     texts = {name: spec.template_default for name, spec in declared.items()}
-    return {name: read(declared[name].type, text) for name, text in texts.items() if isinstance(text, str)}
+    return {name: _stored(declared[name], text) for name, text in texts.items() if isinstance(text, str)}
 
 
 def values(
@@ -155,12 +214,20 @@ def values(
         if name not in declared:
             wrong[name] = f"the job has no such parameter{nearest(name, declared)}"
             continue
+        if value is None and _null_omits(declared[name]):
+            continue
         try:
             made[name] = checked(declared[name], value)
         except ValueError as error:
             wrong[name] = str(error)
     for name, spec in declared.items():
         if spec.must_be_set and name not in made and name not in wrong:
-            advice = f": --param {name}=VALUE" if names_option else ""
+            option = f"--upload {name}=FILE" if spec.type is ParamType.FILE else f"--param {name}=VALUE"
+            advice = f": {option}" if names_option else ""
             wrong[name] = f"{_expected(spec)} is required because the param has no default{advice}"
     return made, wrong
+
+
+def _null_omits(spec: ParamSpec) -> bool:
+    """Return whether null means the same as no value, because the param is optional and has no default."""
+    return spec.required is False and spec.default is None and spec.type is not ParamType.JSON

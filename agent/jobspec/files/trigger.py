@@ -56,7 +56,7 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
         check_watched_job(job, reader, first)
     if trigger.success:
         for name in (name for name, param in params.items() if param.must_be_set):
-            keys.problem("success", f"this trigger sets no params; give the {name} param a default")
+            keys.problem("success", f"this trigger sets no params; {_make_optional(name, params[name])}")
     return replace(job, params=params, trigger=trigger)
 
 
@@ -67,7 +67,11 @@ def _add_params(params: dict[str, ParamSpec], sent: dict[str, ParamSpec], keys: 
             keys.problem(key, f"the {sender} sets the {name} param; declare it as `type: json`, or remove it")
     for name, param in params.items():
         if name not in sent and param.must_be_set:
-            keys.problem(key, f"a {sender} sets only {' and '.join(sent)}; give the {name} param a default")
+            keys.problem(key, f"a {sender} sets only {' and '.join(sent)}; {_make_optional(name, param)}")
+
+
+def _make_optional(name: str, param: ParamSpec) -> str:
+    return f"make the {name} param optional" if param.type is ParamType.FILE else f"give the {name} param a default"
 
 
 def _success(keys: Reader) -> tuple[str, ...]:

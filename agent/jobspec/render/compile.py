@@ -20,6 +20,7 @@ from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Place, Precedence, SensorSpec, place_of, plan, spec_of
 from agent.jobspec.environment import Variable, environment_of, written_config
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
+from agent.jobspec.files.file_params import with_paths
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
 from agent.jobspec.intervals import interval_of, rule_at
@@ -28,7 +29,7 @@ from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, ar
 from agent.jobspec.partitions import secret_suffix
 from agent.jobspec.python_calls import Kind, call_file, step_kind
 from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
-from agent.jobspec.render.template_context import fixed_context, reads_params, system_variables
+from agent.jobspec.render.template_context import fixed_context, params_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
 from agent.jobspec.template.dialects import ENVIRONMENT, GO, Dialect
@@ -45,6 +46,7 @@ from prime._habits import equivalent
 
 BREAK_MARKER: Final = "\n--*--optimus-break-marker--*--\n"
 QUERY_ASSET: Final = "query.sql"
+IN_CONTAINER: Final = "/data"  # the $JOB_DIR of containers and pods
 STEPS_MAX: Final = 2_000_000  # of all templates of an instance, or of all instances of a dry run (P12)
 DAY: Final = timedelta(days=1)
 DAYS_MAX: Final = 10_000  # a query is rendered once for each day
@@ -111,6 +113,7 @@ def compile_instance(
     assets: Mapping[str, bytes],
     outputs: Mapping[str, TaskOutputs] | None = None,
     item: str | None = None,
+    job_dir: str = IN_CONTAINER,
 ) -> Compiled:
     """Render one instance of a run.
 
@@ -124,6 +127,7 @@ def compile_instance(
             reads them stays in their place, or the whole text stays unrendered.
         item: the value of `task.for_each` to render the task for, as JSON. None = it is not known, and texts that need
             it stay as they are.
+        job_dir: the attempt's $JOB_DIR, which begins the paths of file params.
 
     Raises:
         SpecError: with every text that cannot be rendered.
@@ -138,6 +142,7 @@ def compile_instance(
         assets=assets,
         outputs=outputs,
         item=item,
+        job_dir=job_dir,
     )
     if made.problems or made.param_problems:
         raise SpecError([*made.problems, *made.missing, *made.param_problems])
@@ -249,6 +254,7 @@ def render_instance(
     item: str | None = None,
     budget: Budget | None = None,
     siblings: Siblings | None = None,
+    job_dir: str = IN_CONTAINER,
 ) -> Rendering:
     """Render an instance and return it with all problems. For the arguments see `compile_instance`.
 
@@ -262,6 +268,7 @@ def render_instance(
     budget = budget or Budget(STEPS_MAX)
     siblings = siblings or Siblings()
     compiler = _Compiler(bundle, name, scheduled_at, started_at, secrets, outputs, item, budget, siblings)
+    compiler.context["params"] = with_paths(bundle.job.params, params_context(bundle), job_dir)
     compiled = compiler.compile(spec_of(bundle.job, name), name, assets)
     return Rendering(
         compiled,

@@ -20,6 +20,7 @@ from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import SECRET_ROOTS, TaskOutputs, Tasks
 from agent.jobspec.yaml_document import nearest, shorten
 
+_TEXTS: Final = (ParamType.STRING, ParamType.DATE, ParamType.DATETIME)
 _WORDS: Final = {"true": True, "false": False}
 _UNREADABLE: Final = {
     **dict.fromkeys(SECRET_ROOTS, ("cannot read secrets", "test the secret in a step that returns true or false")),
@@ -78,7 +79,7 @@ def _params(bundle: Bundle) -> dict[str, object]:
     Before a run, a required string is "", so that its use as a truth value is already found when the job is applied.
     """
     declared = bundle.job.params
-    strings = (name for name in bundle.open_params if declared[name].type in (ParamType.STRING, ParamType.DATE))
+    strings = (name for name in bundle.open_params if declared[name].type in _TEXTS and not declared[name].multiple)
     return {**dict.fromkeys(declared), **dict.fromkeys(strings, ""), **params_context(bundle)}
 
 

@@ -96,6 +96,9 @@ def test_whatever_is_sent_is_read_or_refused(kind: ParamType, sent: object) -> N
         ParamType.INTEGER: int,
         ParamType.NUMBER: (int, float),
         ParamType.BOOLEAN: bool,
+        ParamType.DATE: str,
+        ParamType.DATETIME: str,
+        ParamType.FILE: dict,
     }
     try:
         found = read(kind, sent)
