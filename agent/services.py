@@ -34,6 +34,7 @@ from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
 from agent.service.queries import Queries
 from agent.service.replays.replays import Replays
+from agent.service.run_labels import RunLabels
 from agent.service.run_specs import RunSpecs
 from agent.service.states import States
 from agent.service.submit.runs import Runs
@@ -72,6 +73,7 @@ class Service:
         self.codes = CodeRecords(context, self.catalog)
         self.queries = Queries(context)
         self.data_days = DataDayFinder(context, self.catalog)
+        self.run_labels = RunLabels(context)
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)
         self.dag_runs = DagRuns(context, self.catalog, self.dags, self.queries, self.runs)
@@ -150,6 +152,6 @@ class Service:
         self.replay_grids = parts.ReplayGrids(context, self.replays)
         self.job_grids = parts.JobGrids(context, self.catalog, self.queries)
         self.job_search = parts.JobSearch(context, self.board, self.catalog, self.data_days)
-        self.overviews = parts.Overviews(context, self.board, self.queries, self.problems)
+        self.overviews = parts.Overviews(context, self.board, self.queries, self.problems, self.run_labels)
         for callback in self._awaiting_tracking:
             callback()

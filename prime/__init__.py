@@ -191,6 +191,7 @@ if TYPE_CHECKING:
         pool: str | None = ...,
         memory: str | None = ...,
         assets: Mapping[str, Any] = ...,
+        run_name: str = ...,
         workdir: str = ...,
         volumes: Sequence[str] = ...,
         env: Mapping[str, Any] = ...,
@@ -259,6 +260,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
             can set its own.
         env: environment variables for all steps and hooks. Values are templates.
         secrets: the names of secrets to pass as environment variables of the same name.
+        run_name: a template that labels each run in lists and notifications, such as "{{ .params.customer }}".
         workdir: "shared" starts all steps and hooks in one folder that holds the job's `files`, on one agent.
         volumes: the named volumes that Docker containers mount, such as ["archive:/archive:ro"].
         keys: any top-level key of a job.yaml.

@@ -18,7 +18,7 @@ from numbers import Integral
 from pathlib import Path
 from typing import IO, Any, Final
 from urllib.error import HTTPError, URLError
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from prime import _values
@@ -122,6 +122,35 @@ class Client:
             body["scheduled_at"] = _plain(at)
         path = f"projects/{quote(self.project, safe='')}/jobs/{quote(job, safe='')}/runs"
         return str(self.request(path, body, key=key or str(uuid.uuid4()))["run"]["id"])
+
+    def runs(
+        self, job: str, *, params: Mapping[str, Any] | None = None, state: str = "", limit: int = 20
+    ) -> list[dict[str, Any]]:
+        """Return a job's newest runs, as dicts with keys such as `id`, `name`, `params` and `state`.
+
+        Args:
+            params: only runs with these values. A string also matches a file's name or an element of a list, and a
+                list matches runs that have all its elements.
+            state: only runs in this state, such as "failed".
+        """
+        query = [("project", self.project), ("job", job), ("limit", str(min(limit, 1000))), ("consistent", "true")]
+        query += [("state", state)] if state else []
+        for name, wanted in (params or {}).items():
+            for one in map(_plain, wanted if isinstance(wanted, list | tuple) else [wanted]):
+                query.append(("param", f"{name}={one if isinstance(one, str) else json.dumps(one)}"))
+        found: list[dict[str, Any]] = []
+        cursor: list[tuple[str, str]] = []
+        while len(found) < limit:
+            page = self.request(f"runs?{urlencode([*query, *cursor])}")
+            found += page["runs"]
+            if page.get("notes") and not found:
+                raise ValueError("; ".join(page["notes"]))
+            if page.get("unchecked"):
+                sys.stderr.write(f"warning: the params of {page['unchecked']} runs of {job} are unavailable\n")
+            if page["next_cursor"] is None:
+                break
+            cursor = [("cursor", page["next_cursor"])]
+        return found[:limit]
 
     def result(self, run_id: str, *, timeout_s: float | None = None) -> Any:
         """Wait for a run and return its task's return value: a list with `for_each`, or None if skipped.

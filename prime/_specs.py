@@ -37,7 +37,7 @@ _OF_ATTEMPTS: Final = ("timeout", "pool", "memory")
 _OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store", "typed_params")
 _SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OF_ATTEMPTS, *_OTHERS}
 _KEYS: Final = {
-    *("revision", "revision_since", "requires_prime", "state", "partitions"),
+    *("revision", "revision_since", "requires_prime", "state", "partitions", "run_name"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
     *("env", "secrets", "workdir", "volumes"),

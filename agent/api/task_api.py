@@ -390,7 +390,10 @@ async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
         page = await runs.page_of_runs(context.service, like, asked)
     found = await views.runs(context, page.runs)
     incomplete = bool(context.service.context.replica.history.gaps)
-    return r.RunsAnswer(runs=found, next_cursor=page.next_cursor, meta=views.meta(context), incomplete=incomplete)
+    meta = views.meta(context)
+    return r.RunsAnswer(
+        runs=found, next_cursor=page.next_cursor, meta=meta, incomplete=incomplete, unchecked=page.unchecked
+    )
 
 
 @_TASK_ROUTES.read("/api/v1/variables/{name}", "readVariable", Within.ANY)

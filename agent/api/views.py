@@ -80,14 +80,20 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
 
 
 async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = False) -> list[r.RunView]:
-    """Convert runs, with the days of their data. provisional: also with their workers' newest reports."""
+    """Convert runs, with their labels and days of data. provisional: also with their workers' newest reports."""
     # The rows change in place, so they are read first. The response to a write then has the state of that moment.
     found = [run(row, context.gossip.provisional(row.id) if provisional else ()) async for row in in_slices(rows)]
     data = await context.service.data_days.of_runs(rows)
+    labels = await context.service.run_labels.of(rows)
     replays = context.service.context.replica.table.rows.replays
     return [
         msgspec.structs.replace(
-            view, data=data[row.id], replay_kind=replays[row.replay].kind if row.replay in replays else None
+            view,
+            data=data[row.id],
+            replay_kind=replays[row.replay].kind if row.replay in replays else None,
+            name=labels[row.id].name,
+            params=labels[row.id].params,
+            params_omitted=list(labels[row.id].omitted),
         )
         async for row, view in in_slices(zip(rows, found, strict=True))
     ]

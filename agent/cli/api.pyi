@@ -641,6 +641,9 @@ class FailedJobView(TypedDict, closed=True):
     why: str
     output: str
     recovered: bool
+    name: str | None
+    params: dict[str, Any] | None
+    params_omitted: list[str]
     dismissed: bool
     data: DataDays | None
     exception: str
@@ -2009,6 +2012,9 @@ class RunView(TypedDict, closed=True):
     partition: str | None
     batch: str | None
     batch_size: int | None
+    name: str | None
+    params: dict[str, Any] | None
+    params_omitted: list[str]
 
 class RunWaitAnswer(TypedDict, closed=True):
     run: RunView
@@ -2024,6 +2030,8 @@ class RunsAnswer(TypedDict, closed=True):
     next_cursor: str | None
     meta: MetaView
     incomplete: bool
+    named: bool
+    unchecked: int
     notes: list[str]
     replaced_by: dict[str, str]
 
@@ -2596,6 +2604,7 @@ ListRunsQuery = TypedDict("ListRunsQuery", {
     "id": NotRequired[str | None],
     "from": NotRequired[str | None],
     "to": NotRequired[str | None],
+    "param": NotRequired[Sequence[str] | None],
 })
 
 class RunAssetsQuery(ReadQuery):

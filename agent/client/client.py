@@ -511,4 +511,4 @@ def _with(where: ApiPath, parameters: Mapping[str, object]) -> str:
     base = where if isinstance(where, str) else path(*where)
     values = {key: str(value).lower() if isinstance(value, bool) else value for key, value in parameters.items()}
     present = {key: value for key, value in values.items() if value is not None}
-    return f"{base}?{urlencode(present, errors='replace')}" if present else base
+    return f"{base}?{urlencode(present, doseq=True, errors='replace')}" if present else base

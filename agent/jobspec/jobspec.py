@@ -676,6 +676,7 @@ class JobSpec:
     state: dict[str, Any] | UnsetType = UNSET  # the keys that last between runs, with their first values as in JSON
     partitions: str | tuple[str, ...] | UnsetType = UNSET  # the name of a set, or a fixed list of keys
     partition: str | UnsetType = UNSET  # a member's key, which comes from `partitions.member_spec` and never a file
+    run_name: str | UnsetType = UNSET  # a template, see `render/run_names.py`
 
     def retry_of(self, spec: TaskSpec | HookSpec) -> RetrySpec:
         """Return the retries of the task, a step or a hook."""

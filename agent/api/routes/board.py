@@ -20,6 +20,7 @@ from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.model import Run
 from agent.runtable.views.result_warnings import warnings_of
 from agent.service.data_days import JobWindows
+from agent.service.run_labels import Label
 from agent.util.timestamps import moment
 
 _WARNINGS_MAX: Final = 3  # per run, because each of a thousand items can have one
@@ -37,6 +38,7 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
     days = await finder.of_jobs(row.key for row in rows)
     data = await finder.of_runs([*(run for run, _median_ms in found.running), *(one.run for one in found.failures)])
     outdated = found.changes != context.service.overviews.changes
+    labels = await context.service.run_labels.of([failed.run for failed in found.failures])
     return b.OverviewAnswer(
         counts={state.value: count for state, count in found.counts.items()},
         recently_failed=found.recently_failed,
@@ -45,7 +47,7 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
         activity=list(map(_step, found.steps)),
         running=[_active(run, median_ms, data[run.id]) for run, median_ms in found.running],
         next=[_next(row, days) for row in found.next],
-        failures=[_failed(failed, data[failed.run.id]) for failed in found.failures],
+        failures=[_failed(failed, data[failed.run.id], labels[failed.run.id]) for failed in found.failures],
         open_ticks=found.open_ticks,
         outdated=outdated,
         families=[
@@ -114,7 +116,7 @@ def _next(row: JobRow, days: JobWindows) -> b.NextTickView:
     return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.title, at=at, data=data)
 
 
-def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
+def _failed(failed: FailedJob, data: DataDays | None, label: Label) -> b.FailedJobView:
     run = failed.run
     return b.FailedJobView(
         project=run.project,
@@ -129,6 +131,9 @@ def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
         output=failed.output,
         exception=failed.exception,
         recovered=failed.recovered,
+        name=label.name,
+        params=label.params,
+        params_omitted=list(label.omitted),
         dismissed=failed.dismissed,
     )
 

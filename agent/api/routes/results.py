@@ -17,7 +17,8 @@ from agent.api.server import downloads
 from agent.api.server.routing import Routes, Within, context_of
 from agent.errors import Refusal
 from agent.jobspec.task_outputs import OutputsRefused, decode_outputs, shown_value
-from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Run, RunState
+from agent.runtable.rows.model import Instance, InstanceState, Run, RunState
+from agent.runtable.views.steps import last_steps
 from agent.store.errors import ValueGone
 from agent.util.value_file import HEADER_BYTES_MAX, body_of, header_of, size_of
 from prime._contract import lacks_outputs
@@ -74,9 +75,8 @@ def _last_task(run: Run) -> Instance:
     """Return the task or step whose value is the result of a run. Raises Refusal."""
     if run.state not in {RunState.SUCCESS, RunState.SKIPPED}:
         raise Refusal("no_value", f"run {run.id} has no result: its state is {run.state}", 409)
-    tasks = [one for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.plan.item_of]
-    awaited = {name for one in tasks for name in one.plan.after}
-    last = [one for one in tasks if one.plan.name not in awaited]
+    final = last_steps(run)
+    last = [one for one in run.instances if one.plan.name in final]
     if not last:
         raise Refusal("no_value", f"run {run.id} has no result: it was imported", 409)
     if len(last) > 1:

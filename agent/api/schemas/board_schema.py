@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -182,8 +182,12 @@ class NextTickView(View, frozen=True):
 class FailedJobView(View, frozen=True):
     """The failures of a job in the last 24 hours. `run` is the newest.
 
+    On-demand runs have an entry for each set of params.
+
     - `output`, `exception`, `why_text`: as in `TroubleView`.
-    - `recovered`: it is well, and none of these ticks is missing or dismissed.
+    - `name`, `params`, `params_omitted`: as in `RunView`.
+    - `recovered`: it is well, and none of these ticks is missing or dismissed. For on-demand runs with params: a run
+      with the same values has since succeeded.
     - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
     """
 
@@ -196,6 +200,9 @@ class FailedJobView(View, frozen=True):
     why: str
     output: str
     recovered: bool
+    name: str | None = None
+    params: dict[str, Any] | None = None
+    params_omitted: list[str] = []
     dismissed: bool = False
     data: DataDays | None = None
     exception: str = ""

@@ -336,6 +336,9 @@ class RunView(View, frozen=True):
     - `family`, `partition`: the partitioned job that it belongs to, and its key. Both are null for other jobs.
     - `batch`: the ID of the run that executes its batch and has the attempts and logs. Null if it ran alone.
     - `batch_size`: in that run, the number of ticks in the batch. Otherwise null.
+    - `name`: its job's rendered `run_name`. Null if there is none, or it cannot be rendered.
+    - `params`: the values of up to 256 bytes, including defaults. Null if they are unavailable.
+    - `params_omitted`: the names of the params with longer values.
     """
 
     id: str
@@ -367,6 +370,9 @@ class RunView(View, frozen=True):
     partition: str | None = None
     batch: str | None = None
     batch_size: int | None = None
+    name: str | None = None
+    params: dict[str, Any] | None = None
+    params_omitted: list[str] = []
 
 
 class RunAnswer(View, frozen=True):
@@ -459,14 +465,18 @@ class RunsAnswer(View, frozen=True):
 
     - `next_cursor`: the `cursor` of the next page, null on the last one.
     - `incomplete`: whether finished runs are missing on this agent. Other agents may have them.
-    - `notes`: a hint if no runs match because the job does not exist.
+    - `notes`: a hint if no runs match because the job or the param does not exist.
     - `replaced_by`: for each of the runs whose tick has a newer run, the id of that one.
+    - `named`: whether the request selects one job that sets `run_name`.
+    - `unchecked`: the number of runs that `param` could not be tested on, because their params are unavailable.
     """
 
     runs: list[RunView]
     next_cursor: str | None
     meta: MetaView
     incomplete: bool = False
+    named: bool = False
+    unchecked: int = 0
     notes: list[str] = []
     replaced_by: dict[str, str] = {}
 
@@ -581,6 +591,8 @@ class RunsQuery(ReadQuery, frozen=True):
     - `from`, `to`: only runs with data of these days, both included. Without a window, the day of its time counts.
     - `replay`: the id of the replay that created the runs.
     - `id`: the beginning of the id of one run. The other filters do not count then.
+    - `param`: `NAME=VALUE`, with `job`. It can be repeated, and also matches file names and list elements. A request
+      searches at most 2,000 runs, so follow `next_cursor` even if a page is empty.
     """
 
     project: str | None = None
@@ -596,6 +608,7 @@ class RunsQuery(ReadQuery, frozen=True):
     id: Annotated[str, msgspec.Meta(min_length=1, max_length=100)] | None = None
     first: date | None = msgspec.field(default=None, name="from")
     last: date | None = msgspec.field(default=None, name="to")
+    param: Annotated[tuple[str, ...], msgspec.Meta(max_length=20)] = ()
 
 
 class AssetsQuery(ReadQuery, frozen=True):

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import click
 
 from agent.cli import api
-from agent.cli.commands.named_run import find
+from agent.cli.commands.named_run import find, job_project_option
 from agent.cli.common import (
     REFUSED,
     USAGE,
@@ -96,6 +96,7 @@ def show_questions(client: api.Client, run: api.RunView) -> None:
 @click.option("--option", "options", multiple=True, help="For a DAG: choose this option. Can be repeated.")
 @click.option("--param", multiple=True, help="For a DAG: set a form field. Can be repeated.", metavar="NAME=VALUE")
 @reason_option
+@job_project_option
 @format_option
 @online
 def approve(
@@ -105,29 +106,33 @@ def approve(
     options: tuple[str, ...],
     param: tuple[str, ...],
     reason: str,
+    project: str | None,
 ) -> None:
     """Approve each run's pending request; see `prime approval list`."""
     from agent.cli.commands.submission import params_of
 
     body: api.DecisionBody = {"options": [*options], "params": params_of(param)}
-    _decide(client, runs, instance, with_reason(body, reason))
+    _decide(client, runs, project, instance, with_reason(body, reason))
 
 
 @click.command()
 @runs_argument
 @instance_option
 @reason_option
+@job_project_option
 @format_option
 @online
-def reject(client: api.Client, runs: tuple[str, ...], instance: str | None, reason: str) -> None:
+def reject(client: api.Client, runs: tuple[str, ...], instance: str | None, reason: str, project: str | None) -> None:
     """Reject each run's pending request, so the step does not start. `prime run retry` asks again."""
     body: api.DecisionBody = {"options": [REJECT]}
-    _decide(client, runs, instance, with_reason(body, reason))
+    _decide(client, runs, project, instance, with_reason(body, reason))
 
 
-def _decide(client: api.Client, runs: Sequence[str], instance: str | None, body: api.DecisionBody) -> None:
+def _decide(
+    client: api.Client, runs: Sequence[str], project: str | None, instance: str | None, body: api.DecisionBody
+) -> None:
     """Answer the question of each run. All are looked at first, so that a wrong id changes nothing."""
-    run_ids = dict.fromkeys(find(client, text.strip()) for text in runs)
+    run_ids = dict.fromkeys(find(client, text.strip(), project) for text in runs)
     questions = {one["run"]: one for one in (_question(client, run_id, instance) for run_id in run_ids)}
     answers = [(one, _options(one, body["options"])) for one in questions.values()]
     decided = []

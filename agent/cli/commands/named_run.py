@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import re
 from typing import Any, Final, cast
 
@@ -32,6 +33,11 @@ def run_argument(command: F) -> F:
     return click.argument("run_id", callback=stripped, shell_complete=runs_and_jobs)(command)
 
 
+def job_project_option(command: F) -> F:
+    """Add `--project` to a command whose argument can be a job name. Run IDs need no project."""
+    return click.option("-p", "--project", help="With a job name: its project. Default: from optimus.yaml.")(command)
+
+
 def stripped(_context: click.Context, _param: click.Parameter, text: str | None) -> str | None:
     """Return the argument without blanks. Exits with code 2 if nothing is left, as from an unset variable."""
     if text is not None and not text.strip():
@@ -48,15 +54,24 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
     """Mark a command as `online`. Its `run_id` is an id, also if the user named a job."""
 
     @functools.wraps(command)
-    def wrapped(*args: Any, client: api.Client, run_id: str | None, day: Day | None, **kwargs: Any) -> Any:
+    def wrapped(
+        *args: Any, client: api.Client, run_id: str | None, day: Day | None, project: str | None, **kwargs: Any
+    ) -> Any:
         if day is not None and not run_id:
             fail("--day requires a job name instead of a run ID", USAGE)
-        found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day, of_tick=of_tick))
-        return command(*args, client=client, run_id=found, **kwargs)
+        if run_id and day is not None:
+            run_id = _of_day(
+                client, f"{project}/{run_id}" if project and "/" not in run_id else run_id, day, of_tick=of_tick
+            )
+        elif run_id:
+            run_id = find(client, run_id, project)
+        if "project" in inspect.signature(command).parameters:
+            kwargs["project"] = project
+        return command(*args, client=client, run_id=run_id, **kwargs)
 
     which = "its latest non-manual run" if of_tick else "its latest run"
     with_day = option_of_a_day("--day", text=f"With a job name: {which} for this data date.")
-    return cast("F", with_day(member_option("run_id", "job")(online(wrapped))))
+    return cast("F", with_day(member_option("run_id", "job")(job_project_option(online(wrapped)))))
 
 
 def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:

@@ -34,7 +34,6 @@ from agent.cli.common import (
     list_format_option,
     online,
     project_name,
-    project_option,
     reason_option,
     show_applied,
     with_reason,
@@ -44,7 +43,7 @@ from agent.cli.completion import applied_jobs, instances, run_ids, runs_and_jobs
 from agent.cli.families import member_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.option_types import TICK_TIME, TIME, Time, moment, resolved
-from agent.cli.terminal import formatting
+from agent.cli.terminal import formatting, run_labels
 from agent.cli.terminal.usage import show_usage
 from agent.cli.terminal.values import show_values
 from agent.client.errors import Refused
@@ -53,7 +52,19 @@ from prime._contract import STATE_LOAD, STATE_SAVE
 if TYPE_CHECKING:
     from agent.cli import api
 
-FILTERS: Final = ("project", "namespace", "job", "state", "origin", "replay", "since", "until", "day", "cursor")
+FILTERS: Final = (
+    "project",
+    "namespace",
+    "job",
+    "state",
+    "origin",
+    "replay",
+    "since",
+    "until",
+    "day",
+    "cursor",
+    "param",
+)
 LAST: Final[dict[str, dict[str, str]]] = {
     "last": {},
     "last_failure": {"state": "failed"},
@@ -82,6 +93,9 @@ run.add_command(reject)
 @click.option("--state", type=click.Choice(RUN_STATES), help="Filter by state.")
 @click.option("--origin", type=click.Choice(ORIGINS), help="Filter by origin.")
 @click.option("--replay", help="Filter by replay.", metavar="ID")
+@click.option(
+    "--param", multiple=True, help="Filter a job's runs by a parameter. Can be repeated.", metavar="NAME=VALUE"
+)
 @option_of_a_day("--day", text="Filter by data date.")
 @click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", type=TIME)
 @click.option("--until", help="Created before this time.", type=TIME)
@@ -105,6 +119,10 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
             fail("--pipeline lists all of a pipeline's runs, so it cannot be combined with other filters", USAGE)
         pipelines.get(client, pipeline.lower())
         return
+    if selection["param"] and not selection["job"]:
+        fail("--param filters the runs of one job", USAGE, hint="name the job, as in `prime run list JOB --param ...`")
+    if not all("=" in one[1:] for one in selection["param"]):
+        fail("--param: expected NAME=VALUE", USAGE)
     newest_only = _only_last(selection)
     for key in ("since", "until"):
         if selection[key] is not None:
@@ -112,7 +130,7 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     chosen = {"jobs": [selection["job"]] if selection["job"] else [], "namespace": selection["namespace"]}
     selection["day"] = resolved(selection["day"], zones_of_choice(client, selection["project"], chosen))
     query = without(selection, "day") | period_of_days(selection["day"], selection["day"])
-    response = client.get(("runs",), **query)
+    response = _search(client, query) if selection["param"] else client.get(("runs",), **query)
     if not response["runs"] and selection["project"]:  # an unknown project is an error, not an empty list
         client.get(("projects", selection["project"]))
     if response.get("notes"):  # older agents send no notes
@@ -123,6 +141,25 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
             record = client.get(("projects", selection["project"], "jobs", selection["job"], "record"), limit=1)
             for name in dict.fromkeys(former["name"] for former in record["former_names"]):
                 formatting.note(f"note: runs from before the rename are under {name}: `prime run list {name}`")
+
+
+def _search(client: api.Client, query: Any) -> api.RunsAnswer:
+    """Return a full page of the runs with some params. Each request searches only a part of the history."""
+    runs: list[api.RunView] = []
+    unchecked = 0
+    waiting = formatting.WaitNotes(quiet_s=3)
+    page_query = query
+    while True:
+        response = client.get(("runs",), **page_query)
+        runs += response["runs"]
+        unchecked += response["unchecked"]
+        if len(runs) == query["limit"] or not response["next_cursor"]:
+            break
+        waiting.show("searching older runs; --since limits the search")
+        page_query = query | {"cursor": response["next_cursor"], "limit": query["limit"] - len(runs)}
+    if unchecked:
+        formatting.note(f"warning: cannot search {count(unchecked, 'run')} whose params are unavailable or expired")
+    return {**response, "runs": runs, "unchecked": unchecked, "notes": [] if runs else response["notes"]}
 
 
 def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_only: bool) -> None:
@@ -141,7 +178,8 @@ def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_on
         )
         for run in response["runs"]
     ]
-    formatting.table(["RUN", "JOB", "STATE", "REASON", "ORIGIN", "SCHEDULED", "CREATED", "TOOK", "BY", "DATA"], rows)
+    head = ["RUN", "JOB", "STATE", "REASON", "ORIGIN", "SCHEDULED", "CREATED", "TOOK", "BY", "DATA"]
+    formatting.table(*run_labels.with_names(head, rows, response))
     if not rows:
         formatting.note("no runs match" if any(selection[key] for key in FILTERS) else "there are no runs yet")
     if response["next_cursor"] and not newest_only:
@@ -454,7 +492,6 @@ def _repeat(
 @click.option("--from", "start", help="First tick: RFC 3339, or a date for the whole day.", type=TICK_TIME)
 @click.option("--to", "end", help="Last tick. Defaults to --from.", type=TICK_TIME)
 @click.option("--dry-run", is_flag=True, help="With --job: only show what would be rerun.")
-@project_option
 @click.option("--instance", shell_complete=instances, multiple=True, help="Only this instance. Can be repeated.")
 @click.option("--task", is_flag=True, help="Only the task, or all steps, without the hooks.")
 @click.option("--downstream", is_flag=True, help="Include downstream instances.")
@@ -493,8 +530,8 @@ def clear(
         fail("--latest applies to a single run; to rerun a date range, use `prime backfill --again`", USAGE)
     if (run_id is None) == (job is None):
         fail("expected either a run ID or --job", USAGE)
-    if (job is None) != (start is None) or (job is None and (end or dry_run or project)):
-        fail("--job requires --from; --to, --dry-run and --project are only valid with --job", USAGE)
+    if (job is None) != (start is None) or (job is None and (end or dry_run)):
+        fail("--job requires --from; --to and --dry-run are only valid with --job", USAGE)
     body: api.ClearBody = {
         "instances": list(instance),
         "task": task,

@@ -329,6 +329,7 @@ def show_run(
     reason = f" ({run['reason']})" if run["reason"] else ""
     state = coloured(state_of(run), COLOURS.get(state_of(run)))
     click.echo(f"run {run['id']}  {run['project']}/{run['namespace'] or '-'}/{run['job']}  {state}{reason}")
+    _show_name(run)
     origin = f"{run.get('replay_kind') or 'replay'} {run['replay']}" if run.get("replay") else run["origin"]
     request = f"{origin} by {run['requested_by']} via {run['via']} at {cell(run['created_at'])}"
     took = duration(run["started_at"], run["finished_at"])
@@ -365,6 +366,11 @@ def show_run(
         sentence(f"{text} ({len(repeated) + 1} times in total)" if repeated else text)
     show_details(run)
     show_audit(run["audit"])
+
+
+def _show_name(run: api.RunView) -> None:
+    if name := run.get("name"):  # older agents send none
+        click.echo(f"name: {cell(name)}")
 
 
 def exceptions(response: api.ExplainAnswer, without: Container[str | None] = ()) -> list[str]:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from agent.days.board import troubles
 from agent.days.board.family_rows import grouped_rows
 from agent.days.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, rows_of
+from agent.days.board.recoveries import Params, Recoveries
 from agent.days.board.troubles import Trouble
 from agent.days.problems.freshness import is_too_old
 from agent.days.problems.problems import Basis, Kept, Problems
@@ -28,6 +29,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.queries import Queries, listing_scopes, unfinished_runs
+from agent.service.run_labels import RunLabels
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
@@ -65,7 +67,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class FailedJob:
-    """The failures of a job in the last day. run: the newest."""
+    """The failures of a job in the last day; on demand, only those with the same params. run: the newest."""
 
     run: Run
     count: int
@@ -115,11 +117,14 @@ class _Part(NamedTuple):
 class Overviews:
     """The use case."""
 
-    def __init__(self, context: Context, board: JobBoard, queries: Queries, problems: Problems) -> None:
+    def __init__(
+        self, context: Context, board: JobBoard, queries: Queries, problems: Problems, labels: RunLabels
+    ) -> None:
         self._context = context
         self._board = board
         self._queries = queries
         self._problems = problems
+        self._recoveries = Recoveries(queries, labels)
         self._ended: dict[_Part, tuple[float, int, Counts]] = {}  # until when to use it, since, counts
         self._kept = Recent[_Part, Kept[Overview]](PARTS_MAX)
         self._making = asyncio.Lock()
@@ -260,31 +265,52 @@ class Overviews:
         return [(run, row.median_ms if row is not None else None) for run, row in zip(runs, rows, strict=True)]
 
     async def _failures(self, part: _Part, now_ms: int, board: Board) -> list[FailedJob]:
-        """Return the failures of the last day by job, the newest first."""
+        """Return the failures of the last day by job and params, the newest first."""
         selection = part.runs(RunState.FAILED, now_ms - PAST_MS)
         runs = (await self._queries.page(selection, FAILURES_MAX)).runs
-        by_job: dict[tuple[str, str], list[Run]] = {}
-        for run in runs:
-            by_job.setdefault((run.project, run.job), []).append(run)
-        listed = list(islice(by_job.items(), LISTED_MAX))
+        params = await self._recoveries.params_of(runs)
+        listed = _grouped(runs, params)
+        succeeded = await self._succeeded_since([failed[0] for failed in listed], params, selection)
         endings = self._problems.endings
         found = []
-        await endings.read([RunEnd.of(failed[0]) for _key, failed in listed], LISTED_MAX, PATIENCE_S)
-        for key, failed in listed:
-            row = board.get(key)
+        await endings.read([RunEnd.of(failed[0]) for failed in listed], LISTED_MAX, PATIENCE_S)
+        for failed in listed:
+            row = board.get((failed[0].project, failed[0].job))
             ending = endings.get(RunEnd.of(failed[0])) or Ending()
             is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
             dismissed = is_well and any(map(self._is_dismissed, failed))
             why = why_failed(failed[0])
-            recovered = is_well and not dismissed
+            recovered = failed[0].id in succeeded if params[failed[0].id] else is_well and not dismissed
             found.append(FailedJob(failed[0], len(failed), why, recovered, dismissed, ending.output, ending.exception))
         return found
+
+    async def _succeeded_since(self, runs: list[Run], params: dict[str, Params], recent: RunFilter) -> set[str]:
+        """Return the IDs of the failed runs whose params have since succeeded."""
+        by_job: dict[tuple[str, str], list[tuple[Run, Params]]] = {}
+        for run in runs:
+            if params[run.id]:
+                by_job.setdefault((run.project, run.job), []).append((run, params[run.id]))
+        return {run_id for failed in by_job.values() for run_id in await self._recoveries.among(failed, recent)}
 
     def _is_dismissed(self, run: Run) -> bool:
         """Return whether the tick of a run was closed without its data."""
         record = record_of(self._context.replica.table, (run.project, run.job))
         has_data = record.states.at(run.scheduled_at_ms) is TickState.SUCCESS
         return run.origin in TICK_ORIGINS and record.dismissed.covers(run.scheduled_at_ms) and not has_data
+
+
+def _grouped(runs: list[Run], params: dict[str, Params]) -> list[list[Run]]:
+    """Group failed runs by job and params. If there are too many groups, each job keeps its newest ones."""
+    groups: dict[tuple[str, str, Params], list[Run]] = {}
+    for run in runs:
+        groups.setdefault((run.project, run.job, params[run.id]), []).append(run)
+    counts = Counter[tuple[str, str]]()
+    rank_in_job = {}
+    for key in groups:
+        counts[key[:2]] += 1
+        rank_in_job[key] = counts[key[:2]]
+    kept = set(heapq.nsmallest(LISTED_MAX, groups, key=rank_in_job.__getitem__))
+    return [failed for key, failed in groups.items() if key in kept]
 
 
 def _scheduled(rows: Sequence[JobRow]) -> list[JobRow]:

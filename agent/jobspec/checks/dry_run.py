@@ -29,6 +29,7 @@ from agent.jobspec.render.conditions import is_met
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import http_problems
 from agent.jobspec.render.launch import launch
+from agent.jobspec.render.run_names import run_name_problems
 from agent.jobspec.template import Budget
 from agent.jobspec.ticks import schedule_of
 from agent.jobspec.volumes import volume_problems
@@ -85,7 +86,7 @@ def try_bundle(
     problems = [*_workspace_problems(bundle, planned), *volume_problems(bundle.job, planned, spec_file(bundle.job))]
     missing: list[Problem] = []
     warnings: list[Problem] = []
-    for problem in workdir_problems(bundle):
+    for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at)):
         (problems if problem.severity is Severity.ERROR else warnings).append(problem)
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []

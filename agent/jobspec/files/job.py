@@ -251,6 +251,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reads=read_tables(reader, "reads"),
         writes=read_tables(reader, "writes"),
         requires_prime=_required_release(reader) or UNSET,
+        run_name=reader.string("run_name", "", expected='a template in quotes, such as "{{ .params.day }}"') or UNSET,
     )
     for key in ("asset", "notify"):
         reader.find(key)

@@ -29,7 +29,7 @@ def unquoted(job: JobSpec, assets: Mapping[str, bytes], names: Collection[str]) 
     templates = [(shared, path) for path in files]
     templates += [
         (join([shared, parse_or_empty(text, _VALUE, Budget(STEPS_MAX))]), _VALUE)
-        for text in _texts(msgspec.to_builtins(_without_conditions(job)))
+        for text in _texts(msgspec.to_builtins(_without_conditions(replace(job, run_name=msgspec.UNSET))))
     ]
     paths = {path for each, name in templates for action in printed(each.trees, name, _QUOTES) for path in action.paths}
     return [name for name in sorted(names) if any(path[:2] == ("params", name)[: len(path)] for path in paths)]

@@ -50,6 +50,7 @@ class Cause:
         approval: a sentence about the question that the run waits for, such as who may decide; "" = none.
         command: what runs the missed ticks of the event; "" = none is known.
         batch: the batch that its run executes. `data` is then only that of the last tick.
+        run_name: the name of its own run; "" = none. It comes from params, so it must never identify an alert.
     """
 
     error: str = ""
@@ -62,6 +63,7 @@ class Cause:
     exception: str = ""
     upstream_text: str = ""
     batch: Batch | None = None
+    run_name: str = ""
 
     @property
     def error_line(self) -> str:
@@ -154,6 +156,7 @@ def described(notice: Notice) -> dict[str, object]:
         "exception": cause.exception or None,
         "upstream": cause.upstream or None,
         **({"tables": cause.tables, "table_count": cause.table_count} if cause.tables else {}),
+        **({"run_name": cause.run_name} if cause.run_name else {}),
         "problem": None if event.problem is None else _problem(event.problem),
     }
 
@@ -194,7 +197,11 @@ def summary(notice: Notice) -> str:
         facts = event.problem
         jobs = _names(notice, facts.jobs[:NAMES_MAX], facts.grouped_jobs[:NAMES_MAX], facts.job_count)
         return _problem_summary(facts, jobs, cause.data, gone=event.state == PROBLEM_GONE)
-    what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
+    what = f"{event.project}/{event.job}"
+    if cause.run_name:
+        what += f" {json.dumps(cause.run_name, ensure_ascii=False)}"
+    if event.instance:
+        what += f" ({event.instance})"
     if cause.batch is not None:
         what += f" for {cause.batch.data.label} (a batch of {cause.batch.ticks} runs)"
     elif cause.data is not None and event.kind is not EventKind.REPLAY:
@@ -214,8 +221,8 @@ def summary(notice: Notice) -> str:
 
 
 def subject_of(notice: Notice) -> str:
-    """Return `summary` as an email subject. It names a batch by its last tick, because people filter on subjects."""
-    return summary(replace(notice, cause=replace(notice.cause, batch=None)))
+    """Return `summary` as an email subject. People filter on subjects, so it has no run name or batch."""
+    return summary(replace(notice, cause=replace(notice.cause, batch=None, run_name="")))
 
 
 def _problem_summary(facts: ProblemFacts, jobs: str, data: DataDays | None, *, gone: bool) -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -22,6 +22,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.files.channels import MAIL, PAGERDUTY, SLACK
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationAddress, NotificationError, NotificationTarget
+from agent.jobspec.render.run_names import run_name
 from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
 from agent.leader.notify import mail, pagerduty, slack, webhook
 from agent.leader.notify.notice import NO_CAUSE, Cause, Notice, link_of
@@ -31,10 +32,11 @@ from agent.replication.replica import Replica
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.notify import notification_delivery
-from agent.runtable.rows.notification_rows import Event
+from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.security.keyring import SecretError
 from agent.store.errors import StoreError
 from agent.util.proxies import Proxy
+from agent.util.timestamps import moment
 
 log = logging.getLogger(__name__)
 
@@ -139,7 +141,7 @@ class Notifier:
         sealed = self.renderer.secrets(self.replica.table, event.project, event.namespace)
         data = await self.load(event.bundle)
         secrets = self.renderer.opened(sealed)
-        rule, target = await self.renderer.in_thread(event.project, _read, data, event.place, secrets)
+        rule, target, name = await self.renderer.in_thread(event.project, _read, data, event, secrets)
         cause = await self.cause_of(event) if self.cause_of is not None else NO_CAUSE
         compose = partial(
             message,
@@ -150,7 +152,7 @@ class Notifier:
             pagerduty_url=self.pagerduty_url,
             slack_url=self.slack_url,
             public_url=self.public_url,
-            cause=cause,
+            cause=replace(cause, run_name=name),
         )
         return await self.renderer.in_thread(event.project, compose) if rule.has_body else compose()
 
@@ -182,10 +184,12 @@ def message(
     return slack.payload(notice, slack_url) if rule.scheme == SLACK else pagerduty.payload(notice, pagerduty_url)
 
 
-def _read(data: bytes, place: str, secrets: Mapping[str, str]) -> tuple[NotificationTarget, NotificationAddress]:
-    """Return the endpoint at this place of a bundle. Raises NotificationError, SecretError, msgspec.ValidationError."""
+def _read(data: bytes, event: Event, secrets: Mapping[str, str]) -> tuple[NotificationTarget, NotificationAddress, str]:
+    """Return an event's endpoint and run name. Raises NotificationError, SecretError, msgspec.ValidationError."""
     bundle = bundles.decode(data)
-    rule = notifications.find(bundle.job, place)
+    rule = notifications.find(bundle.job, event.place)
     if rule is None:
         raise NotificationError("the run's job does not define this endpoint")
-    return rule, notifications.resolve(bundle, rule, secrets)
+    is_about_own_run = bool(event.run_id) and event.problem is None and event.kind is not EventKind.REPLAY
+    name = run_name(bundle, moment(event.scheduled_at_ms)) if is_about_own_run else None
+    return rule, notifications.resolve(bundle, rule, secrets), name or ""

@@ -1,0 +1,43 @@
+"""The column of a run list that tells a job's runs apart: their names, or else their params."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from agent.cli.terminal import formatting
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+PARAMS_WIDTH: Final = 60
+Row = Sequence[object]
+
+
+def with_names(head: list[str], rows: Sequence[Row], response: api.RunsAnswer) -> tuple[list[str], Sequence[Row]]:
+    """Return a table of runs with the column. In a pipe it comes last, and only for a job that sets `run_name`."""
+    runs = response["runs"]
+    if not sys.stdout.isatty():
+        if not response.get("named"):  # scripts rely on the columns
+            return head, rows
+        return [*head, "NAME"], [(*row, run["name"]) for row, run in zip(rows, runs, strict=True)]
+    labels = [run.get("name") or _params(run) for run in runs]  # older agents send neither
+    if not any(labels):
+        return head, rows
+    title = "NAME" if any(run.get("name") for run in runs) else "PARAMS"
+    labelled = [(*row[:2], label, *row[2:]) for row, label in zip(rows, labels, strict=True)]
+    return [*head[:2], title, *head[2:]], labelled
+
+
+def _params(run: api.RunView) -> str | None:
+    pairs = [f"{name}={_value(value)}" for name, value in (run.get("params") or {}).items()]
+    text = " ".join([*pairs, *(f"{name}=…" for name in run.get("params_omitted", ()))])
+    return f"{text[: PARAMS_WIDTH - 1]}…" if len(text) > PARAMS_WIDTH else text or None
+
+
+def _value(value: object) -> str:
+    if isinstance(value, dict) and value.keys() == {"upload", "name", "size"}:
+        value = value["name"]
+    is_word = isinstance(value, str) and value.split() == [value]
+    return str(value) if is_word else formatting.inline_json(value)

@@ -1,0 +1,190 @@
+"""Run names and params for lists, and the search by params. Both come from bundles, so the run table has neither."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec import param_filters
+from agent.jobspec.jobspec import ParamType
+from agent.jobspec.param_filters import ParamFilter
+from agent.jobspec.render.run_names import run_name
+from agent.runtable.rows.model import Run
+from agent.service.context import Context
+from agent.service.queries import Sieve
+from agent.store.errors import BlobError
+from agent.util.clock import loop_time
+from agent.util.recent import Recent
+from agent.util.timestamps import moment
+
+log: Final = logging.getLogger(__name__)
+
+SCAN_MAX: Final = 2000  # runs that one request searches (P12)
+VALUE_BYTES_MAX: Final = 256  # of a listed param, as JSON
+KEPT_BYTES_MAX: Final = 4 * 1024 * 1024
+ENTRY_BYTES: Final = 500  # the estimated size of a cache entry, without its params
+FETCH_S: Final = 5.0  # for the bundles that are only on other agents
+FETCHES_MAX: Final = 16  # at a time
+MISSING_S: Final = 30.0  # before other agents are asked again for a bundle that none of them sent
+MISSING_MAX: Final = 10_000
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Label:
+    """What tells a run apart from the other runs of its job.
+
+    Attributes:
+        params: the short values, including defaults. None if the run's bundle is unavailable.
+        omitted: the names of the params with longer values.
+    """
+
+    name: str | None = None
+    params: dict[str, Any] | None = None
+    omitted: tuple[str, ...] = ()
+
+
+class _Declaration(msgspec.Struct):
+    type: ParamType = ParamType.STRING
+
+
+class _Job(msgspec.Struct):
+    params: dict[str, _Declaration] = {}
+    run_name: str = ""
+
+
+class Inputs(msgspec.Struct):
+    """The part of a bundle with the params. Decoding it skips the steps and plugins."""
+
+    job: _Job
+    params: dict[str, Any] = {}
+
+    @property
+    def types(self) -> dict[str, ParamType]:
+        """The declared params."""
+        return {name: declared.type for name, declared in self.job.params.items()}
+
+
+_inputs_of: Final = msgspec.json.Decoder(Inputs).decode
+
+
+@dataclass(slots=True)
+class ParamSearch:
+    """One request's search.
+
+    Attributes:
+        also: another condition that runs must meet.
+        unchecked: the runs that it had to pass over, because their params are unavailable.
+    """
+
+    labels: RunLabels
+    filters: Sequence[ParamFilter]
+    also: Sieve | None = None
+    unchecked: list[Run] = field(default_factory=list)
+
+    async def matching(self, runs: list[Run]) -> list[Run]:
+        """Return the runs that satisfy the filters."""
+        if self.also is not None:
+            runs = await self.also(runs)
+        verdicts = await self.labels.judge(runs, self._matches)
+        self.unchecked += [run for run in runs if run.bundle and run.bundle not in verdicts]
+        return [run for run in runs if verdicts.get(run.bundle)]
+
+    def _matches(self, inputs: Inputs) -> bool:
+        return param_filters.matches(self.filters, inputs.types, inputs.params)
+
+
+class RunLabels:
+    """Reads the names and params of runs, and remembers them."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._known = Recent[tuple[str, int | None], Label](KEPT_BYTES_MAX)  # only a name depends on the time
+        self._missing_until_s = Recent[str, float](MISSING_MAX)
+
+    async def of(self, runs: Sequence[Run]) -> dict[str, Label]:
+        """Return the labels of runs, by their IDs."""
+        found = {run.id: self._remembered(run) for run in runs}
+        times: dict[str, set[int]] = {}
+        for run in runs:
+            if found[run.id] is None:
+                times.setdefault(run.bundle, set()).add(run.scheduled_at_ms)
+        read = await self._read(times, lambda digest, data: _labels(data, times[digest]))
+        for run in runs:
+            if labels := read.get(run.bundle):
+                at_ms = None if None in labels else run.scheduled_at_ms
+                if (label := labels.get(at_ms)) is not None:
+                    weight = ENTRY_BYTES + len(msgspec.json.encode(label))
+                    found[run.id] = self._known.put((run.bundle, at_ms), label, weight)
+        return {run_id: label or Label() for run_id, label in found.items()}
+
+    def _remembered(self, run: Run) -> Label | None:
+        if not run.bundle:  # it was imported
+            return Label(params={})
+        return self._known.get((run.bundle, None)) or self._known.get((run.bundle, run.scheduled_at_ms))
+
+    async def judge(self, runs: Sequence[Run], verdict: Callable[[Inputs], T]) -> dict[str, T]:
+        """Return a function's result for each available bundle of some runs, by its hash. It runs in a thread."""
+        digests = {run.bundle for run in runs if run.bundle}
+        return await self._read(digests, lambda _digest, data: verdict(_inputs_of(data)))
+
+    async def _read(self, digests: Collection[str], convert: Callable[[str, bytes], T]) -> dict[str, T]:
+        """Convert bundles in a thread. Those that no agent sends in time are left out."""
+        if not digests:
+            return {}
+        found = await asyncio.to_thread(self._read_local, digests, convert)
+        now_s = loop_time()
+        missing = [one for one in digests if one not in found and (self._missing_until_s.get(one) or 0) <= now_s]
+        if missing:
+            await self._fetch(missing)
+            found |= await asyncio.to_thread(self._read_local, missing, convert)
+        return found
+
+    def _read_local(self, digests: Collection[str], convert: Callable[[str, bytes], T]) -> dict[str, T]:
+        found = {}
+        for digest in digests:
+            try:
+                found[digest] = convert(digest, self._context.blobs.get(digest))
+            except (BlobError, msgspec.ValidationError) as error:
+                log.debug("the params of a run are unknown", extra={"blob": digest, "error": str(error)})
+        return found
+
+    async def _fetch(self, digests: Sequence[str]) -> None:
+        left = iter(digests)
+
+        async def fetch_some() -> None:
+            for digest in left:
+                try:
+                    await self._context.load(digest)
+                except (BlobError, Refusal):
+                    self._missing_until_s.put(digest, loop_time() + MISSING_S)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FETCH_S), asyncio.TaskGroup() as fetches:
+                for _ in digests[:FETCHES_MAX]:
+                    fetches.create_task(fetch_some())
+
+
+def _labels(data: bytes, times: Collection[int]) -> Mapping[int | None, Label]:
+    """Return the labels of a bundle's runs by their scheduled times, or under None if they all have the same."""
+    inputs = _inputs_of(data)
+    names = [name for name in inputs.job.params if name in inputs.params]
+    omitted = tuple(name for name in names if _size(inputs.params[name]) > VALUE_BYTES_MAX)
+    label = Label(None, {name: inputs.params[name] for name in names if name not in omitted}, omitted)
+    if not inputs.job.run_name:
+        return {None: label}
+    bundle = bundles.decode(data)
+    return {at_ms: replace(label, name=run_name(bundle, moment(at_ms))) for at_ms in times}
+
+
+def _size(value: object) -> int:
+    return len(value.encode() if isinstance(value, str) else msgspec.json.encode(value))

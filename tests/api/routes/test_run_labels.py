@@ -1,0 +1,101 @@
+"""Names and params in lists of runs, the search by params, and recoveries in the overview."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.api.routes import runs as run_routes
+from tests.api.harness import Prime, in_loop, prime
+
+RUNS = "/api/v1/runs?project=p&job=load"
+PARAMS = {"customer": {}, "note": {"default": ""}, "rows": {"type": "integer", "default": 5}}
+
+
+async def apply(agent: Prime, exit_code: int = 0, **keys: object) -> None:
+    task = {"name": "container", "executor": "mock", "config": {"IMAGE": "none", "MOCK_EXIT_CODE": str(exit_code)}}
+    job = {"version": 3, "name": "load", "owner": "me", "task": task, "params": PARAMS, **keys}
+    spec = {"path": "load/job.yaml", "yaml": json.dumps(job)}
+    await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+
+
+async def run(agent: Prime, **params: object) -> Any:
+    return await agent.ended((await agent.submit("load", {"params": params}))["id"])
+
+
+async def pages(agent: Prime, query: str) -> list[list[str]]:
+    found, cursor = [], ""
+    while True:
+        answer = await agent.ok("GET", f"{RUNS}&{query}{cursor}")
+        found.append([one["id"] for one in answer["runs"]])
+        if answer["next_cursor"] is None:
+            return found
+        cursor = f"&cursor={answer['next_cursor']}"
+
+
+@in_loop
+async def test_a_listed_run_keeps_its_own_name_and_short_params(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        await run(agent, customer="globex")
+        assert not (await agent.ok("GET", RUNS))["named"]
+        await apply(agent, run_name="{{ .params.customer }} x{{ .params.rows }}")
+        long = await run(agent, customer="acme", note="é" * 129)
+        answer = await agent.ok("GET", RUNS)
+        assert answer["named"]
+        assert [(one["name"], one["params"], one["params_omitted"]) for one in answer["runs"]] == [
+            ("acme x5", {"customer": "acme", "rows": 5}, ["note"]),
+            (None, {"customer": "globex", "note": "", "rows": 5}, []),
+        ]
+        assert await pages(agent, f"param=note={'é' * 129}") == [[long["id"]]]
+
+
+@in_loop
+async def test_a_search_finds_every_match_across_its_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(run_routes, "SCAN_MAX", 2)
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        customers = ["acme", "b", "c", "d", "acme"]
+        ids = [(await run(agent, customer=one, rows=number))["id"] for number, one in enumerate(customers)]
+        assert await pages(agent, "param=customer=acme") == [[ids[4]], [], [ids[0]]]
+        assert await pages(agent, "param=customer=acme&param=rows=00") == [[], [], [ids[0]]]
+        assert await pages(agent, "param=note=&limit=1") == [[one] for one in reversed(ids)]
+        assert await agent.refused("GET", f"{RUNS}&param=acme") == (422, "invalid")
+        assert await agent.refused("GET", "/api/v1/runs?param=customer=acme") == (422, "invalid")
+        assert (await agent.ok("GET", f"{RUNS}&param=custmer=acme&state=failed"))["notes"]
+
+
+@in_loop
+async def test_a_search_reports_the_runs_whose_params_are_gone(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        stored = await agent.service.queries.run((await run(agent, customer="acme"))["id"])
+        await agent.replica.history_settled()
+        context = agent.service.context
+        context.blobs.sweep((), context.now_ms() + 10**9, among=[stored.bundle])
+        answer = await agent.ok("GET", f"{RUNS}&param=customer=acme")
+        assert (answer["runs"], answer["unchecked"]) == ([], 1)
+
+
+@in_loop
+async def test_a_failure_is_recovered_only_by_a_later_success_with_its_params(tmp_path: Path) -> None:
+    async def failures() -> list[tuple[str, int, bool]]:
+        await agent.replica.history_settled()
+        found = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures"]
+        return [(one["params"]["customer"], one["count"], one["recovered"]) for one in found]
+
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        await run(agent, customer="north")
+        await apply(agent, exit_code=1)
+        for customer in ("north", "east", "north"):
+            await run(agent, customer=customer)
+        await apply(agent)
+        await run(agent, customer="south")
+        assert await failures() == [("north", 2, False), ("east", 1, False)]
+        await apply(agent, params={**PARAMS, "added": {"default": "by the fix"}})
+        await run(agent, customer="north")
+        assert await failures() == [("north", 2, True), ("east", 1, False)]
