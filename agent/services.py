@@ -143,7 +143,7 @@ class Service:
         self.stale_alerts = parts.StaleAlerts(sources, self.catalog, self.tick_alerts, self.automatic_repairs)
         self.outlooks = parts.Outlooks(self.problems)
         self.alert_causes = parts.AlertCauses(context, self.queries, self.problems, self.outlooks, of_tables.failed)
-        self.problem_alerts = parts.ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts, self.doubts)
+        self.problem_alerts = parts.ProblemAlerts(sources, self.catalog, self.tick_alerts)
         self.rerun_notes = parts.RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = parts.Dismissing(
             self.catalog, self.problems, self.dismissals, self.stale, self.failed_events, self.failed_callbacks

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from agent.days.problems.deadlocks import deadlocks
 from agent.days.problems.failed_callbacks import FailedCallbacks
 from agent.days.problems.failed_events import FailedEvent, FailedEvents
+from agent.days.problems.failing_jobs import failing_paths, failing_views
 from agent.days.problems.problem_views import FindingView, ProblemReport
 from agent.days.problems.problems import Problems
 from agent.days.problems.scopes import ALL_JOBS, Scope
@@ -22,6 +23,7 @@ from agent.days.problems.wait_notes import absence_notes, needs_agents, upstream
 from agent.days.tables.doubts import Doubts
 from agent.days.tables.outdated_models import OutdatedModels
 from agent.jobspec.coverage.gaps import GapCause
+from agent.lineage.job_keys import job_of
 from agent.runtable.table import Table
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
@@ -158,6 +160,21 @@ def _is_of_days(event: FailedEvent, scope: Scope) -> bool:
     return scope.days.first <= moment(event.received_ms).date() <= scope.days.last
 
 
+async def _failing_jobs(sources: Sources, question: Question, report: ProblemReport) -> Found:
+    table = sources.table
+    now_ms = sources.context.now_ms()
+
+    def is_selected(path: str) -> bool:
+        project, name = job_of(path)
+        names = (name, table.rows.triggered[path].starts.target or name)  # a job's problems include its watcher's
+        return any(question.scope.has(table, f"{project}/{one}") for one in names)
+
+    paths = [path for path in failing_paths(table, now_ms) if question.reach.has_job(table, path) and is_selected(path)]
+    views = await failing_views(table, sources.problems.endings, paths[: question.limit], now_ms)
+    report = replace(report, failing_jobs=views, failing_job_count=len(paths))
+    return Found(report, count=len(paths), entries=len(paths), shown=len(views))
+
+
 async def _failed_callbacks(sources: Sources, question: Question, report: ProblemReport) -> Found:
     callbacks = await sources.failed_callbacks.of([question.scope], question.caller)
     views = await sources.failed_callbacks.views(callbacks[: question.limit])
@@ -213,6 +230,13 @@ KINDS: Final = (  # the most urgent first
         verdict="Some data is missing",
         fails_check=True,
         has_ids=True,
+    ),
+    Kind(
+        name="failing_jobs",
+        find=_failing_jobs,
+        words=counted("failing job", "failing jobs"),
+        verdict="Some watchers or continuous jobs are failing",
+        fails_check=True,
     ),
     Kind(
         name="failed_events",

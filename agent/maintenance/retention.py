@@ -17,6 +17,7 @@ from agent.maintenance.log_retention import LogKeep
 from agent.maintenance.log_sweep import LogSweep
 from agent.replication.divergence import SKEW_MS
 from agent.replication.replica import Replica
+from agent.runtable.rows.audit import BY_WATCHER
 from agent.store.blob_references import blob_references, named_by_run
 from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, LogsError, StoreError, is_full
@@ -37,6 +38,8 @@ FIRST_S: Final = 60.0
 MISSING_MAX_S: Final = 86_400.0  # how long a blob that no agent has prevents the removal of blobs that it may reference
 FETCH_S: Final = 600.0  # per sweep, to fetch missing blobs in random order
 COPIED_RUNS_MS: Final = 3_600_000  # how long an ephemeral agent keeps the runs that end while it is a member
+NEARLY_FULL: Final = 0.9  # of the history's size limit
+THINNED_MIN: Final = 500  # event runs; deleting fewer is not worth rebuilding the index of blobs
 LOG_INODES_SHARE: Final = 0.5  # of the disk
 
 LEAF: Final = "outputs"  # a kind of blob without references to others
@@ -143,6 +146,8 @@ class Housekeeper:
         if self._fetch is None:  # durable agents keep the history, also for the database
             keep = replace(keep, history_ms=min(keep.history_ms, COPIED_RUNS_MS))
             mirrored = None
+        else:
+            await _despite_failure(self._thin_out_events(now_ms, mirrored))
         history_max = max(keep.history_bytes, UNMIRRORED_MAX_BYTES)
         prune = partial(
             self._replica.history.prune,
@@ -160,6 +165,23 @@ class Housekeeper:
                 more, blobs = await self._sweep_blobs(now_ms, prune, self._fetch)
         await asyncio.to_thread(release_freed_memory)
         log.info("swept", extra={"logs": logs or 0, "history": pruned + more, "blobs": blobs})
+
+    async def _thin_out_events(self, now_ms: int, mirrored: tuple[int, int] | None) -> None:
+        """Make room in a nearly full history by deleting successful runs that watchers started, before any others.
+
+        Runs stay while their keys are known (P2). The index of blobs must then be rebuilt, so it deletes many at once.
+        """
+        history = self._replica.history
+        before_ms = now_ms - self._replica.table.rows.limits.request_keep_ms
+        async with self._using_index():
+            finished = await self._index()
+            used = await asyncio.to_thread(lambda: history.used_bytes() + finished.bytes_from(())(0))
+            if used <= NEARLY_FULL * self._keep.history_bytes:
+                return
+            if count := await asyncio.to_thread(history.thin_out, BY_WATCHER, before_ms, mirrored, THINNED_MIN):
+                self._finished = None
+                await asyncio.to_thread(finished.discard)
+                log.info("deleted old event runs, because the history is nearly full", extra={"count": count})
 
     async def fetch_all(self) -> None:
         """Fetch the referenced blobs that other agents have, and delete nothing. Raises StoreError if some are left."""

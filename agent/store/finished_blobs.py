@@ -132,6 +132,12 @@ class FinishedBlobs:
         """Close the file."""
         self._sql.close()
 
+    def discard(self) -> None:
+        """Close and delete the index, because runs have left the middle of the history."""
+        self.close()
+        with self._errors():
+            self._delete()
+
     def read(self, resolve: Resolve, unavailable: int = 0) -> None:
         """Read new runs of the history, and those whose references were incomplete.
 

@@ -18,6 +18,7 @@ from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
 
 LOCAL = {  # writes, and what only concerns the file of this agent
+    *("used_bytes", "thin_out"),
     *("open", "close", "append", "after", "pruned", "prune", "covered_index", "set_covered", "check_covers"),
     *("gaps", "missing", "note_missing", "fill", "give_up"),
 }

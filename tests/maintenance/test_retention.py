@@ -14,6 +14,10 @@ import pytest
 
 from agent.maintenance import retention
 from agent.runtable import commands as c
+from agent.runtable.rows.audit import BY_WATCHER
+from agent.runtable.rows.model import Origin
+from agent.service.auth.caller import Caller
+from agent.service.context import RunRequest
 from agent.store import finished_blobs
 from agent.store.blobs import YOUNG_MS
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError
@@ -400,3 +404,34 @@ async def test_a_hand_over_waits_for_the_blobs_of_finished_runs_unless_no_agent_
             await keeper.fetch_all()
         await keeper.fetch_all()
         assert not errors
+
+
+@in_loop
+async def test_a_full_history_loses_the_successful_runs_of_watchers_first(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(retention, "THINNED_MIN", 1)
+    monkeypatch.setattr(retention, "NEARLY_FULL", 0)
+    async with prime(tmp_path) as agent:
+        spec = {"path": "job.yaml", "yaml": job_yaml("load", "params: {code: {}}", MOCK_EXIT_CODE="{{ .params.code }}")}
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+        runs = []
+        for who, code in (("me", "0"), (BY_WATCHER, "1"), (BY_WATCHER, "00"), (BY_WATCHER, "000")):
+            request = RunRequest(origin=Origin.EVENT, params={"code": code})
+            runs.append((await agent.service.runs.submit("p", "load", request, Caller(who, who))).run)
+            await agent.ended(runs[-1].id)
+        await agent.replica.history_settled()
+        grow_old(tmp_path / "blobs")
+        keeper = housekeeper(agent)
+
+        async def kept_after_sweep(mirrored: tuple[int, int] | None) -> list[bool]:
+            await keeper.sweep(mirrored)
+            kept = [agent.replica.history.get(run.id) is not None for run in runs]
+            assert [run.bundle in blobs(tmp_path) for run in runs] == kept
+            return kept
+
+        assert all(await kept_after_sweep(None)), "their keys are still known"
+        later_ms = agent.replica.settled_ms() + 2 * agent.replica.table.rows.limits.request_keep_ms
+        monkeypatch.setattr(agent.replica, "settled_ms", lambda: later_ms)
+        assert all(await kept_after_sweep((0, 0))), "the database lacks them"
+        assert await kept_after_sweep(None) == [True, True, False, True]

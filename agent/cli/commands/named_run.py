@@ -59,7 +59,11 @@ def on_a_run(command: F, *, of_tick: bool = False) -> F:
     ) -> Any:
         if day is not None and not run_id:
             fail("--day requires a job name instead of a run ID", USAGE)
-        if run_id and day is not None:
+        if run_id and kwargs.get("events"):  # it stays a job's name, and the command finds that job's runs
+            if day is not None:
+                fail("--events retries the events of all days; remove --day", USAGE)
+            run_id = f"{project}/{run_id}" if project and "/" not in run_id else run_id
+        elif run_id and day is not None:
             run_id = _of_day(
                 client, f"{project}/{run_id}" if project and "/" not in run_id else run_id, day, of_tick=of_tick
             )

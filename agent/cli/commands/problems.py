@@ -46,6 +46,7 @@ if TYPE_CHECKING:
         | api.FailedCallbackView
         | api.StaleGroupView
         | api.FailedEventView
+        | api.FailingJobView
         | api.EndingScheduleView
         | api.DoubtfulTickView
         | api.UncoveredView
@@ -86,7 +87,7 @@ _HAPPENED: Final = {
 @click.option(
     "--check",
     is_flag=True,
-    help="Exit with code 1 if a day is missing, an event failed or a schedule ran out of times.",
+    help="Exit with code 1 if a day is missing, an event or continuous job failed, or a schedule ran out of times.",
 )
 @click.option("--strict", is_flag=True, help="Exit with code 1 if anything is listed.")
 @format_option
@@ -95,7 +96,7 @@ def problems(context: click.Context, /, *, check: bool, strict: bool, **selectio
     """Show missing and stale days, their causes, what they block, and how to repair them.
 
     Also shows gaps that no run covered, unusually low row counts, out-of-date dbt models, failed event and callback
-    runs, and schedules that are running out of times.
+    runs, failing watchers and continuous jobs, and schedules that are running out of times.
     """
     if context.invoked_subcommand is not None:
         given = [name for name in selection if name != "limit" and selection[name]]
@@ -171,6 +172,8 @@ def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]
     for deadlock in response.get("deadlocks", []):
         yield from ("", f"{first_of(deadlock['jobs'], NAMES_MAX)}: {deadlock['why']}")
         yield from (_line("note", advice) for advice in deadlock["advice"])
+    for job in response.get("failing_jobs", []):
+        yield from ("", *_failing_job(job, names))
     for event in response.get("failed_events", []):
         yield from ("", *_event(event, names))
     for callback in response.get("failed_callbacks", []):
@@ -194,7 +197,8 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     doubts = response.get("grouped_doubtful") or response.get("doubtful_ticks", [])
     callbacks = response.get("failed_callbacks", [])
     uncovered = response.get("grouped_uncovered") or response.get("uncovered", [])
-    everything: list[OfJob] = [*entries, *events, *ending, *doubts, *callbacks, *uncovered]
+    failing = response.get("failing_jobs", [])
+    everything: list[OfJob] = [*entries, *failing, *events, *ending, *doubts, *callbacks, *uncovered]
     names = _Names(with_project=len({entry["project"] for entry in everything}) > 1)
     for entry in uncovered:
         lines += ["", *_gaps(entry, names)]
@@ -458,6 +462,19 @@ def _doubt(doubt: api.DoubtfulTickView, names: _Names) -> Iterator[str]:
     for text in doubt["advice"]:
         yield _line("note", text)
     yield _line("dismiss", doubt["dismiss_command"])
+
+
+def _failing_job(job: api.FailingJobView, names: _Names) -> Iterator[str]:
+    name = names.one({**job, "job": job["watcher_of"] or job["job"]})
+    subject = f"the watcher of {name}" if job["watcher_of"] else name
+    since = f"since {when(job['since'])}"
+    detail = f"{count(job['failures'], 'run')} {since}" if job["run"] else f"due {since}"
+    yield headline(f"{subject} ({detail})", "failed" if job["run"] else "cannot start", job["why"])
+    if error := job["exception"] or job["output"]:
+        yield f"  {formatting.cell(error)}"
+    yield _line("look", job["command"])
+    if job["disabled"]:
+        yield _line("enable", f"prime job enable {job['job']} -p {job['project']}")
 
 
 def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:

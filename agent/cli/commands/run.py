@@ -432,6 +432,7 @@ def _cancel_with_children(client: api.Client, run_id: str, body: api.CancelBody)
 @click.option("--latest", is_flag=True, help="Replace the run with a new one, using the currently applied job.")
 @click.option("--config", multiple=True, help="With --latest: override a task config value.", metavar="NAME=VALUE")
 @click.option("--param", multiple=True, help="With --latest: change a parameter.", metavar="NAME=VALUE")
+@click.option("--events", is_flag=True, help="With a job name: retry all its failed events, oldest first.")
 @reason_option
 @assume_stopped_option
 @format_option
@@ -444,6 +445,7 @@ def retry(
     latest: bool,  # noqa: FBT001
     config: tuple[str, ...],
     param: tuple[str, ...],
+    events: bool,  # noqa: FBT001
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
 ) -> None:
@@ -453,6 +455,11 @@ def retry(
     """
     body: api.RetryBody = {"only_failed": not everything, "assume_stopped": assume_stopped}
     body = with_reason(body, reason)
+    if events:
+        if downstream or config or param:
+            fail("--events cannot be combined with --downstream, --config or --param", USAGE)
+        _retry_events(client, run_id, body, latest=latest)
+        return
     if downstream:
         body["downstream"] = True
     if latest:
@@ -467,6 +474,16 @@ def retry(
         pipelines.show_change(client.post(("pipelines", run_id, "retry"), body), "will rerun")
         return
     _after(client.post(("runs", run_id, "retry"), body), "will rerun")
+
+
+def _retry_events(client: api.Client, job: str, body: api.RetryBody, *, latest: bool) -> None:
+    from agent.cli.commands.event_retries import retry_events
+    from agent.cli.project.unapplied import wait_for_dev
+
+    if latest:
+        wait_for_dev(client)
+        body["latest"] = True
+    retry_events(client, job, body)
 
 
 def _repeat(

@@ -244,6 +244,30 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     why_text: str = ""
 
 
+class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
+    """A continuous job or watcher whose latest run failed, or a triggered job that has been due for ten minutes.
+
+    - `watcher_of`: the job whose events it reads, if it is a watcher.
+    - `failures`: how many runs have failed since the last success. `run`: the last of them; null if it cannot start.
+    - `disabled`: `disable_after` has stopped it.
+    - `why`: the cause, for people. `output`, `exception`: as in `ProblemGroupView`.
+    - `command`: shows more.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    watcher_of: str | None
+    since: datetime
+    failures: int
+    disabled: bool
+    run: str | None
+    why: str
+    command: str
+    output: str = ""
+    exception: str = ""
+
+
 class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     """An incremental dbt model that may differ from a full build.
 
@@ -382,6 +406,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
+    - `failing_jobs`: the first of the `failing_job_count` selected continuous jobs and watchers that are not working.
     - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `deadlocks`: those that involve the selected jobs, on any day.
@@ -390,8 +415,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
     - `uncovered`: the first of the `uncovered_count` entries about gaps that the selected jobs have or have read.
     - `counts`: a number for each kind. `missing`, `stale` and `doubtful` count ticks. `uncovered`, `outdated_models`,
-      `failed_events`, `failed_callbacks`, `deadlocks` and `ending_schedules` count the entries of these lists, before
-      the limit.
+      `failed_events`, `failing_jobs`, `failed_callbacks`, `deadlocks` and `ending_schedules` count the entries of these
+      lists, before the limit.
     - `findings`: the kinds that are listed, the most urgent first. If it is empty, nothing is wrong.
     - `offers_repair_all`: several problems are listed, and a repair with `all` can mend some of them.
     """
@@ -428,6 +453,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     grouped_doubtful: list[DoubtfulTickView] = []
     grouped_uncovered: list[UncoveredView] = []
     deadlocks: list[DeadlockView] = []
+    failing_jobs: list[FailingJobView] = []
+    failing_job_count: int = 0
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

@@ -186,7 +186,8 @@ def _check_schedule(job: JobSpec, report: _Report) -> None:
         report("behavior.start_within", message, Severity.WARNING)
     if job.behavior.disable_after is not None:
         report("behavior.disable_after", "has no effect: the job has no schedule", Severity.WARNING)
-    if job.behavior.starts_disabled and not is_dag(job):
+    is_switchable = is_dag(job) or (job.trigger and (job.trigger.success or job.trigger.watcher))
+    if job.behavior.starts_disabled and not is_switchable:
         report("behavior.starts_disabled", "has no effect: the job has no schedule", Severity.WARNING)
 
 

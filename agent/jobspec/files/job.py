@@ -21,7 +21,6 @@ from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.conditions import check_conditions
-from agent.jobspec.files.continuous import check_continuous
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.environment import read_environment
@@ -35,6 +34,7 @@ from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_day, read_times
 from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
+from agent.jobspec.files.tickless import check_tickless
 from agent.jobspec.files.trigger import with_trigger
 from agent.jobspec.files.volumes import read_volumes
 from agent.jobspec.files.workdir import with_workdir
@@ -262,7 +262,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)
-    check_continuous(job, reader)
+    check_tickless(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED)

@@ -110,7 +110,8 @@ def job_resources(
         declared.append(_of_models(bundle, assets))
     elif warnings := _about_incremental(bundle, dbt_models.Graph()):
         declared.append(Resources(problems=warnings))
-    return joined([*declared, *(lasting_resources(bundle, task, at, secrets, assets) for task in tasks)])
+    found = joined([*declared, *(lasting_resources(bundle, task, at, secrets, assets) for task in tasks)])
+    return replace(found, sources=(), reads=()) if bundle.job.schedule.continuous else found  # it waits for no writer
 
 
 def joined(steps: Sequence[Resources]) -> Resources:

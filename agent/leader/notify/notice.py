@@ -13,7 +13,7 @@ import msgspec
 from agent.jobspec.data_windows import DataDays
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.runtable.rows.messages import display_text
-from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, NamedJobs, ProblemFacts
+from agent.runtable.rows.notification_rows import PROBLEM_GONE, TRIGGER_KINDS, Event, EventKind, NamedJobs, ProblemFacts
 from agent.runtable.views.tick_names import replay_command
 from agent.util.text import NAMES_MAX
 from agent.util.timestamps import timestamp
@@ -230,7 +230,7 @@ def _problem_summary(facts: ProblemFacts, jobs: str, data: DataDays | None, *, g
 
     A problem also ends by a dismissal, so the sentence for its end does not claim that the data was loaded.
     """
-    if facts.event is EventKind.STALE:
+    if facts.event is EventKind.STALE or facts.kind in TRIGGER_KINDS:
         return f"Resolved: {jobs} (was: {facts.why})" if gone else f"{jobs}: {facts.why}"
     if not facts.ticks:
         return f"Resolved: the schedule of {jobs} needs no more times" if gone else f"{jobs}: {facts.why}"

@@ -6,16 +6,19 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from agent.jobspec.jobspec import CONTINUOUS
 from agent.jobspec.timing.schedules import schedule_of
 from agent.project.airflow import listed_runs
 from agent.project.airflow.facts import Timing
 
 LONG_AGO: Final = datetime(2020, 1, 1, tzinfo=UTC)  # the start of a DAG that names none
+_EPOCH: Final = datetime(1970, 1, 2, tzinfo=UTC)
 _EMPTY: Final = {"size": "0h", "truncate_to": "None"}
 _ON_ASSETS: Final = ("AssetTriggeredTimetable", "DatasetTriggeredTimetable")
 _WITH_DATA: Final = ("CronDataIntervalTimetable", "DeltaDataIntervalTimetable")
 _WITH_TRIGGERS: Final = ("CronTriggerTimetable", "MultipleCronTriggerTimetable", "DeltaTriggerTimetable")
 _ONCE: Final = "OnceTimetable"
+_CONTINUOUS: Final = "ContinuousTimetable"
 _SECOND: Final = timedelta(seconds=1)
 
 
@@ -23,7 +26,8 @@ def refusal(timing: Timing) -> str:
     """Return why prime cannot follow a timetable; "" = it can."""
     name = timing.timetable
     cure = "use cron, a timedelta or assets"
-    is_known = not timing.is_own and name in ("NullTimetable", _ONCE, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS)
+    known = ("NullTimetable", _ONCE, _CONTINUOUS, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS)
+    is_known = not timing.is_own and name in known
     if not is_known and timing.listed is None:
         return f"the timetable {name} is not supported; {cure}"
     if timing.on_assets and timing.condition is None:
@@ -43,6 +47,10 @@ def keys_of(timing: Timing) -> dict[str, Any]:
     name = timing.timetable
     if timing.listed is not None and timing.listed.runs:
         return listed_runs.keys_of(timing.listed, _zone(timing.zone))
+    if name == _CONTINUOUS:  # each run gets its data interval when it is created (`submit/triggered_runs.py`)
+        bounds = {"start_date": timing.start and max(timing.start, _EPOCH), "end_date": timing.end}
+        dates = {key: _text(at) for key, at in bounds.items() if at is not None}
+        return {"schedule": {"interval": CONTINUOUS, **dates}, "window": _EMPTY}
     if timing.listed is not None or name not in (_ONCE, *_WITH_DATA, *_WITH_TRIGGERS):
         return {"schedule": {"interval": ""}, "window": _EMPTY}
     start = timing.start or LONG_AGO

@@ -29,6 +29,7 @@ from agent.jobspec.checks.job_checks import (
 )
 from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.partition_sql import partition_sql_warnings
+from agent.jobspec.checks.trigger_checks import Links, conflicts
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import (
     PluginError,
@@ -124,6 +125,9 @@ def validate(
         report.problems += _shared_table_warnings(folder, families, resources)
     if below is None and folder.project is not None:
         report.problems += _between(folder.project.name, by_path, unreadable)
+        report.problems += _triggers(
+            folder.project.name, by_path, namespaces, is_complete=not (elsewhere or unreadable)
+        )
         report.problems += _after_manual_jobs(folder.project.name, by_path)
         if not has_errors(report.problems) and _has_upstreams(by_path, resources):
             report.problems += _in_graph(folder, folder.project.name, by_path, resources)
@@ -235,6 +239,18 @@ def _between(project: str, jobs: Collection[tuple[str, ParsedJob]], unreadable: 
             names = [name for _project, name in cycle]
             message = f"the jobs would form a dependency cycle: {' -> '.join(names)}"
             yield replace(awaited[names[0]][names[1]], message=message)
+
+
+def _triggers(
+    project: str, jobs: Collection[tuple[str, ParsedJob]], namespaces: Mapping[str, str], *, is_complete: bool
+) -> Iterator[Problem]:
+    """Yield the errors between jobs that involve `trigger.success` or `@continuous`. namespaces: by path."""
+    drafts = [(path, parsed.draft, parsed.positions) for path, parsed in jobs if parsed.draft is not None]
+    links = {job.name: Links.of(project, namespaces[path], job) for path, job, _positions in drafts}
+    places = {job.name: (path, positions) for path, job, positions in drafts}
+    for name, key, message in conflicts(links, links, is_complete=is_complete):
+        path, positions = places[name]
+        yield Problem(*positions.get(key, Position(path, 1, 1)), key, message)
 
 
 def _after_manual_jobs(project: str, jobs: Collection[tuple[str, ParsedJob]]) -> Iterator[Problem]:

@@ -55,6 +55,7 @@ class Starts(FrozenRow, frozen=True):
         continuous: the end of its previous run does, from `first_ms` through `last_ms`.
         success: the success of any of these jobs in its namespace does.
         target: for a generated watcher, the job whose events it reads.
+        disable_after: as in `ScheduleTerms`, for a continuous job.
     """
 
     continuous: bool = False
@@ -62,6 +63,7 @@ class Starts(FrozenRow, frozen=True):
     target: str = ""
     first_ms: int = NEVER
     last_ms: int = FOR_EVER
+    disable_after: Count = 0
 
 
 class ScheduleTerms(FrozenRow, frozen=True):

@@ -16,8 +16,10 @@ class Triggered(FrozenRow, frozen=True):
         run, started_ms: the last run that the cluster has created for it, and that run's scheduled time.
         obstacle: why the leader could not make a run when it last tried, or "".
         failures: how many runs of a continuous job have failed since its last success.
-        first_failed, failing_since_ms: the first of these runs, and when it ended.
-        failed_run, failed_ms: the same for the last of them.
+        alarms: those of them that sent `failure`, which the next success resolves.
+        failing_since_ms: when the first of them ended.
+        failed_run, failed_ms: the last of them, and when it ended.
+        forgiven: how many of them came before it was last enabled, and so do not count for `disable_after`.
     """
 
     starts: Starts
@@ -28,7 +30,8 @@ class Triggered(FrozenRow, frozen=True):
     started_ms: int = NEVER
     obstacle: str = ""
     failures: Count = 0
-    first_failed: str = ""
+    alarms: tuple[str, ...] = ()
     failing_since_ms: int = NEVER
     failed_run: str = ""
     failed_ms: int = NEVER
+    forgiven: Count = 0

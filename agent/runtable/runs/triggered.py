@@ -9,13 +9,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.runtable.rows.model import RUN_FAILED, Reason, Run, RunState, TableImage
+from agent.runtable.rows.model import RUN_FAILED, Origin, Reason, Run, RunState, TableImage
 from agent.runtable.rows.schedule_rows import Off, Starts
 from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
 
 SPACING_MS: Final = 5_000  # between the starts of two runs of a continuous job
 PAUSE_MS_MAX: Final = 300_000  # after a failure
+ALARMS_MAX: Final = 20  # P12
 WATCHER_SUFFIX: Final = "--watch"
 
 
@@ -24,6 +25,12 @@ def watcher_of(rows: TableImage, project: str, job: str) -> str:
     name = job + WATCHER_SUFFIX
     row = rows.triggered.get(f"{project}/{name}")
     return name if row is not None and row.starts.target == job else ""
+
+
+def has_events(rows: TableImage, project: str, job: str) -> bool:
+    """Return whether a watcher or `trigger.success` starts runs of a job."""
+    row = rows.triggered.get(f"{project}/{job}")
+    return bool(watcher_of(rows, project, job) or (row is not None and row.starts.success))
 
 
 def due_ms(table: Table, path: str) -> int | None:
@@ -67,7 +74,7 @@ def switch(table: Table, path: str, off: Off | None) -> None:
     """Disable a triggered job, or enable it with None."""
     row = table.rows.triggered.get(path)
     if row is not None:
-        table.put_triggered(path, _without_pause(table, replace(row, off=off)))
+        table.put_triggered(path, _without_pause(table, replace(row, off=off, forgiven=row.failures)))
 
 
 def _without_pause(table: Table, row: Triggered) -> Triggered:
@@ -113,6 +120,12 @@ def run_ended(table: Table, run: Run) -> None:
             table.put_triggered(other, replace(row, due_ms=since_ms, cause=f"{run.job}/{run.id}"))
 
 
+def exhausts_failures(row: Triggered, run: Run) -> bool:
+    """Return whether a run that is just ending is the last failure that a job's `disable_after` allows."""
+    is_counted = run.state in RUN_FAILED and run.origin is Origin.CONTINUOUS and row.off is None
+    return is_counted and 0 < row.starts.disable_after <= row.failures - row.forgiven + 1
+
+
 def is_latest(row: Triggered, run: Run) -> bool:
     """Return whether a run that has just ended is a continuous job's latest result. Marking an old run is not."""
     return row.starts.continuous and (run.reason is not Reason.MARKED or run.id in {row.run, row.failed_run})
@@ -125,6 +138,8 @@ def _with_result(row: Triggered, run: Run, now_ms: int) -> Triggered:
     if run.state not in RUN_FAILED:
         return replace(row, due_ms=next_ms)
     if not row.failures:
-        row = replace(row, first_failed=run.id, failing_since_ms=now_ms)
+        row = replace(row, failing_since_ms=now_ms)
+    if run.alarmed:
+        row = replace(row, alarms=(*row.alarms, run.id)[-ALARMS_MAX:])
     pause_ms = min(SPACING_MS << min(row.failures + 1, 10), PAUSE_MS_MAX)
     return replace(row, due_ms=now_ms + pause_ms, failures=row.failures + 1, failed_run=run.id, failed_ms=now_ms)

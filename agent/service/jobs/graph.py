@@ -12,6 +12,7 @@ from weakref import ref
 import msgspec
 
 from agent.lineage import job_links
+from agent.lineage.job_keys import job_of
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import Edges, JobKey, awaited_jobs
 from agent.runtable.rows.catalog_rows import DependencyKind
@@ -57,6 +58,7 @@ class EdgeView(msgspec.Struct, frozen=True, gc=False):
     - `inferred`: the spec of `job` does not name `on`, but its query reads what `on` writes.
     - `resource`: what one writes and the other reads, if known.
     - `awaited`: false if `on` has no schedule and is only inferred: no run waits for it.
+    - `trigger`: `on` is in the `trigger.success` of `job`, so each of its successes starts `job`. It is not `awaited`.
     """
 
     job: str
@@ -64,6 +66,7 @@ class EdgeView(msgspec.Struct, frozen=True, gc=False):
     inferred: bool = False
     resource: str = ""
     awaited: bool = True
+    trigger: bool = False
 
 
 class GraphAnswer(msgspec.Struct, frozen=True):
@@ -166,7 +169,13 @@ def _awaited(table: Table, key: JobKey) -> list[JobKey]:
 
 def _above(table: Table, key: JobKey) -> list[JobKey]:
     """Return the jobs on which a job depends, with the writers that no run waits for."""
-    return [*_awaited(table, key), *table.graph.unscheduled(key)]
+    return [*_awaited(table, key), *_triggering(table, key), *table.graph.unscheduled(key)]
+
+
+def _triggering(table: Table, key: JobKey) -> list[JobKey]:
+    """Return the jobs in a job's `trigger.success`."""
+    row = table.rows.triggered.get("/".join(key))
+    return [] if row is None else [(key[0], name) for name in row.starts.success]
 
 
 def _below(table: Table) -> Steps[Edges]:
@@ -177,6 +186,9 @@ def _below(table: Table) -> Steps[Edges]:
             for writer in table.graph.unscheduled((project, name)):
                 readers.setdefault(writer, []).append((project, name))
             yield
+    for key in map(job_of, table.rows.triggered):
+        for upstream in _triggering(table, key):
+            readers.setdefault(upstream, []).append(key)
     return lambda key: [*job_links.downstreams(table, key), *readers.get(key, ())]
 
 
@@ -214,7 +226,8 @@ def _drawn(table: Table, found: Collection[JobKey], reach: Reach) -> Steps[Graph
             edges += _add(table, key, awaited, keys, nodes, reach)
         elif key not in visited:
             visited.add(key)
-            awaited = [upstream for upstream in _awaited(table, key) if upstream in keys]
+            above = dict.fromkeys((*_awaited(table, key), *_triggering(table, key)))
+            awaited = [upstream for upstream in above if upstream in keys]
             todo += [(key, awaited), *((upstream, None) for upstream in reversed(awaited))]
         yield
     return GraphAnswer(list(nodes.values()), edges, truncated=len(found) > NODES_MAX)
@@ -240,15 +253,17 @@ def _add(
     nodes[name] = NodeView(
         name, DependencyKind.JOB, applied=row is not None, owner=owner, family=family, partition=partition
     )
-    inferred = set(graph.inferred(key))
-    unscheduled = [writer for writer in graph.unscheduled(key) if writer in keys]
+    triggering = _triggering(table, key)
+    inferred = set(graph.inferred(key)).difference(triggering)
+    unscheduled = [writer for writer in graph.unscheduled(key) if writer in keys and writer not in triggering]
     return edges + [
         EdgeView(
             name,
             "/".join(upstream),
             inferred=upstream in inferred or upstream in unscheduled,
             resource=graph.resource(key, upstream, wildcards=reach.has_job(table, upstream)),
-            awaited=upstream not in unscheduled,
+            awaited=upstream not in unscheduled and upstream not in triggering,
+            trigger=upstream in triggering,
         )
         for upstream in (*awaited, *unscheduled)
         if own or reach.has_job(table, upstream)

@@ -194,6 +194,8 @@ class JobApplier:
         notes = [one.note for one in unused]
         if dependents := [relative_name(project, key) for key in after]:
             notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
+        if started := sorted(path.partition("/")[2] for path in self._table.triggers.after(f"{project}/{name}")):
+            notes.append(f"applied jobs still have it in `trigger.success`: {listed(started, NAMED_MAX)}")
         if readers := [relative_name(project, key) for key in before if key not in after]:
             notes.append(f"new runs of jobs that read its tables will not wait for it: {listed(readers, NAMED_MAX)}")
         notes += await still_waiting_notes(

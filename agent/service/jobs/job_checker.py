@@ -53,6 +53,7 @@ from agent.service.jobs.job_validation import (
     scope_of,
 )
 from agent.service.jobs.late_rows import follower_window_problems
+from agent.service.jobs.trigger_links import trigger_problems
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
@@ -122,6 +123,8 @@ class JobChecker:
         )
         if trial_namespace is not None:
             of_followers += await batched_value_problems(self._catalog, project, accepted.blobs)
+            namespaces = {blob.job.name: trial_namespace for blob in accepted.blobs}
+            of_followers += trigger_problems(self._catalog.table, project, accepted.blobs, namespaces)
         if has_errors(of_followers):
             raise invalid(of_followers)
         return accepted._replace(warnings=(*accepted.warnings, *of_followers))

@@ -236,6 +236,8 @@ class Schedules:
             known = key_of(project, new_name) in table.rows.records
             text = f"update these jobs too, because {'they use' if known else 'their runs wait for'} the old name"
             notes.append(f"{text}: {listed(dependents, NAMED_MAX)}")
+        if started := sorted(path.partition("/")[2] for path in table.triggers.after(key_of(project, new_name))):
+            notes.append(f"use the new name in the `trigger.success` of these jobs: {listed(started, NAMED_MAX)}")
         return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
 
     # -- reads -------------------------------------------------------------------------------------------------------

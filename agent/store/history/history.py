@@ -49,6 +49,7 @@ __all__ = [
 TESTS_KEEP_MS: Final = 86_400_000
 UNMIRRORED_MAX_BYTES: Final = 20 * 1024**3
 
+_THINNED_MAX: Final = 100_000  # runs in one call of `thin_out`
 _PRUNE_ROWS: Final = 500  # deleting this many rows blocks the writer for some milliseconds
 _VACUUM_PAGES: Final = 16384  # 64 MiB at most are returned to the file system per prune
 _TAIL_BYTES: Final = 4 * 1024**2  # compressed records per `tail`
@@ -407,6 +408,36 @@ class History(SummaryReader):
                 # executescript runs the statement to its end; each step frees one page.
                 self._writer.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
         return removed
+
+    def used_bytes(self) -> int:
+        """Return the size of the records and their indexes."""
+        with self._read() as sql:
+            return used_bytes(sql)
+
+    def thin_out(self, requested_by: str, before_ms: int, mirrored: Position | None, at_least: int) -> int:
+        """Remove the older half of some successful event runs, if that is `at_least` runs. Return their number.
+
+        They have a requester with this prefix, ended before a time, and are in the database if there is one (P5).
+        """
+        with self._read() as sql:
+            rows = sql.execute(
+                "SELECT run_id FROM finished_run INDEXED BY by_origin "
+                "WHERE origin = 'event' AND latest = 1 AND state = 'success' AND created_at_ms < :before "
+                "AND finished_at_ms < :before AND substr(requested_by, 1, length(:prefix)) = :prefix "
+                "AND (log_index, ordinal) <= (:index, :ordinal) ORDER BY created_at_ms LIMIT :most",
+                dict(zip(("index", "ordinal"), mirrored or _LAST, strict=True))
+                | {"before": before_ms, "prefix": requested_by, "most": 2 * _THINNED_MAX},
+            ).fetchall()
+        if len(rows) < 2 * at_least:
+            return 0
+        del rows[len(rows) // 2 :]
+        for first in range(0, len(rows), _PRUNE_ROWS):
+            with self._write() as sql:  # a run that has ended again since keeps its new record
+                sql.executemany(
+                    "DELETE FROM finished_run WHERE run_id = ? AND finished_at_ms < ?",
+                    [(run_id, before_ms) for (run_id,) in rows[first : first + _PRUNE_ROWS]],
+                )
+        return len(rows)
 
     def _prune_tests(self, before_ms: int) -> int:
         """Remove the records of old tests. Databases do not have them."""

@@ -23,6 +23,7 @@ NOTHING = {
     "doubtful": 0,
     "uncovered": 0,
     "outdated_models": 0,
+    "failing_jobs": 0,
     "failed_events": 0,
     "deadlocks": 0,
     "failed_callbacks": 0,

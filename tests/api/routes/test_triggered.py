@@ -45,3 +45,18 @@ async def test_either_upstream_job_starts_a_run(tmp_path: Path) -> None:
             upstream = await agent.submit(job)
             run = (await ended_runs(agent, "report", count))[-1]
             assert (run["origin"], run["requested_by"]) == ("event", f"success:{job}/{upstream['id']}")
+
+
+@in_loop
+async def test_a_trigger_is_checked_against_the_applied_jobs_and_follows_renames_in_the_graph(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        report = specs(report="trigger: {success: [early]}")
+        assert await agent.refused("POST", JOBS, report) == (422, "spec_invalid")
+        await agent.ok("POST", JOBS, specs(early=""))
+        await agent.ok("POST", JOBS, report)
+        for keys in (CONTINUOUS, "trigger: {success: [report]}"):
+            assert await agent.refused("POST", JOBS, specs(early=keys)) == (422, "spec_invalid")
+        await agent.service.schedules.rename("p", "early", "dawn")
+        for query in ("", "?job=dawn&downstream=true"):
+            (edge,) = (await agent.ok("GET", f"/api/v1/projects/p/graph{query}"))["edges"]
+            assert (edge["job"], edge["on"], edge["trigger"], edge["awaited"]) == ("p/report", "p/dawn", True, False)

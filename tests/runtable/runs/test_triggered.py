@@ -10,7 +10,7 @@ from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import Origin, Reason
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Starts, Timetable
-from agent.runtable.runs.triggered import due_ms, watcher_of
+from agent.runtable.runs.triggered import due_ms, has_events, watcher_of
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, task
 from tests.runtable.scheduling import SPEC, Scheduling
@@ -96,6 +96,18 @@ def test_consecutive_failures_notify_once_and_the_next_success_resolves_them(dri
     assert sent == [(EventKind.FAILURE, "r0"), (EventKind.RESOLVED, "r0"), (EventKind.FAILURE, "r3")]
 
 
+def test_disable_after_counts_the_failures_since_the_job_was_enabled(driver: Triggering) -> None:
+    driver.put("c", replace(CONTINUOUS, disable_after=2))
+    for first, second in (("r1", "r2"), ("r3", "r4")):
+        driver.cycle(first, Reason.EXIT_CODE)
+        driver.cycle(second, Reason.EXIT_CODE)
+        assert driver.wait_ms() is None
+        driver.enable("c")
+    driver.cycle("r5")
+    sent = [(event.kind, event.run_id) for event in driver.table.rows.events.values()]
+    assert sent == [(kind, run) for kind in (EventKind.FAILURE, EventKind.RESOLVED) for run in ("r1", "r2", "r4")]
+
+
 def test_neither_a_cancelled_run_nor_the_mark_of_an_old_one_ends_a_failure(driver: Triggering) -> None:
     driver.cycle("r1", Reason.EXIT_CODE)
     driver.cycle("r2", Reason.EXIT_CODE)
@@ -152,6 +164,7 @@ def test_the_row_follows_a_rename_and_is_deleted_with_the_job(driver: Triggering
     driver.disable("c")
     driver.rename("c", "load--watch", replace(CONTINUOUS, target="load"))
     assert (watcher_of(driver.table.rows, "p", "load"), watcher_of(driver.table.rows, "p", "j")) == ("load--watch", "")
+    assert [has_events(driver.table.rows, "p", job) for job in ("load", "load--watch")] == [True, False]
     driver.enable("load--watch")
     assert (driver.wait_ms("load--watch"), driver.wait_ms()) == (0, None)
     assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "load--watch")).ok

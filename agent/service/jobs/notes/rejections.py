@@ -17,6 +17,7 @@ from agent.service.jobs.batched_values import batched_value_problems
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.name_owners import refuse_other_namespace
 from agent.service.jobs.newer_keys import refuse_newer_keys
+from agent.service.jobs.trigger_links import trigger_problems
 from agent.util.pacing import in_slices
 
 
@@ -25,6 +26,7 @@ async def foreseen_rejections(
 ) -> list[Problem]:
     """Check planned jobs against the applied ones and the cluster. `namespaces` has that of each job, by name."""
     problems = await batched_value_problems(catalog, project, blobs)
+    problems += trigger_problems(catalog.table, project, blobs, namespaces)
     async for blob in in_slices(blobs):
         name = blob.job.name
         try:

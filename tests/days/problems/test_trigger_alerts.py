@@ -1,0 +1,105 @@
+"""The problems and alerts of continuous jobs and of the failed events of triggers, and `run retry --events`."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from agent.days.problems import failing_jobs
+from agent.runtable import commands as c
+from agent.runtable.rows.model import RunState
+from tests.api.harness import Prime, in_loop
+from tests.cli import terminal
+from tests.days.problems.alerting import DOWN, Alerted, alerted
+
+pytestmark = pytest.mark.system
+
+PROBLEMS = "/api/v1/problems?consistent=true"
+
+
+def tickless(told: Alerted, name: str, **keys: Any) -> dict[str, Any]:
+    spec = told.job(name, **{"schedule": {}} | keys)
+    del spec["task"]["window"], spec["behavior"]["catch_up"]
+    spec["behavior"]["max_active_runs"] = 1
+    return spec
+
+
+async def typed(agent: Prime, *words: str) -> Any:
+    return await asyncio.to_thread(terminal.prime, *words, env={"PRIME_HOST": str(agent.client.make_url(""))})
+
+
+async def finished(agent: Prime, job: str, state: RunState, count: int) -> None:
+    rows = agent.replica.table.rows
+    await agent.until(lambda: sum((row.job, row.state) == (job, state) for row in rows.finished.values()) >= count)
+
+
+@in_loop
+async def test_continuous_jobs_with_one_cause_share_an_alert_until_they_work_or_are_disabled(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        told.house.down = {"poll"}
+        jobs = [tickless(told, name, schedule={"interval": "@continuous"}) for name in ("poll_a", "poll_b")]
+        await told.house.apply(*jobs)
+        for job in jobs:
+            await finished(agent, job["name"], RunState.FAILED, 1)
+        (alert,) = await told.news()
+        assert (alert["state"], alert["error"], alert["problem"]["jobs"]) == ("open", DOWN, ["p/poll_a", "p/poll_b"])
+        listed = await typed(agent, "problems", "--check")
+        assert (listed.code, listed.out.count(DOWN)) == (1, 2)
+
+        await agent.ok("POST", "/api/v1/projects/p/schedules/disable", {"jobs": ["poll_b"], "reason": "retired"})
+        assert await told.news() == []
+        told.house.down = set()
+        await told.house.apply(jobs[0])
+        await finished(agent, "poll_a", RunState.SUCCESS, 1)
+        assert [one["state"] for one in await told.news()] == ["gone"]
+        assert (await agent.ok("GET", PROBLEMS))["findings"] == []
+
+
+@in_loop
+async def test_a_job_that_gets_no_run_is_a_problem(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(failing_jobs, "OVERDUE_MS", -1)
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        await agent.service.context.propose(full_table(agent))
+        await told.house.apply(tickless(told, "poll", schedule={"interval": "@continuous"}))
+        await agent.until(lambda: agent.replica.table.rows.triggered["p/poll"].obstacle)
+        (job,) = (await agent.ok("GET", PROBLEMS))["failing_jobs"]
+        assert (job["job"], job["run"]) == ("poll", None)
+        assert [one["problem"]["kind"] for one in await told.news()] == ["failing_jobs"]
+
+
+def full_table(agent: Prime) -> c.SetLimits:
+    """Return the command after which the table has no room for the runs of schedules."""
+    return c.SetLimits(agent.replica.clock_ms(), replace(agent.replica.table.rows.limits, runs_max=1))
+
+
+@pytest.mark.parametrize("latest", [(), ("--latest",)])
+@in_loop
+async def test_failed_events_alert_once_and_are_retried_oldest_first(tmp_path: Path, latest: tuple[str, ...]) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        told.house.down = {"report"}
+        report = tickless(told, "report", trigger={"success": ["hello"]})
+        report["behavior"]["webhook"].append(report["behavior"]["webhook"][0] | {"on": "stale"})
+        await told.house.apply(tickless(told, "hello"), report)
+        alerts = []
+        for count in (1, 2, 3):
+            await agent.submit("hello")
+            await finished(agent, "report", RunState.FAILED, count)
+            alerts += await told.news()
+        (alert,) = alerts
+        assert (alert["event"], alert["problem"]["command"]) == ("problem", "prime run retry p/report --events")
+        failed = [event["run"] for event in (await agent.ok("GET", PROBLEMS))["failed_events"]]
+
+        told.house.down = set()
+        assert (await typed(agent, "run", "retry", "p/report", "--events", *latest)).code == 0
+        await finished(agent, "report", RunState.SUCCESS, 3)
+        rows = agent.replica.table.rows.finished
+        succeeded = [run_id for run_id, row in rows.items() if (row.job, row.state) == ("report", RunState.SUCCESS)]
+        assert [(await agent.ended(run_id))["repeats"] or run_id for run_id in succeeded] == failed[::-1]
+        assert [one["state"] for one in await told.news()] == ["gone"]
