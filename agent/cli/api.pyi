@@ -536,6 +536,7 @@ class EdgeView(TypedDict, closed=True):
     inferred: bool
     resource: str
     awaited: bool
+    trigger: bool
 
 class EnableBody(TypedDict):
     jobs: Sequence[str]
@@ -648,6 +649,20 @@ class FailedJobView(TypedDict, closed=True):
     data: DataDays | None
     exception: str
     why_text: str
+
+class FailingJobView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    watcher_of: str | None
+    since: str
+    failures: int
+    disabled: bool
+    run: str | None
+    why: str
+    command: str
+    output: str
+    exception: str
 
 class FamilyStateView(TypedDict, closed=True):
     project: str
@@ -1259,7 +1274,7 @@ class OldModelsView(TypedDict, closed=True):
 
 Order: TypeAlias = Literal["duration", "name", "next", "state"]
 
-Origin: TypeAlias = Literal["event", "external", "manual", "pipeline", "replay", "schedule", "test"]
+Origin: TypeAlias = Literal["continuous", "event", "external", "manual", "pipeline", "replay", "schedule", "test"]
 
 OutdatedCause: TypeAlias = Literal["changed", "interrupted", "late", "old_code", "revision"]
 
@@ -1616,6 +1631,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     grouped_doubtful: list[DoubtfulTickView]
     grouped_uncovered: list[UncoveredView]
     deadlocks: list[DeadlockView]
+    failing_jobs: list[FailingJobView]
+    failing_job_count: int
     meta: MetaView
     backup_failure: str | None
 
