@@ -26,6 +26,10 @@ EXPAND: Final = "-expand"  # ends the name of the step that counts the items of 
 SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
 TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook
+QUEUED_AT: Final = "DagRunQueuedAtDeadline"
+DEADLINE_REFERENCES: Final = (QUEUED_AT, "DagRunLogicalDateDeadline")  # the supported ones, by Airflow's class names
+DEADLINE_DAYS_MAX: Final = 28  # of a deadline's interval; the job that waits for it times out after 30
+MISSED: Final = "deadline"  # the param of that job: Airflow's `run_id`, the deadline's `position`, and its time `at`
 QUERY_IN_IMPORT: Final = "a query of Airflow's database during the import"  # among the options of a DAG
 IMAGE_HOMES: Final = (
     "/opt/airflow",
@@ -35,6 +39,7 @@ IMAGE_HOMES: Final = (
     "/root/airflow",
 )
 SHARED: Final = "shared-"  # begins the config MOUNTS if the tasks of a run share their home
+DELETED_WITH_HOME: Final = "deleted with the run's shared home"  # the worker finds such a warning in the log
 LAYOUT_DEFAULTS: Final[Mapping[str, Any]] = {"shared_home": False, "secret_files": {}}
 FACTS: Final = "facts"  # the output of an import on an agent: compressed JSON, with one character for each byte
 FACTS_OFFSET: Final = 0x100  # from byte to character. In Base64 an agent would find short secrets by chance
@@ -63,6 +68,25 @@ class TaskDescription(TypedDict):
     consumers: Sequence[str]  # the DAGs that run on its outlets
     outlets: Sequence[str]
     backoff: tuple[float, float, float | None] | None  # delay, factor and longest delay, if the attempt waits itself
+    loop: str  # this and the next two are written only for the tasks of loops
+    iteration: int
+    copy_of: str
+
+
+class LoopDescription(TypedDict):
+    """A loop. gate, terminal: Airflow's IDs for the task that decides, and for the last task before it."""
+
+    gate: str
+    terminal: str
+    max_iterations: int
+
+
+class DeadlineTerms(TypedDict):
+    """A supported deadline. position: among all deadlines of its DAG."""
+
+    position: int
+    reference: str
+    interval_s: float
 
 
 class Layout(TypedDict):
@@ -95,6 +119,9 @@ class DagDescription(Layout):
     sensitive: str  # matches `NAME=VALUE` of the secrets that outputs must not contain
     consumers: Mapping[str, dict[str, Any]]
     tasks: Mapping[str, TaskDescription]
+    loops: Mapping[str, LoopDescription]  # by their groups; this and the later keys are written only if they are set
+    deadlines: Sequence[DeadlineTerms]
+    hold_future_runs: bool
 
 
 class FormParam(TypedDict):
@@ -159,10 +186,12 @@ def default_choice(question: TaskQuestion) -> tuple[list[str], dict[str, Any]]:
 def described(written: dict[str, Any]) -> DagDescription:
     """Return the JSON of DAG_FILE with the keys that an earlier release did not write. New keys need a default."""
     later: dict[str, Any] = {"outlets": [], "backoff": None, "operator": None, "past_below": False, "aliases": []}
+    later |= {"loop": "", "iteration": 0, "copy_of": ""}
     tasks = {name: {**later, **one} for name, one in written["tasks"].items()}
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": [], **LAYOUT_DEFAULTS}
-    return cast(DagDescription, {"consumers": started, "tags": [], **layout, **written, "tasks": tasks})
+    features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "hold_future_runs": False}
+    return cast(DagDescription, {"consumers": started, **features, **layout, **written, "tasks": tasks})
 
 
 def source_of(mounts: Mapping[str, str], path: str) -> str:
@@ -181,6 +210,16 @@ def secret_of_file(entry: str) -> str:
 def job_name(dag_id: str) -> str:
     """Return the name of a DAG's job."""
     return _valid(dag_id, 3, 220)
+
+
+def deadline_job(job: str) -> str:
+    """Return the name of the job that calls the callbacks for the missed deadlines of a DAG's job."""
+    return job_name(f"{job}--deadline")
+
+
+def iteration_id(task_id: str, index: int) -> str:
+    """Return the ID of a loop's task in one iteration. The first has the index 1."""
+    return f"{task_id}--loop{index}"
 
 
 def step_name(task_id: str) -> str:

@@ -55,6 +55,7 @@ def leader_loops(
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
         "triggered runs": partial(run_triggered, replica, service.triggered_runs.make),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
+        "DAG deadlines": service.dag_deadlines.run_forever,
         "doubts": tracking(lambda: service.doubts.run_forever()),
         "problem alerts": tracking(lambda: service.problem_alerts.run_forever()),
         "stale alerts": tracking(lambda: service.stale_alerts.run_forever()),

@@ -36,6 +36,7 @@ class Kind(StrEnum):
     DAG_EXPAND = "expand"  # counts the items of a mapped task
     DAG_SETS = "sets"  # starts the DAGs for which a task completes `A & B`
     DAG_CALLBACKS = "callbacks"
+    DAG_DEADLINE = "deadline"  # the only step of the generated job that calls the callback of a missed deadline
     DAG_IMPORT = "import"  # the only task of a one-off run that reads the DAG files for an apply
 
 
@@ -113,8 +114,8 @@ def _is_typed(param: ParamSpec) -> bool:
 
 
 def is_dag(job: JobSpec) -> bool:
-    """Return whether a job runs a DAG of Airflow."""
-    return any(step_kind(step.config).of_dag for step in job.steps or ())
+    """Return whether a job runs a DAG of Airflow. The jobs that prime generates beside a DAG do not count."""
+    return any(step_kind(step.config).kind is Kind.DAG_TASK for step in job.steps or ())
 
 
 def module_files(task: TaskSpec) -> tuple[str, ...]:

@@ -19,11 +19,13 @@ programs:
   - programs/airflow/database/given_rows.py
   - programs/airflow/database/listing.py
   - programs/airflow/database/queries.py
+  - programs/airflow/deadlines.py
   - programs/airflow/deferral.py
   - programs/airflow/home.py
   - programs/airflow/human_input.py
   - programs/airflow/importing.py
   - programs/airflow/kept.py
+  - programs/airflow/loops.py
   - programs/airflow/mount_namespace.py
   - programs/airflow/mount_tree.py
   - programs/airflow/mounts.py

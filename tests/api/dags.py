@@ -19,6 +19,11 @@ PAST = {**DAILY, "end": "2024-01-05T00:00:00Z"}
 
 def dag_file(dag_id: str, major: int = 3, config: dict[str, str] | None = None, **facts: Any) -> dict[str, Any]:
     """The file of a DAG's job. facts: as the reader reports them; the default is one task."""
+    return dag_files(dag_id, major, config, **facts)[0]
+
+
+def dag_files(dag_id: str, major: int = 3, config: dict[str, str] | None = None, **facts: Any) -> list[dict[str, Any]]:
+    """The files of a DAG's job and of its companions."""
     tasks = {name: {"step": step_name(name), **task} for name, task in facts.pop("tasks", {"load": {}}).items()}
     named = {"dag_id": dag_id, "job": job_name(dag_id), "file": "dag.py", "tasks": tasks}
     source = AirflowConfig(dags="dags", requirements="")
@@ -30,6 +35,7 @@ def dag_file(dag_id: str, major: int = 3, config: dict[str, str] | None = None, 
         config=config or {},
         consumers={},
     )
-    job = {key: value for key, value in made.spec("team").items() if key != "files"}
+    specs = (made.spec("team"), *made.companions("team"))
+    jobs = [{key: value for key, value in spec.items() if key != "files"} for spec in specs]
     assets = {name: base64.b64encode(data).decode() for name, data in made.assets().items()}
-    return {"path": f"{job['name']}/job.yaml", "yaml": json.dumps(job), "assets": assets}
+    return [{"path": f"{job['name']}/job.yaml", "yaml": json.dumps(job), "assets": assets} for job in jobs]

@@ -33,6 +33,8 @@ class AirflowConfig:
         home: AIRFLOW_HOME, if there are mounts.
         image: has Airflow and all packages, and runs the import and the tasks.
         queues: the `queue` of a task counts.
+        deadlines: the callbacks of missed deadlines are called.
+        hold_future_runs: a run that a task triggers for the future waits until then.
         workspace: the default of `behavior.workspace` for its DAGs; None = the project does not have the key.
         shared_home: the tasks of a run with a workspace have one copy of the home and the mounts.
         secret_files: for each path that tasks see, the name of the secret with its content. BASE64 can precede it.
@@ -51,6 +53,8 @@ class AirflowConfig:
     home: str = HOME
     image: str = ""
     queues: bool = False
+    deadlines: bool = False
+    hold_future_runs: bool = False
     workspace: bool | None = None
     shared_home: bool = False
     secret_files: dict[str, str] = field(default_factory=dict)
@@ -126,6 +130,8 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         home=home,
         image=image,
         queues=reader.boolean("queues", False),
+        deadlines=reader.boolean("deadlines", False),
+        hold_future_runs=reader.boolean("hold_future_runs", False),
         workspace=reader.boolean("workspace", False) if reader.has("workspace") else None,
         shared_home=reader.boolean("shared_home", False),
         secret_files=_secret_files(reader),

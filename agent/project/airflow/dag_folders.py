@@ -7,12 +7,12 @@ import posixpath
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import Any, Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.project.airflow import findings
+from agent.project.airflow import findings, loops
 from agent.project.airflow.consumers import Consumer, consumers_of
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
@@ -108,13 +108,13 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     result.problems += path_warnings(order.packer, source)
     result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
-    accepted = [dag for dag in facts.dags if not any(findings.refusals(dag))]
+    accepted = [loops.unrolled(dag) for dag in facts.dags if not any(findings.refusals(dag))]
     producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers = consumers_of(accepted)
     for dag in (dag for dag in accepted if any(task.aliases for task in dag.tasks.values())):
         producers |= {asset: dag for one in consumers.values() for asset in one.assets}
     for dag in facts.dags:
-        dag = findings.as_honoured(dag, has_queues=source.queues)
+        dag = findings.as_honoured(dag, source)
         file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)
@@ -122,10 +122,10 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
         above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, consumers)))
         errors = list(findings.refusals(dag))
         if not errors:
-            job, errors = _job(_translation(dag, order, facts, above, consumers), namespace, file, above)
-            if job is not None:
-                result.jobs.append((job, above))
-                result.dag_ids[job.path] = dag.dag_id
+            translation = _translation(loops.unrolled(dag), order, facts, above, consumers)
+            jobs, errors = _jobs(translation, namespace, file, above)
+            result.jobs += ((job, above) for job in jobs)
+            result.dag_ids |= {job.path: dag.dag_id for job in jobs}
         result.problems += (Problem(file, dag.line, 1, dag.dag_id, text) for text in errors)
         result.problems += () if errors else _warnings(dag, file, producers, int(facts.version[0]))
         result.secrets.update(dag.secrets)
@@ -262,20 +262,21 @@ def _translation(
     )
 
 
-def _job(
+def _jobs(
     translation: Translation, namespace: str, file: str, above: tuple[tuple[str, str], ...]
-) -> tuple[Defined | None, list[str]]:
-    """Return the job of a DAG, or why prime would refuse it."""
-    dag = translation.dag
+) -> tuple[list[Defined], list[str]]:
+    """Return the job of a DAG with its companions, or why prime would refuse one of them."""
     try:
-        text = as_yaml(translation.spec(namespace))
+        specs: list[dict[str, Any]] = [translation.spec(namespace), *translation.companions(namespace)]
     except ValueError as error:
-        return None, [f"the DAG's schedule is not supported: {error}"]
-    path = f"{file}#{dag.job}"
-    problems = (one for one in parse_job(text, path, above).problems if one.severity is Severity.ERROR)
-    if errors := [f"{one.key}: {one.message}" for one in problems if one.file == path]:
-        return None, errors
-    return Defined(path, dag.line, text, translation.assets()), []
+        return [], [f"the DAG's schedule is not supported: {error}"]
+    texts = {f"{file}#{spec['name']}": as_yaml(spec) for spec in specs}
+    for path, text in texts.items():
+        problems = (one for one in parse_job(text, path, above).problems if one.severity is Severity.ERROR)
+        if errors := [f"{one.key}: {one.message}" for one in problems if one.file == path]:
+            return [], errors
+    assets = translation.assets()
+    return [Defined(path, translation.dag.line, text, assets) for path, text in texts.items()], []
 
 
 def _warnings(dag: Dag, file: str, producers: Mapping[str, Dag], major: int) -> Iterator[Problem]:

@@ -36,6 +36,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         mails: Airflow sends a mail when it fails.
         assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
         options: its settings that have no effect in prime.
+        loop: the group of the loop that contains it.
+        iteration, copy_of: only after `loops.unrolled`: its iteration, from 1, and its ID in Airflow.
     """
 
     step: str
@@ -70,6 +72,25 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     outlets: tuple[str, ...] = ()
     assets: tuple[dict[str, Any], ...] = ()
     options: tuple[str, ...] = ()
+    loop: str = ""
+    iteration: int = 0
+    copy_of: str = ""
+
+
+class Loop(msgspec.Struct, frozen=True, kw_only=True):
+    """A loop. gate: the task that decides whether it continues. terminal: the task whose result the gate gets."""
+
+    gate: str
+    terminal: str
+    max_iterations: Annotated[int, msgspec.Meta(ge=1)]
+
+
+class Deadline(msgspec.Struct, frozen=True, kw_only=True):
+    """A deadline. reference: the name of its class. interval_s: None if it is not fixed."""
+
+    position: int
+    reference: str
+    interval_s: float | None
 
 
 class Listed(msgspec.Struct, frozen=True, kw_only=True):
@@ -154,6 +175,8 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
     options: tuple[str, ...] = ()
     more_options: tuple[str, ...] = ()
     tasks: dict[str, Task]
+    loops: dict[str, Loop] = {}
+    deadlines: tuple[Deadline, ...] = ()
     sources: dict[str, str] = {}
     secrets: tuple[str, ...] = ()
 
@@ -220,4 +243,8 @@ def _check_graph(dag: Dag) -> None:
             raise ValueError(f"{own!r} is not a valid Airflow ID")
     if unknown := {one for task in dag.tasks.values() for one in (*task.after, *task.setups)} - {*dag.tasks}:
         raise ValueError(f"the DAG {dag.dag_id} has no task {min(unknown)!r}")
+    members = {(task.loop, own) for own, task in dag.tasks.items() if task.loop}
+    ends = {(group, one) for group, loop in dag.loops.items() for one in (loop.gate, loop.terminal)}
+    if not ends <= members or {group for group, _own in members} != dag.loops.keys():
+        raise ValueError(f"the loops of the DAG {dag.dag_id} do not match its tasks")
     TopologicalSorter({own: task.after for own, task in dag.tasks.items()}).prepare()

@@ -8,18 +8,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.pools import DEFAULT_POOL, DEFAULT_QUEUE
 from agent.jobspec.jobspec import STEPS_MAX
-from agent.project.airflow import schedules
-from agent.project.airflow.facts import Dag, Task
+from agent.project.airflow import loops, schedules
+from agent.project.airflow.facts import Dag, Deadline, Task
 from agent.util.text import listed
-from prime._dag_contract import QUERY_IN_IMPORT
+from prime._dag_contract import DEADLINE_DAYS_MAX, DEADLINE_REFERENCES, QUERY_IN_IMPORT
 
 RETRIES_MAX: Final = 99
-_OPERATORS: Final = {
-    "SubDagOperator": "use a TaskGroup",
-    "LoopGateOperator": "repeat the work inside one task",
-}
+_OTHER_DEADLINE: Final = "a deadline with another reference or interval"
+_LIMIT_IN_LOOP: Final = "max_active_tis_per_dag between a loop's iterations"
 _FAILING_OPERATORS: Final = {
     "AssetEventSensor": "AssetEventSensor will fail, because prime keeps no past events; schedule the DAG on the asset",
     "_StubOperator": "@task.stub will fail, because prime runs only Python tasks; start the program with BashOperator",
@@ -30,7 +29,9 @@ _CURES: Final = {
     "run_as_user": "set run_as in the namespace's policy",
     "sla": "add a notification on sla_miss in a this.yaml",
     "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
-    "deadline": "add a notification on sla_miss in a this.yaml",
+    "deadline": "set airflow.deadlines to true in optimus.yaml",
+    _OTHER_DEADLINE: f"use DAGRUN_QUEUED_AT or DAGRUN_LOGICAL_DATE, with a timedelta of up to {DEADLINE_DAYS_MAX} days",
+    _LIMIT_IN_LOOP: "each iteration has its own limit, so use a pool",
     QUERY_IN_IMPORT: "move it into a task, because imports can read only Connections and Variables",
     "pool_slots in default_pool": "use another pool",
     "queue": "give agents the label queue=NAME, and set airflow.queues to true",
@@ -68,17 +69,32 @@ _IN_AIRFLOW_3: Final = {
 }
 
 
-def as_honoured(dag: Dag, *, has_queues: bool) -> Dag:
-    """Return a DAG whose tasks have the limits that prime cannot honour as `options` instead."""
+def as_honoured(dag: Dag, source: AirflowConfig) -> Dag:
+    """Return a DAG that has the limits and deadlines which prime does not honour as `options` instead."""
 
     def honoured(task: Task) -> Task:
-        if task.queue != DEFAULT_QUEUE and not has_queues:
+        if task.queue != DEFAULT_QUEUE and not source.queues:
             task = replace(task, queue=DEFAULT_QUEUE, options=(*task.options, "queue"))
         if task.pool_slots != 1 and task.pool in ("", DEFAULT_POOL):
             task = replace(task, pool_slots=1, options=(*task.options, "pool_slots in default_pool"))
+        if task.loop and task.max_active:
+            task = replace(task, options=(*task.options, _LIMIT_IN_LOOP))
         return task
 
-    return replace(dag, tasks={task_id: honoured(task) for task_id, task in dag.tasks.items()})
+    dag = replace(dag, tasks={task_id: honoured(task) for task_id, task in dag.tasks.items()})
+    if not (source.deadlines and dag.deadlines):
+        return replace(dag, deadlines=())
+    supported = tuple(filter(_is_supported, dag.deadlines))
+    options = [one for one in dag.options if one != "deadline"]
+    if supported != dag.deadlines:
+        options.append(_OTHER_DEADLINE)
+    return replace(dag, deadlines=supported, options=tuple(options))
+
+
+def _is_supported(deadline: Deadline) -> bool:
+    if deadline.reference not in DEADLINE_REFERENCES or deadline.interval_s is None:
+        return False
+    return abs(deadline.interval_s) <= DEADLINE_DAYS_MAX * 86_400
 
 
 def refusals(dag: Dag) -> Iterator[str]:
@@ -86,18 +102,31 @@ def refusals(dag: Dag) -> Iterator[str]:
     if why := schedules.refusal(dag.schedule):
         yield why
     for task_id, task in dag.tasks.items():
-        for operator in filter(task.classes.__contains__, _OPERATORS):
-            yield f"{task_id}: {operator} is not supported; {_OPERATORS[operator]}"
+        if "SubDagOperator" in task.classes:
+            yield f"{task_id}: SubDagOperator is not supported; use a TaskGroup"
+        if "LoopGateOperator" in task.classes and not task.loop:  # an earlier release has imported the DAG
+            yield f"{task_id}: LoopGateOperator is not supported by these agents; upgrade them to 0.29"
         if task.expansions > 1:
             yield f"{task_id}: mapping inside a mapped group is not supported; expand either the task or the group"
         elif task.length and "'unknown'" in str(task.length):
             yield f"{task_id}: this argument of expand() is not supported; return the list from a task"
-    mapped = sum(task.length is not None for task in dag.tasks.values())
     if not dag.tasks:
         yield "has no tasks; add one, or list the file in .airflowignore"
-    if len(dag.tasks) + mapped > STEPS_MAX:
-        twice = f", and each of its {mapped} mapped tasks counts as two" if mapped else ""
-        yield f"has {len(dag.tasks)} tasks, but a job is limited to {STEPS_MAX:,} steps{twice}"
+    if why := _size_refusal(dag):
+        yield why
+    else:
+        yield from (f"{one}: a loop needs this ID for an iteration; rename the task" for one in loops.clashes(dag))
+
+
+def _size_refusal(dag: Dag) -> str:
+    """Return why a DAG has too many steps, or ""."""
+    tasks = sum(loops.copies(dag, task) for task in dag.tasks.values()) + len(dag.loops)
+    mapped = sum(loops.copies(dag, task) for task in dag.tasks.values() if task.length is not None)
+    if tasks + mapped <= STEPS_MAX:
+        return ""
+    twice = f", and each of its {mapped} mapped tasks counts as two" if mapped else ""
+    cure = "; each iteration of a loop counts, so lower max_iterations" if dag.loops else ""
+    return f"has {tasks} tasks, but a job is limited to {STEPS_MAX:,} steps{twice}{cure}"
 
 
 def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:

@@ -16,9 +16,9 @@ from agent.jobspec.files.pools import DEFAULT_POOL, DEFAULT_QUEUE
 from agent.jobspec.guarded_secrets import SENSITIVE
 from agent.jobspec.python_calls import Kind
 from agent.jobspec.template.reads import paths_read
-from agent.project.airflow import schedules
+from agent.project.airflow import loops, schedules
 from agent.project.airflow.consumers import Consumer
-from agent.project.airflow.facts import Dag, Task
+from agent.project.airflow.facts import Dag, Task, Timing
 from agent.project.airflow.findings import RETRIES_MAX
 from agent.project.airflow.surroundings import layout_of
 from agent.util.kept_names import KEEP
@@ -28,11 +28,11 @@ from prime._dag_contract import (
     CONNECTION,
     DAG_FILE,
     EXPAND,
+    MISSED,
     SETS,
     VALUES_FILE,
     VARIABLE,
-    DagDescription,
-    TaskDescription,
+    deadline_job,
 )
 
 PLUGIN: Final = "airflow"
@@ -40,6 +40,8 @@ EXIT_CODES: Final = {"success": 0, "up_for_retry": 1, "upstream_failed": 97, "fa
 PAUSES: Final = ((5, 75), (30, 76), (300, 77))  # seconds, and the exit code with which an attempt asks for them
 _LIMITS: Final = "timeout: 720h, queue_timeout: 720h"  # Airflow has no such limits
 _EVENTS: Final = {"type": "json", "default": {}, "description": "the events of assets that have started the run"}
+_WAITS: Final = [{"exit_code": code, "action": "wait", "delay": f"{seconds}s"} for seconds, code in PAUSES]
+_RETRY: Final = {"count": 0, "rules": [*_WAITS, {"exit_code": EXIT_CODES["failed"], "action": "fail"}]}
 _SETS_RETRY: Final = {"count": 8, "delay": "10s", "exponential_backoff": True}
 _INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
 
@@ -60,6 +62,7 @@ class Translation:
     """A DAG with its surroundings.
 
     Attributes:
+        dag: after `loops.unrolled`.
         major: the version of Airflow.
         executor, config: of all its steps.
         consumers: the DAGs of its namespace that run on assets, by their ids.
@@ -75,12 +78,11 @@ class Translation:
     def spec(self, namespace: str) -> dict[str, Any]:
         """Return the keys of the job. Raises ValueError as `schedules.keys_of`."""
         dag = self.dag
-        rules = [{"exit_code": code, "action": "wait", "delay": f"{seconds}s"} for seconds, code in PAUSES]
         behavior = {
             "catch_up": schedules.catches_up(dag.schedule),
             "max_active_runs": max(1, dag.max_active_runs),
             "max_active_steps": max(1, dag.max_active_tasks),
-            "retry": {"count": 0, "rules": [*rules, {"exit_code": EXIT_CODES["failed"], "action": "fail"}]},
+            "retry": _RETRY,
             **_given(starts_disabled=dag.starts_paused),
             **_given(timeout=dag.timeout_s and f"{dag.timeout_s:.3f}s"),
             **_given(
@@ -101,7 +103,7 @@ class Translation:
             "owner": dag.owner or namespace,
             **_given(description=dag.description, hooks=[hook] if dag.callbacks else None),
             **schedules.keys_of(dag.schedule),
-            **_given(requires_prime=required_release(self.source)),
+            **_given(requires_prime=self._required_release),
             "api": True,
             "files": list(self.source.entries),
             "params": {
@@ -116,11 +118,43 @@ class Translation:
             "steps": dict(self._steps()),
         }
 
+    def companions(self, namespace: str) -> Iterator[dict[str, Any]]:
+        """Yield the keys of the jobs that serve the DAG. They have its assets, and are applied with it."""
+        dag = self.dag
+        common = {
+            "version": 3,
+            "owner": dag.owner or namespace,
+            **schedules.keys_of(Timing()),
+            "requires_prime": "0.29",
+            "api": True,
+            "files": list(self.source.entries),
+        }
+        if dag.deadlines:
+            yield {
+                "name": deadline_job(dag.job),
+                "description": f"Calls the callbacks for the missed deadlines of {dag.dag_id}.",
+                **common,
+                "params": {MISSED: {"type": "json", "description": "the DAG's run, and which deadline it missed"}},
+                "behavior": {"retry": _RETRY},
+                "steps": {"callback": {"task": PLUGIN, **self._running(Kind.DAG_DEADLINE.value)}},
+            }
+
+    @property
+    def _required_release(self) -> str:
+        if self.dag.loops or self.source.hold_future_runs:
+            return "0.29"
+        return required_release(self.source)
+
     def assets(self) -> dict[str, bytes]:
         """Return the assets of the job."""
         dag = self.dag
         source = self.source
-        graph: DagDescription = {
+        later = _given(
+            loops=msgspec.to_builtins(dag.loops),
+            deadlines=msgspec.to_builtins(dag.deadlines),
+            hold_future_runs=source.hold_future_runs,
+        )
+        graph = {  # a `DagDescription`, apart from the keys for which `described` has a default
             "dag_id": dag.dag_id,
             "file": dag.file,
             "tags": dag.tags,
@@ -134,6 +168,7 @@ class Translation:
             "sensitive": SENSITIVE,
             "consumers": {one: msgspec.to_builtins(self.consumers[one]) for one in self._started(*dag.tasks.values())},
             "tasks": {task_id: self._for_attempts(task_id, task) for task_id, task in dag.tasks.items()},
+            **later,
         }
         return {DAG_FILE: as_asset(graph), VALUES_FILE: values_template(secrets_of(source, self.config))}
 
@@ -146,7 +181,7 @@ class Translation:
         for task_id in self._in_order:
             task = tasks[task_id]
             after = [tasks[one].step for one in self._awaited(task_id)]
-            rule = task.rule if task.rule == "always" or not self._judges(task) else "all_done"
+            rule = "all_done" if self._judges(task) and not _starts_at_once(task) else task.rule
             order: dict[str, Any] = {"after": after, "trigger_rule": rule} if after else {}
             common = {
                 "task": PLUGIN,
@@ -184,7 +219,13 @@ class Translation:
 
     @cached_property
     def _in_order(self) -> list[str]:
-        return list(TopologicalSorter({task_id: task.after for task_id, task in self.dag.tasks.items()}).static_order())
+        return list(TopologicalSorter(self._before).static_order())
+
+    @cached_property
+    def _before(self) -> dict[str, tuple[str, ...]]:
+        """The tasks directly before each task, including the gate of the previous iteration."""
+        gates = {task_id: loops.previous_gate(self.dag, task) for task_id, task in self.dag.tasks.items()}
+        return {task_id: (*self.dag.tasks[task_id].after, *filter(None, [gate])) for task_id, gate in gates.items()}
 
     @cached_property
     def _above(self) -> dict[str, frozenset[str]]:
@@ -209,11 +250,13 @@ class Translation:
         task = self.dag.tasks[task_id]
         setups = {one for one in task.after if task.teardown and tasks[one].setup}
         work = (one for one in self._above[task_id] if setups & self._above[one]) if setups else ()
-        return sorted({*task.after, *task.setups, *work, *_lists(task.length)})
+        return sorted({*self._before[task_id], *task.setups, *work, *_lists(task.length)})
 
     def _judges(self, task: Task) -> bool:
         """Return whether the attempt applies the trigger rule. The run table sees neither items nor setups."""
         if task.length is not None:
+            return True
+        if task.iteration > 1 and task.rule != "all_success":  # the rule must not see the previous gate
             return True
         if task.rule == "always":
             return False
@@ -225,7 +268,8 @@ class Translation:
             return not {*task.setups} <= {*task.after}
         return bool(task.setups)
 
-    def _for_attempts(self, task_id: str, task: Task) -> TaskDescription:
+    def _for_attempts(self, task_id: str, task: Task) -> dict[str, Any]:
+        """Return the `TaskDescription` of a task."""
         return {
             "after": task.after,
             "rule": task.rule,
@@ -247,6 +291,7 @@ class Translation:
             "consumers": self._started(task),
             "outlets": list(dict.fromkeys(task.outlets)),
             "backoff": None if task.backoff in (1, 2) else (task.delay_s, task.backoff, task.max_delay_s),
+            **_given(loop=task.loop, iteration=task.iteration, copy_of=task.copy_of),
         }
 
 
@@ -299,6 +344,11 @@ def _own_keys(task: Task) -> dict[str, Any]:
         reads=[_literal(asset) for asset in task.inlets],
         writes=[_literal(asset) for asset in task.outlets],
     )
+
+
+def _starts_at_once(task: Task) -> bool:
+    """Return whether a task waits for no other. Even with the rule `always`, an iteration waits for its gate."""
+    return task.rule == "always" and task.iteration <= 1
 
 
 def _lists(formula: Sequence[Any] | None) -> Iterator[str]:

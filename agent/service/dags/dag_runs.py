@@ -65,6 +65,7 @@ class Inputs:
     bundle: Bundle | None = None
     major: int | None = None
     window: Interval | None = None
+    has_deadlines: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,7 +136,7 @@ class DagRuns:
     async def inputs(self, run: Run) -> Inputs:
         """Return the inputs of any run. Those of a reported run have only the timing of its job."""
         try:
-            found = await (self._of_bundle(run) if run.bundle else self._of_report(run))
+            found = await (self.of_bundle(run) if run.bundle else self._of_report(run))
             timing = found.bundle or await self._catalog.timing(run.project, run.job)
         except (Refusal, BlobError, TimeoutError):
             return Inputs()
@@ -150,12 +151,15 @@ class DagRuns:
         dag = await self._dags.find(run.project, run.job)
         return Inputs(major=None if dag is None else dag.major)
 
-    async def _of_bundle(self, run: Run) -> Inputs:
+    async def of_bundle(self, run: Run) -> Inputs:
+        """Return the inputs of a run that has a bundle, without its window. Raises Refusal, BlobError, TimeoutError."""
         if (found := self._bundles.get(run.bundle)) is None:
             async with asyncio.timeout(PARAMS_S):
                 bundle = await self._queries.bundle(run)
                 description = await description_of(self._context, bundle)
-            found = Inputs(bundle, None if description is None else description["major"])
+            found = Inputs(bundle)
+            if description is not None:
+                found = Inputs(bundle, description["major"], has_deadlines=bool(description["deadlines"]))
             self._bundles.put(run.bundle, found)
         return found
 

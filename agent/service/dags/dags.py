@@ -12,7 +12,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dag_descriptions import description_of
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
-from prime._dag_contract import job_name
+from prime._dag_contract import DeadlineTerms, job_name
 
 CACHED_MAX: Final = 10_000  # jobs with steps (P12)
 
@@ -42,6 +42,7 @@ class Dag:
     max_active_tasks: int
     disable_after: int
     limits_tasks: bool
+    deadlines: tuple[DeadlineTerms, ...]
 
 
 class Dags:
@@ -97,4 +98,5 @@ class Dags:
             max_active_tasks=behavior.max_active_steps or 0,
             disable_after=behavior.disable_after or 0,
             limits_tasks=any(step.max_active for step in blob.job.steps or ()),
+            deadlines=tuple(asset["deadlines"]),
         )

@@ -15,6 +15,7 @@ from typing import Final
 
 from executors.log_segments import open_segment, segment_numbers
 from prime._contract import DELETED_FILES_FACT, IN_A_BATCH, MISSED_WINDOW_FACT
+from prime._dag_contract import DELETED_WITH_HOME
 
 log = logging.getLogger(__name__)
 
@@ -25,6 +26,7 @@ _WORDS: Final = {  # by fact: each of its warnings contains one of these
     DELETED_FILES_FACT: (
         b"deleted with the attempt's folder",  # of the tasks `python`, `sql` and `dbt`
         DELETED_WITH_WORKDIR.encode(),
+        DELETED_WITH_HOME.encode(),
     ),
     MISSED_WINDOW_FACT: (IN_A_BATCH.encode(),),
 }

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.project.airflow.facts import Dag, Task
 from agent.project.airflow.findings import as_honoured, hazards
 from agent.service.dags import dag_runs
@@ -346,4 +347,4 @@ async def test_a_task_waits_with_its_own_queue_and_slots(tmp_path: Path) -> None
 
 def test_pool_slots_and_task_limits_are_honoured() -> None:
     dag = Dag(dag_id="a", job="a", file="a.py", tasks={"a": Task(step="a", pool="db", pool_slots=2, max_active=1)})
-    assert as_honoured(dag, has_queues=False) == dag
+    assert as_honoured(dag, AirflowConfig(dags="dags", requirements="")) == dag

@@ -33,6 +33,7 @@ def deps():
     (HOME / ".dbt").mkdir()
     (HOME / ".dbt/utils").write_text("1.3.0")
     (HOME / "dags/rate.txt").write_text("changed")
+    (HOME / "dags/orders.db").write_text("rows")
     print(Path(os.environ["KEY_PATH"]).read_text())
     return os.environ["AIRFLOW__DATABASE__SQL_ALCHEMY_CONN"]
 
@@ -96,6 +97,8 @@ def check_shared_home(project: DagProject, files: dict[str, str] = SECRET_FILES)
     assert returned(project, run, "read_3") == ["1.3.0", "changed", as_seen(files)]
     logs = project.logs(run)
     assert KEY.splitlines()[1] not in logs
-    (warning,) = (line for line in logs.splitlines() if "warning" in line)
-    assert "dags/rate.txt" in warning
+    changed, created = (line for line in logs.splitlines() if "warning" in line)
+    assert "dags/rate.txt" in changed
+    assert created.startswith("warning: orders.db is deleted")
+    assert "airflow.keep" in project.prime("run", "show", run)
     return logs

@@ -49,24 +49,24 @@ CLASSIFIED: Final = {
         SUPPORTED: """
             dag_run dag_run.conf dag_run.consumed_asset_events dag_run.dag_id dag_run.data_interval_end
             dag_run.data_interval_start dag_run.end_date dag_run.logical_date dag_run.run_after dag_run.run_id
-            dag_run.run_type dag_run.start_date dag_run.state expanded_ti_count max_tries next_kwargs next_method
+            dag_run.run_type dag_run.start_date dag_run.state expanded_ti_count loop max_tries next_kwargs next_method
             should_retry start_date task_reschedule_count
             first_task_reschedule_start_date
         """,  # without the last one, the task sends GetTaskRescheduleStartDate
         WARNED: "arg_bindings",  # of @task.stub
-        REJECTED: "dag_run.partition_date dag_run.partition_key loop",
+        REJECTED: "dag_run.partition_date dag_run.partition_key",
         DOCUMENTED: "dag_run.clear_number dag_run.note dag_run.team_name dag_run.triggering_user_name",
         UNUSED: "connections multi_team variables xcom_keys_to_clear",
     },
     "DAG argument": {
         SUPPORTED: """
-            auto_register catchup concurrency dag_id dagrun_timeout default_args description end_date
+            auto_register catchup concurrency dag_id dagrun_timeout deadline default_args description end_date
             is_paused_upon_creation jinja_environment_kwargs max_active_runs max_active_tasks
             max_consecutive_failed_dag_runs on_failure_callback on_success_callback params
             render_template_as_native_obj schedule schedule_interval start_date tags task_group template_searchpath
             template_undefined timetable user_defined_filters user_defined_macros
         """,
-        WARNED: "access_control allowed_run_types deadline fail_fast fail_stop sla_miss_callback",
+        WARNED: "access_control allowed_run_types fail_fast fail_stop sla_miss_callback",
         DOCUMENTED: "disable_bundle_versioning rerun_with_latest_version",
         UNUSED: "dag_display_name default_view doc_md full_filepath orientation owner_links",
     },

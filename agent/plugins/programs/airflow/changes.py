@@ -11,6 +11,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from prime._dag_contract import DELETED_WITH_HOME
+
 SCRATCH: Final = ("__pycache__", "*.pyc", ".*_cache", ".ipynb_checkpoints", ".venv", "*.egg-info", "uncommitted")
 """What tools leave behind in any folder. The last one is of Great Expectations."""
 OF_DBT: Final = ("target", "logs", "dbt_packages", "dbt_internal_packages", "package-lock.yml", ".user.yml")
@@ -33,27 +35,24 @@ class Changes(NamedTuple):
     added: list[str]
 
 
-class ProjectCopy:
-    """The files of the project and of AIRFLOW_HOME before a task. Links, such as to kept folders, are not followed."""
+class Listing:
+    """The names of the files in some folders before a task. Links, such as to kept folders, are not followed."""
 
     def __init__(self, folders: Sequence[Path], scratch: Sequence[str]) -> None:
         """folders: the last one is the home."""
         self._roots = {str(folder): OF_AIRFLOW if folder == folders[-1] else () for folder in folders}
         self._scratch = (*SCRATCH, *(pattern.removeprefix("./").strip("/") for pattern in scratch))
-        self._before = {
-            (root, path): _File(_status(found), _content(f"{root}/{path}")) for root, path, found in self._walk()
-        }
+        self._statuses = {(root, path): _status(found) for root, path, found in self._walk()}
 
-    def changes(self) -> Changes:
-        """Return what differs now. A file that was written with the content that it had is no change."""
+    def added(self) -> list[str]:
+        """Return the files that are new."""
         added = set()
         for root, path, _found in self._walk():
-            if (root, path) not in self._before:
+            if (root, path) not in self._statuses:
                 added.add(path)
             if len(added) == ADDED_MAX:
                 break
-        changed = {path for (root, path), file in self._before.items() if _differs(f"{root}/{path}", file)}
-        return Changes(sorted(changed), sorted(added))
+        return sorted(added)
 
     def _walk(self) -> Iterator[tuple[str, str, os.stat_result]]:
         """Yield root, path and status of each file and link that matters. prime's own begin with a dot at the top."""
@@ -70,6 +69,20 @@ class ProjectCopy:
                         pending.append((root, f"{above}{name}/", ()))
                     else:
                         yield root, above + name, entry.stat(follow_symlinks=False)
+
+
+class ProjectCopy(Listing):
+    """The files of the project and of AIRFLOW_HOME before a task, with checksums of their contents."""
+
+    def __init__(self, folders: Sequence[Path], scratch: Sequence[str]) -> None:
+        """folders: the last one is the home."""
+        super().__init__(folders, scratch)
+        self._before = {place: _File(status, _content("/".join(place))) for place, status in self._statuses.items()}
+
+    def changes(self) -> Changes:
+        """Return what differs now. A file that was written with the content that it had is no change."""
+        changed = {path for (root, path), file in self._before.items() if _differs(f"{root}/{path}", file)}
+        return Changes(sorted(changed), self.added())
 
 
 def is_scratch(path: str, scratch: Sequence[str]) -> bool:
@@ -119,6 +132,13 @@ def sentence(verb: str, paths: Sequence[str]) -> str:
 def sentence_of_run(paths: Sequence[str]) -> str:
     """Return the message about applied files that have changed in a shared home."""
     return f"this run has changed {_named(paths)} in its copy of the project, which no other run sees; {_cure(paths)}"
+
+
+def sentence_of_shared_home(paths: Sequence[str]) -> str:
+    """Return the message about new files in a shared home."""
+    verb, them = ("is", "it") if len(paths) == 1 else ("are", "them")
+    cure = f"to keep {them}, use a folder listed in airflow.keep; to silence this warning, use airflow.scratch"
+    return f"{_named(paths)} {verb} {DELETED_WITH_HOME}; {cure}"
 
 
 def _named(paths: Sequence[str]) -> str:

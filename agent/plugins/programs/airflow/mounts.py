@@ -69,6 +69,10 @@ class View:
         """Return the applied files that have changed in a shared home, unless they may."""
         return []
 
+    def shared(self, *, is_last: bool) -> list[Path]:  # noqa: ARG002  only a `MountedView` has a shared home
+        """Return the folders of a shared home in which a new file gets a warning. is_last: no task follows."""
+        return []
+
     def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
         """Complete the home, and return the environment of Airflow. variables: those of the project."""
         return home.make_home(self.home, self.inputs, self.layout, variables)
@@ -156,13 +160,13 @@ class MountedView(View):
         self.private = {root: f"{self._folder}{root}" for root in self._tree.roots if root not in shown}
         self.home = Path(self.local(layout["home"]))
         self.folders = [*map(self.local, self._tree.roots)]
-        if workspace is not None:  # no file of a shared home is lost
-            watched = []
-        elif in_container:  # the rest of an image's home can be large, such as a virtual environment
+        if in_container:  # the rest of an image's home can be large, such as a virtual environment
             watched = [Path(self.local(path)) for path in sorted(volumes, key=layout["home"].__eq__)]
         else:  # the mounts of kept folders are not visible there
-            watched = [Path(f"{folder}{path}") for path in (*self._tree.roots, layout["home"])]
-        self.watched = [path for path in watched if not path.is_symlink()]
+            watched = [Path(f"{self._folder}{path}") for path in (*self._tree.roots, layout["home"])]
+        self._own_files = [path for path in watched if not path.is_symlink()]
+        self._dags = Path(self.local(layout["dags"]) if in_container else f"{self._folder}{layout['dags']}")
+        self.watched = self._own_files if workspace is None else []  # a shared home outlasts the attempt
         os.chdir(self.home)
 
     def _in_container(self, volumes: list[str], workspace: Path | None) -> list[str]:
@@ -267,6 +271,15 @@ class MountedView(View):
         changed = self._shared.changed() if self._shared is not None else ()
         paths = (path.removeprefix(f"{self.layout['home']}/") for path in changed)
         return sorted(path for path in paths if not changes.is_scratch(path, self.layout["scratch"]))
+
+    def shared(self, *, is_last: bool) -> list[Path]:
+        """Return the folders of a shared home in which a new file gets a warning. is_last: no task follows.
+
+        Tasks pass files to later ones anywhere, but a file beside a DAG, such as a database, is usually meant to last.
+        """
+        if self._shared is None:
+            return []
+        return self._own_files if is_last else [self._dags]
 
     def local(self, text: str) -> str:
         """Return a path, or a list such as PYTHONPATH, as this process can open it."""

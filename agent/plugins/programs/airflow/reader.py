@@ -37,7 +37,7 @@ from prime._dag_contract import (
 )
 
 from ..reporting import Failure, job_folder
-from . import home, importing, mounts, timetables, version2, version3
+from . import deadlines, home, importing, mounts, timetables, version2, version3
 from .database.listing import keys_of
 from .mount_tree import is_within
 from .secret_files import SecretFiles, contents_of
@@ -191,9 +191,30 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collect
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
         "more_options": list(_more_options(dag)),
         "tasks": {task.task_id: _read_task(task, dates) | _read_assets(task, defined) for task in dag.tasks},
+        "loops": dict(_read_loops(dag)),
+        "deadlines": [_read_deadline(position, alert) for position, alert in enumerate(deadlines.alerts_of(dag))],
         "sources": dict.fromkeys(sources, ""),  # the command line has the texts
         "secrets": sorted({*_secrets_in("\n".join((*sources.values(), *_templates(dag)))), *_connections(dag)}),
     }
+
+
+def _loop_of(task: Any) -> Any:
+    """Return the group of the loop that contains a task, or None."""
+    group = task.task_group
+    while group is not None and not hasattr(group, "gate_task_id"):  # a group can be a weak proxy
+        group = group.parent_group
+    return group
+
+
+def _read_loops(dag: Any) -> Iterator[tuple[str, dict[str, Any]]]:
+    for loop in (loop for loop in map(_loop_of, dag.tasks) if loop is not None):
+        ends = {"gate": loop.gate_task_id, "terminal": loop.terminal_task_id}
+        yield loop.group_id, {**ends, "max_iterations": loop.max_iterations}
+
+
+def _read_deadline(position: int, alert: Any) -> dict[str, Any]:
+    interval_s = alert.interval.total_seconds() if isinstance(alert.interval, timedelta) else None
+    return {"position": position, "reference": _kind(alert.reference), "interval_s": interval_s}
 
 
 def _more_options(dag: Any) -> Iterator[str]:
@@ -259,6 +280,7 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
         "reports": any(_option(task, name) for name in ("on_failure_callback", "on_retry_callback", "email")),
         "mails": bool(_option(task, "email")) and _option(task, "email_on_failure") is not False,
         "options": options,
+        "loop": getattr(_loop_of(task), "group_id", ""),
         "aliases": [one.name for one in task.outlets or () if _kind(one).endswith("Alias")],
     }
 

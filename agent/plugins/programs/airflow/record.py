@@ -37,6 +37,7 @@ class Record:
         deferral: its trigger or what it has `asked` a person, the method that follows it, and its `deadline`.
         store: Airflow's task state store.
         update: after a success, what it has done to assets of which a DAG needs a set (`assets.py`).
+        continues: it is the gate of a loop, and has asked for another iteration.
     """
 
     xcom: dict[str, Any] = field(default_factory=dict)
@@ -51,6 +52,7 @@ class Record:
     deferral: dict[str, Any] = field(default_factory=dict)
     store: dict[str, Any] = field(default_factory=dict)
     update: dict[str, Any] = field(default_factory=dict)
+    continues: bool = False
 
     def next_try(self) -> Record:
         """Return the record with which the next try begins."""
@@ -64,7 +66,7 @@ class Record:
 
     def result(self) -> Record:
         """Return the part that other tasks read."""
-        return Record(self.xcom, self.lengths, self.skips, update=self.update)
+        return Record(self.xcom, self.lengths, self.skips, update=self.update, continues=self.continues)
 
 
 def decode(outputs: Mapping[str, Any], secrets: Mapping[str, str]) -> Record:

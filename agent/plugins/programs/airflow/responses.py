@@ -6,13 +6,15 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from itertools import chain
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from prime._dag_contract import TaskQuestion, step_name
+from prime._dag_contract import TaskQuestion, iteration_id, step_name
+from prime._dag_runs import DATES
 
 from ..reporting import Failure, say, warn
-from . import assets, human_input, record
+from . import assets, human_input, loops, record
 from .attempt import RETRY, WAITING, Attempt
 from .home import installed_version
 from .names import SKIP_KEY
@@ -20,6 +22,7 @@ from .runs import Run, now, time_of
 from .variables import Variables
 
 PRIOR_RUNS_MAX: Final = 100  # that `include_prior_dates` searches
+AHEAD_MAX: Final = timedelta(minutes=1)  # a run that is triggered for less than this ahead gets no warning
 _ENDED: Final = ("success", "failed", "skipped", "upstream_failed")
 _WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret")
 _CURES: Final = {
@@ -95,7 +98,7 @@ class Responder:
         self.interval = message.get("interval", [])
         self.grace_s = message.get("grace_s", 0.0)
         self.began = True
-        if new := sorted({*message.get("tasks", ())} - {*self._attempt.dag["tasks"]}):
+        if new := sorted({*map(self._nearest, message.get("tasks", ()))} - {*self._attempt.dag["tasks"]}):
             named = ", ".join(new[:3]) + (f" and {len(new) - 3} more" if len(new) > 3 else "")
             cure = "run `prime job apply`" if self._attempt.dag["mounts"] else "add airflow.mounts, and apply it again"
             self._attempt.warning = (
@@ -114,6 +117,7 @@ class Responder:
         if message.get("retry_delay_seconds") is not None:  # a custom policy's delay is only known at run time
             warn("warning: the delay from retry_policy is ignored; retries use the task's retry_delay")
         if self.state == "success":
+            self._record.continues = not (message.get("loop_decision") or {"stop": True})["stop"]
             with suppress(Failure), self._required():  # the process ends anyway
                 self.events = assets.events_of(self._attempt, message.get("outlet_events") or ())
 
@@ -164,7 +168,7 @@ class Responder:
 
     def skip(self, message: Message) -> None:
         named = (task if isinstance(task, str) else task[0] for task in message["tasks"])
-        self._record.skips = sorted({*self._record.skips, *named})
+        self._record.skips = sorted({*self._record.skips, *map(self._nearest, named)})
         own = self._attempt.task_id
         tasks = self._attempt.dag["tasks"]
         if others := [one for one in self._record.skips if own not in tasks.get(one, {"skippers": ()})["skippers"]]:
@@ -179,15 +183,28 @@ class Responder:
     def _is_own(self, run: Run, task_id: str) -> bool:
         return run is self._runs.own and task_id == self._attempt.task_id and self._attempt.role == "task"
 
+    def _nearest(self, named: str) -> str:
+        return loops.nearest(self._attempt.dag, self._attempt.task_id, named)
+
+    def _seen(self, run: Run, named: str, *, previous: bool = False) -> list[str]:
+        """Return the job's tasks that an Airflow ID means. Outside a loop, these are all its iterations so far."""
+        dag = self._attempt.dag
+        if run.dag_id != dag["dag_id"] or not loops.loop_of(dag, named):
+            return [named]
+        if run is not self._runs.own or loops.is_outside(dag, self._attempt.task_id, named):
+            return list(loops.reached(dag, named, run))
+        return [iteration_id(named, self._attempt.task["iteration"] - 1) if previous else self._nearest(named)]
+
     def set_xcom(self, message: Message) -> None:
         attempt = self._attempt
         key = message["key"]
         value = message["value"]
-        if (message["dag_id"], message["task_id"]) != (attempt.dag["dag_id"], attempt.task_id):
+        if (message["dag_id"], self._nearest(message["task_id"])) != (attempt.dag["dag_id"], attempt.task_id):
             self.refusal = f"a task can store only its own XCom values, not those of {message['task_id']}"
             raise Failure(self.refusal)
         if key == SKIP_KEY:
-            below = (name for name, task in attempt.dag["tasks"].items() if attempt.task_id in task["after"])
+            after = (name for name, task in attempt.dag["tasks"].items() if attempt.task_id in task["after"])
+            below = (loops.airflow_id(attempt.dag, name) for name in after)
             self.skip({"tasks": value.get("skipped") or [n for n in below if n not in value.get("followed", [n])]})
         elif not key.startswith("_link_"):  # for Airflow's web interface
             self._keep(self._record.xcom, key, value)
@@ -228,15 +245,23 @@ class Responder:
 
         The key None stands for all keys. Each value is then a map.
         """
-        key = message["key"]
         for run in self._runs_with_xcom(message):
-            records = run.records(message["task_id"], index)
-            if self._is_own(run, message["task_id"]) and index in (None, self._attempt.index):
-                records[self._attempt.index] = self._record
-            found = {at: one.xcom for at, one in records.items() if (key in one.xcom if key else one.xcom)}
-            if values := {at: xcom[key] if key else xcom for at, xcom in found.items()}:
+            seen = self._seen(run, message["task_id"], previous=bool(message.get("previous_iteration")))
+            if index is None and len(seen) > 1:  # a loop's values, in the order of its iterations
+                parts = (self._values(run, task_id, message["key"], None).values() for task_id in seen)
+                values = dict(enumerate(chain.from_iterable(parts)))
+            else:
+                values = self._values(run, seen[-1], message["key"], index)
+            if values:
                 return run, values
         return None, {}
+
+    def _values(self, run: Run, task_id: str, key: str | None, index: int | None) -> dict[int, Any]:
+        records = run.records(task_id, index)
+        if self._is_own(run, task_id) and index in (None, self._attempt.index):
+            records[self._attempt.index] = self._record
+        found = {at: one.xcom for at, one in records.items() if (key in one.xcom if key else one.xcom)}
+        return {at: xcom[key] if key else xcom for at, xcom in found.items()}
 
     def get_xcom(self, message: Message) -> Message:
         index = -1 if message.get("map_index") is None else message["map_index"]
@@ -356,11 +381,20 @@ class Responder:
         sender = f"{os.environ['PRIME_RUN_ID']}/{os.environ['PRIME_INSTANCE']}, attempt {os.environ['PRIME_ATTEMPT']}"
         at = time_of(message.get("logical_date") or message.get("run_after") or now()).replace(microsecond=0)
         params = {"conf": message.get("conf") or {}, "run_id": message["run_id"]}
+        run_after = time_of(message.get("run_after") or at)
+        is_held = self._attempt.dag["hold_future_runs"]
+        if is_held and run_after.replace(microsecond=0) > max(at, now()):  # the logical date alone would not hold it
+            params[DATES] = {"run_after": run_after.isoformat()}
         body = {"params": params, "scheduled_at": at.isoformat(), "reason": f"started by {sender}"}
         resets = bool(message.get("reset_dag_run"))
         key = f"{message['run_id']} {sender}" if resets else message["run_id"]
         if not self._runs.start(message["dag_id"], body, key, resets=resets):
             return error("DAGRUN_ALREADY_EXISTS", message["run_id"])
+        if not is_held and (due := max(at, run_after)) > now() + AHEAD_MAX:
+            self._attempt.warn(
+                f"{message['dag_id']} was triggered for {due:%Y-%m-%dT%H:%M:%SZ}, but starts immediately; "
+                "to make future runs wait, set airflow.hold_future_runs to true in optimus.yaml"
+            )
         if self._runs.is_paused(message["dag_id"]):
             warn(f"the DAG {message['dag_id']} is paused, so its run stays queued until `prime job enable`")
         return {"type": "OKResponse", "ok": True}
@@ -392,9 +426,11 @@ class Responder:
             if (run := self._runs.before(dag_id, date)) is None:
                 break
             date = run.logical_date
-            state = run.states(message["task_id"]).get(message["map_index"], "absent")
+            task_id = self._nearest(message["task_id"]) if dag_id == self._attempt.dag["dag_id"] else message["task_id"]
+            state = run.states(task_id).get(message["map_index"], "absent")
             if state != "absent" and message["state"] in (None, state):
-                row = next(one for one in run.rows(message["task_id"]) if one["map_index"] == message["map_index"])
+                row = next(one for one in run.rows(task_id) if one["map_index"] == message["map_index"])
+                row["task_id"] = message["task_id"]
                 own = {"dag_id": dag_id, "run_id": run.run_id, "logical_date": date.isoformat(), "state": state}
                 return {"type": "PreviousTIResult", "task_instance": {**row, **own, "duration": _duration(row)}}
         return {"type": "PreviousTIResult", "task_instance": None}
@@ -450,8 +486,9 @@ class Responder:
         for run in self._selected(message):
             current = self._runs.read_own() if run is self._runs.own else run  # the task may poll
             for task_id in message.get("task_ids") or run.steps_in(message.get("task_group_id")):
-                states = current.states(task_id)
-                if self._is_own(run, task_id):
+                latest = self._seen(run, task_id)[-1]
+                states = current.states(latest)
+                if self._is_own(run, latest):
                     states[self._attempt.index] = "deferred" if self._record.deferral else "running"
                 chosen = (at for at in states if message.get("map_index") in (None, at))
                 yield from ((run, task_id, at, states[at]) for at in chosen)

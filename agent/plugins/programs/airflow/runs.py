@@ -98,6 +98,11 @@ class Run:
         return self._identity.run_id
 
     @property
+    def not_before(self) -> datetime:
+        """The time before which Airflow would start none of its tasks."""
+        return max(self.scheduled_at, self._identity.dates.run_after)
+
+    @property
     def row(self) -> dict[str, Any]:
         """The fields of Airflow's DagRun that a list of runs has."""
         facts = self._facts
@@ -306,6 +311,10 @@ class Runs:
         """Return the newest run with this run_id."""
         if (dag_id, run_id) == (self._dag_id, self.own.run_id):
             return self.own
+        return self.find(dag_id, run_id)
+
+    def find(self, dag_id: str, run_id: str) -> Run | None:
+        """Ask the agent for the newest run with this run_id."""
         path = f"projects/{self._project}/jobs/{job_name(dag_id)}/states?{urlencode({'run_id': run_id})}"
         try:
             return next((Run(self, dag_id, summary) for summary in self.request(path)["runs"]), None)

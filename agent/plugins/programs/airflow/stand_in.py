@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from prime._contract import CACHE, STOPPED, WRONG_CONFIG
 
 from ..reporting import Failure, job_folder, warn
-from . import assets, changes, home, human_input, mounts, rules
+from . import assets, changes, deadlines, home, human_input, loops, mounts, rules
 from .attempt import RETRY, WAITING, Attempt
 from .responses import Responder, error
 from .runs import EVENTS, now, time_of
@@ -61,6 +61,8 @@ class StandIn:
         self._start_child = start_child
         self._variables = {**view.environment(attempt.variables), **attempt.secrets}  # of its children
         self._files = changes.ProjectCopy(view.watched, attempt.dag["scratch"])
+        self._is_followed = any(attempt.task_id in task["after"] for task in attempt.dag["tasks"].values())
+        self._shared_files = changes.Listing(view.shared(is_last=not self._is_followed), attempt.dag["scratch"])
         self._lasting = view.lasting()
         self._assets = view.asset_names()
         self._child: Child | None = None
@@ -81,11 +83,9 @@ class StandIn:
         if lack := self._fatal(self._view.lack_in_file(file)):
             raise Failure(lack, attempt.dag["exit_codes"]["failed"])
         if attempt.role == "callbacks":
-            responder, code = self._supervise(callbacks=attempt.begin_callbacks())
-            self._lost_files(may_fail=False)
-            if (cause := responder.refusal or responder.cause) or code:
-                raise Failure(cause or f"the callbacks of the DAG have ended with exit code {code}")
-            return 0
+            return self._call_back(callbacks=attempt.begin_callbacks())
+        if attempt.role == "deadline":
+            return self._call_back(deadline=deadlines.order_of(attempt))
         if not record.deferral:
             record.since = now().isoformat()
             record.xcom = {}
@@ -120,6 +120,14 @@ class StandIn:
                 self._supervise(failure=lost)
         return self._end(responder)
 
+    def _call_back(self, **order: object) -> int:
+        """Run callbacks of the DAG in place of a task. Raises Failure."""
+        responder, code = self._supervise(**order)
+        self._lost_files(may_fail=False)
+        if (cause := responder.refusal or responder.cause) or code:
+            raise Failure(cause or f"the callbacks of the DAG have ended with exit code {code}")
+        return 0
+
     def _run_task(self) -> tuple[Responder, int]:
         """Start or resume the task, as `_supervise`. Without an agent, its questions get their answers at once."""
         attempt = self._attempt
@@ -153,8 +161,10 @@ class StandIn:
         attempt = self._attempt
         if of_run := self._view.changed_for_run():
             warn(f"warning: {changes.sentence_of_run(of_run)}")
+        if created := self._shared_files.added():
+            warn(f"warning: {changes.sentence_of_shared_home(created)}")
         changed, added = self._files.changes()
-        is_followed = any(attempt.task_id in task["after"] for task in attempt.dag["tasks"].values())
+        is_followed = self._is_followed
         if added and is_followed and attempt.dag["mounts"]:  # the run shows why the next task may miss a file
             attempt.warn(changes.sentence("added", added))
         elif added:
@@ -264,7 +274,7 @@ class StandIn:
                 "dag_version_id": own_id,
                 "dag_id": dag_run["dag_id"],
                 "run_id": dag_run["run_id"],
-                "task_id": attempt.task_id,
+                "task_id": loops.airflow_id(attempt.dag, attempt.task_id),
                 "map_index": attempt.index,
                 "try_number": record.failures + 1,
             },
@@ -274,6 +284,7 @@ class StandIn:
                 "should_retry": attempt.may_retry,
                 "task_reschedule_count": record.pokes,
                 "expanded_ti_count": self._item_count(),
+                "loop": loops.context(attempt.dag, attempt.task_id),
             },
         }
 

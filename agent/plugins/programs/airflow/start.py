@@ -16,7 +16,7 @@ from prime._dag_contract import DAG_FILE, described
 
 from .. import environment
 from ..reporting import Failure, say
-from . import assets, kept, rules
+from . import assets, deadlines, kept, loops, rules
 from .attempt import Attempt
 from .runs import now, time_of
 
@@ -86,9 +86,16 @@ def without_airflow(attempt: Attempt) -> int | None:
         return (_expand if attempt.role == "expand" else assets.start_sets)(attempt)
     if not attempt.runs.has_agent:
         return None
+    if attempt.role == "deadline":
+        return deadlines.without_callback(attempt)
     if attempt.role == "callbacks":
         is_cancelled = attempt.runs.own.detail["run"]["cancelled_by"] is not None
         return None if attempt.result_of_run() in attempt.dag["callbacks"] and not is_cancelled else 0
+    return _without_task(attempt)
+
+
+def _without_task(attempt: Attempt) -> int | None:
+    """Return the exit code of a task that must wait, must not start or is empty; None for any other."""
     record = attempt.record
     task = attempt.task
     runs = attempt.runs
@@ -97,6 +104,8 @@ def without_airflow(attempt: Attempt) -> int | None:
         return attempt.wait(time_of(record.not_before))
     if record.deferral or record.pokes:
         return None
+    if (code := _held(attempt)) is not None:
+        return code
     if decided := rules.without_start(attempt.dag["tasks"], attempt.task_id, attempt.index, lambda: runs.own):
         return _not_started(attempt, *decided)
     if task["past"]:
@@ -110,10 +119,26 @@ def without_airflow(attempt: Attempt) -> int | None:
     return attempt.end(rules.SUCCESS) if task["empty"] else None
 
 
+def _held(attempt: Attempt) -> int | None:
+    """Return the exit code of a task whose run is not due yet, or whose loop decides its state; None for any other."""
+    task = attempt.task
+    is_first = not task["after"] or task["rule"] == "always"
+    if attempt.dag["hold_future_runs"] and is_first:
+        run = attempt.runs.own
+        if run.by_task and run.not_before > now():
+            say(f"waiting until {run.not_before.isoformat()}, for which the run was triggered")
+            return attempt.wait(run.not_before)
+    if task["loop"] and (decided := loops.without_start(attempt.dag, attempt.task_id, attempt.runs.own)):
+        return _not_started(attempt, *decided)
+    return None
+
+
 def _expand(attempt: Attempt) -> int:
     """Write the map indexes of a task. In a mapped group, each item applies the trigger rule by itself."""
     tasks = attempt.dag["tasks"]
     run = attempt.runs.own
+    if attempt.runs.has_agent and (code := _held(attempt)) is not None:
+        return code
     if not attempt.task["group"] and (decided := rules.without_start(tasks, attempt.task_id, -1, lambda: run)):
         return _not_started(attempt, *decided)
     length = rules.length(tasks, attempt.task["length"], run)

@@ -114,12 +114,18 @@ def call_back(dag: Any, context: Any, result: str, reason: str) -> str:
     context["reason"] = reason
     listed_callbacks = callbacks if isinstance(callbacks, list) else [callbacks]
     for callback in listed_callbacks:
-        try:
-            callback(context)
-        except Exception as error:  # noqa: PERF203  the other callbacks still run
-            traceback.print_exc()
-            cause = cause_of(error)
+        cause = cause_of_call(callback, context) or cause
     return cause
+
+
+def cause_of_call(callback: Callable[..., object], *arguments: object) -> str:
+    """Call a callback. If it raises an error, log the traceback and return the cause; otherwise return ""."""
+    try:
+        callback(*arguments)
+    except Exception as error:
+        traceback.print_exc()
+        return cause_of(error)
+    return ""
 
 
 def debug(task: Any) -> bool:

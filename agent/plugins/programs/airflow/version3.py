@@ -11,12 +11,13 @@ from typing import Any, Final
 
 from prime._dag_runs import time_of
 
-from . import deferral, home, importing, variables
+from . import deadlines, deferral, home, importing, variables
 from .task_process import (
     BOOKKEEPING,
     Start,
     call_back,
     cause_of,
+    cause_of_call,
     debug,
     debug_failure,
     import_modules,
@@ -81,6 +82,10 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         if end := order.get("callbacks"):
             with runner.set_current_context(context):
                 _ask("Failed", cause=call_back(instance.task.dag, context, **end))
+            sys.exit(0)
+        if missed := order.get("deadline"):
+            with runner.set_current_context(context):
+                _ask("Failed", cause=cause_of_call(deadlines.call, instance.task.dag, missed))
             sys.exit(0)
         if order.get("failure"):  # the runner calls the callbacks for what this returns
             retries = instance._ti_context_from_server.should_retry

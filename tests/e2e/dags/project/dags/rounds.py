@@ -1,0 +1,75 @@
+"""Loops, deadlines and runs for the future, which need Airflow 3.4."""
+
+from datetime import UTC, datetime, timedelta, timezone
+
+from airflow.sdk import AsyncCallback, BaseNotifier, DeadlineAlert, DeadlineReference, SyncCallback
+from shared import DAG, empty, mark, standard, task, task_group
+
+with DAG("looping", schedule=None):
+
+    @task_group
+    def grow():
+        @task
+        def values(*, loop):
+            return [1, 2] if loop.index == 1 else list(loop.previous)
+
+        @task
+        def double(value, *, loop, dag_run):
+            if loop.index == dag_run.conf.get("breaks") and value == 2 and mark("broken") == 1:
+                raise ValueError("the first try fails")
+            return 2 * value
+
+        @task.branch(trigger_rule="all_done")
+        def choose(*, loop):
+            return "grow.odd" if loop.index % 2 else "grow.even"
+
+        join = empty("join", trigger_rule="none_failed_min_one_success")
+        choose() >> [empty("odd"), empty("even")] >> join >> double.expand(value=values())
+
+    def is_large(*, loop):
+        return max(loop.result) >= 8
+
+    @task
+    def report(values):
+        mark("report", list(values))
+
+    report(grow.loop(max_iterations=3, until=is_large)["double"].output)
+
+with DAG("endless", schedule=None):
+
+    @task_group
+    def body():
+        empty("work")
+
+    body.loop(max_iterations=1, until=lambda: False)
+
+
+async def overdue(context, name):
+    mark("overdue", [name, context["dag_run"]["dag_id"], context["dag_run"]["state"], context["dag_run"]["conf"]])
+
+
+class Page(BaseNotifier):
+    def notify(self, context):
+        mark("paged", context["deadline"]["deadline_time"])
+
+
+with DAG(
+    "punctual",
+    schedule=None,
+    deadline=[
+        DeadlineAlert(DeadlineReference.DAGRUN_QUEUED_AT, timedelta(days=2), AsyncCallback(overdue, {"name": "met"})),
+        DeadlineAlert(DeadlineReference.AVERAGE_RUNTIME(), timedelta(0), AsyncCallback(overdue, {"name": "other"})),
+        DeadlineAlert(DeadlineReference.DAGRUN_QUEUED_AT, timedelta(0), AsyncCallback(overdue, {"name": "missed"})),
+        DeadlineAlert(DeadlineReference.DAGRUN_LOGICAL_DATE, timedelta(hours=1), SyncCallback(Page)),
+    ],
+):
+    empty("work")
+
+with DAG("invoice", schedule=None):
+    later = datetime.now(UTC) + timedelta(days=3)
+    trigger = standard("operators.trigger_dagrun.TriggerDagRunOperator")
+    trigger(task_id="plan", trigger_dag_id="reminder", run_after=later)
+    trigger(task_id="dated", trigger_dag_id="reminder", run_after=later, logical_date="2026-03-01T00:00:00Z")
+
+with DAG("reminder", schedule=None):
+    empty("send")

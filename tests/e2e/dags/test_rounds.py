@@ -1,0 +1,82 @@
+"""Loops, deadlines and runs for the future."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from agent.client.client import path
+from tests.e2e.dags import systems
+from tests.e2e.dags.dag_project import NEWEST, PATIENCE_S, DagProject, long
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.timeout(1800)
+
+
+def set_keys(project: DagProject, **keys: bool) -> None:
+    settings = json.loads((file := project.root / "optimus.yaml").read_text())
+    settings["namespaces"][0]["airflow"] |= keys
+    file.write_text(json.dumps(settings))
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DagProject]:
+    made = DagProject(tmp_path_factory.mktemp("rounds"), None, NEWEST, ["rounds.py"])
+    set_keys(made, deadlines=True, hold_future_runs=True)
+    with systems.with_agent(made):
+        said = made.prime("job", "apply")
+        assert said.count("has no effect") == said.count("a deadline with another reference") == 1, said
+        yield made
+
+
+def test_a_loop_fails_with_its_iteration_continues_after_a_retry_and_stops_early(project: DagProject) -> None:
+    run = project.start("looping", breaks=2)
+    state, steps = project.result(run)
+    assert (state, steps["failed"]) == ("failed", "grow.double--loop2.0"), project.logs(run)
+    assert {"grow.choose--loop3", "grow.is_large", "report"} <= {*steps["upstream_failed"].split()}
+
+    project.prime("run", "retry", run)
+    state, steps = project.result(run)
+    assert (state, project.marked("report")) == ("success", [[2, 4, 4, 8]]), project.logs(run)
+    skipped = steps["skipped"].split()
+    assert [step for step in skipped if "--loop3" not in step] == ["grow.even--loop1", "grow.odd--loop2"]
+    assert "--loop3" not in steps["success"]
+
+
+def test_a_loop_that_reaches_its_limit_fails_the_run(project: DagProject) -> None:
+    state, steps = project.result(project.start("endless"))
+    assert (state, steps["success"]) == ("failed", "body.work--loop1")
+
+
+def test_only_the_missed_deadlines_call_their_callbacks(project: DagProject) -> None:
+    assert project.result(project.start("punctual", customer="acme"))[0] == "success"
+    runs = project.runs("punctual--deadline", 2)
+    assert [run["state"] for run in runs] == ["success", "success"], [project.logs(run["id"]) for run in runs]
+    ((name, dag_id, _state, conf),) = project.marked("overdue")
+    assert (name, dag_id, conf) == ("missed", "punctual", {"customer": "acme"})
+    assert project.marked("paged") == ["2026-03-02 03:00:00+00:00"]
+
+
+def test_a_run_that_is_triggered_for_the_future_waits(project: DagProject) -> None:
+    run = project.start("invoice")
+    assert (project.result(run)[0], "starts immediately" in project.logs(run)) == ("success", False)
+    reminders = project.agent.client().get(path("runs"), job="reminder")["runs"]
+    assert len(reminders) == 2
+    for reminder in reminders:
+        until(lambda: "waiting until" in project.logs(reminder["id"]), timeout_s=PATIENCE_S)  # noqa: B023
+        assert not project.agent.run(reminder["id"])["finished_at"]
+        project.prime("run", "cancel", reminder["id"])
+
+
+@long
+def test_without_the_keys_dags_only_get_warnings(tmp_path_factory: pytest.TempPathFactory) -> None:
+    project = DagProject(tmp_path_factory.mktemp("plain"), None, NEWEST, ["rounds.py"])
+    with systems.with_agent(project):
+        assert "set airflow.deadlines to true" in project.prime("job", "apply")
+        assert "punctual--deadline" not in project.prime("job", "list")
+        run = project.start("invoice")
+        assert project.result(run)[0] == "success"
+        assert "airflow.hold_future_runs" in project.prime("run", "show", run)
+        assert [one["state"] for one in project.runs("reminder", 2)] == ["success", "success"]
