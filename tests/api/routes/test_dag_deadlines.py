@@ -66,6 +66,7 @@ async def test_p2_each_run_that_has_not_succeeded_in_time_misses_its_deadline_on
 async def test_a_backfill_does_not_miss_the_deadlines_of_past_dates(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await put(agent, "daily", FAILS, deadlines=[HOUR, OF_DATE], schedule=PAST)
-        days = {"start": "2024-01-02T00:00:00Z", "end": "2024-01-02T23:00:00Z"}
-        await agent.ok("POST", f"{SHOP}/jobs/daily/replays", days)
+        await agent.ok(
+            "POST", "/api/v1/replays", {"project": "shop", "job": "daily", "start": "2024-01-02", "end": "2024-01-02"}
+        )
         assert await missed(agent, 1) == [("scheduled__2024-01-02T02:00:00+00:00", 0)]
