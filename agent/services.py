@@ -44,6 +44,8 @@ from agent.service.submit.tick_alerts import TickAlerts
 from agent.service.submit.triggered_runs import TriggeredRuns
 from agent.service.submit.webhooks import Webhooks
 from agent.service.tests import Tests
+from agent.service.watchers.requests import Watchers
+from agent.service.watchers.status import WatcherStatus
 
 
 class Service:
@@ -82,6 +84,8 @@ class Service:
         self.run_actions = RunActions(context, self.queries)
         self.approvals = Approvals(context, self.queries, self.data_days)
         self.webhooks = Webhooks(context, self.catalog, self.runs)
+        self.watchers = Watchers(context, self.catalog, self.queries, self.runs)
+        self.watcher_status = WatcherStatus(context, self.catalog, self.queries)
         self.dismissals = Dismissals(context)
         self.run_plans = RunPlans(context, self.queries)
         self.run_specs = RunSpecs(context, self.catalog, self.queries, self.runs)

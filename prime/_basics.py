@@ -31,6 +31,32 @@ class Skip(Exception):
     __module__ = "prime"
 
 
+class Event:
+    """What a watcher's function yields. Each event starts one run, which receives `body` as its `event` argument.
+
+    Args:
+        key: identifies the change, such as a message ID. An event that repeats a key starts nothing.
+        body: any JSON value.
+    """
+
+    __module__ = "prime"
+
+    def __init__(self, key: str, body: Any = None) -> None:
+        if not (key and issubclass(type(key), str)):
+            raise TypeError(f"key: expected a non-empty string, got {key!r:.100}; use str() or .decode() to convert it")
+        self.key = key
+        self.body = body
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Event) and (self.key, self.body) == (other.key, other.body)
+
+    def __hash__(self) -> int:
+        return hash(self.key)
+
+    def __repr__(self) -> str:
+        return f"prime.Event({self.key!r}, {self.body!r})"
+
+
 class File:
     """A returned file or folder, or the file of a param. Each consumer gets its own copy at `path`."""
 

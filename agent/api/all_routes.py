@@ -36,6 +36,7 @@ from agent.api.routes import (
     tests,
     tick_records,
     values,
+    watchers,
     webhooks,
 )
 from agent.api.routes import problems as problem_routes
@@ -73,6 +74,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *runs.ROUTES,
     *values.ROUTES,
     *results.ROUTES,
+    *watchers.ROUTES,
     *webhooks.ROUTES,
     *run_plans.ROUTES,
     *pipelines.ROUTES,

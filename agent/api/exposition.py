@@ -64,6 +64,7 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
                 *_agent_values(context, mirror),
                 *_runs(tally),
                 *_schedules(replica, schedules),
+                *_watchers(context.service),
                 *ticks,
                 *disk,
             )
@@ -187,6 +188,12 @@ def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Meas
     yield "prime_schedule_lag_seconds", schedules.lag_ms(replica.table, now_ms) / 1000
     yield "prime_schedule_next_tick_timestamp_seconds", {(): next_ms / 1000} if next_ms is not None else {}
     yield "prime_ticks_missed_total", _by_label({reason: missed.get(reason, 0) for reason in MissedReason})
+
+
+def _watchers(service: Service) -> Iterator[Measurement]:
+    found = list(service.watcher_status.measurements()) if service.context.replica.leads else []
+    yield "prime_watcher_last_check_timestamp_seconds", {labels: at_s for labels, at_s, _blocked_s in found}
+    yield "prime_watcher_blocked_seconds", {labels: blocked_s for labels, _at_s, blocked_s in found}
 
 
 async def _ticks(service: Service) -> list[Measurement]:

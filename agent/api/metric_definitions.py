@@ -283,6 +283,18 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric("prime_mirror_up", "1 if the last access to the database succeeded."),
         Metric("prime_mirror_lag_runs", "Finished runs missing from the database. 10,000 means that many or more."),
     ),
+    "Enabled watchers, on the leader": (
+        Metric(
+            "prime_watcher_last_check_timestamp_seconds",
+            "When the job's watcher last read its source successfully, or 0 if this leader has not heard of a check.",
+            ("project", "job_name"),
+        ),
+        Metric(
+            "prime_watcher_blocked_seconds",
+            "How long the watcher's current event has waited for room, or 0.",
+            ("project", "job_name"),
+        ),
+    ),
     "Notifications": (
         Metric("prime_events_waiting", "Notifications waiting for delivery."),
         Metric("prime_events_given_up_total", "Notifications that prime gave up delivering."),

@@ -47,6 +47,7 @@ from agent.service.auth.rights import Rights
 from agent.service.context import not_found
 from agent.service.dags.dag_runs import Inputs
 from agent.service.queries import Page
+from agent.service.watchers import messages as watch
 from agent.store.history.history import RunFilter
 from agent.util.ids import AttemptKey
 from agent.util.pacing import in_slices
@@ -538,6 +539,30 @@ async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
         return SlotAnswer(has_slot=False)
     async with request.app[sse.WAITING].place(request):
         return SlotAnswer(has_slot=await slots.take_back(context.service.context, key, SLOT_WAIT_S))
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/watch/begin", "beginWatching", Role.VIEWER, Within.ANY)
+async def _begin_watching(request: web.Request, _sent: watch.WatchBeginBody) -> watch.WatchBeginAnswer:
+    """Get a watcher's state and settings, and release its slot."""
+    return await context_of(request).service.watchers.begin(_own_key(request))
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/watch/check", "checkWatcher", Role.VIEWER, Within.ANY)
+async def _check_watcher(request: web.Request, sent: watch.WatchCheckBody) -> watch.WatchAnswer:
+    """Report a watcher's status, and learn whether it must stop."""
+    return await context_of(request).service.watchers.check(_own_key(request), sent)
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/watch/event", "submitEvent", Role.VIEWER, Within.ANY)
+async def _submit_event(request: web.Request, sent: watch.WatchEventBody) -> watch.WatchEventAnswer:
+    """Start the run of a watcher's event, unless its job has no room."""
+    return await context_of(request).service.watchers.submit(_own_key(request), sent)
+
+
+@_TASK_ROUTES.add("POST", "/api/v1/watch/state", "saveWatcherState", Role.VIEWER, Within.ANY)
+async def _save_watcher_state(request: web.Request, sent: watch.WatchStateBody) -> watch.WatchStateAnswer:
+    """Save a watcher's state."""
+    return await context_of(request).service.watchers.save(_own_key(request), sent)
 
 
 async def _change_partitions(request: web.Request, sent: partitions.PartitionsBody) -> partitions.PartitionsChangedView:

@@ -371,6 +371,9 @@ class AgentConfig:
     private: bool = _setting(
         False, kinds.YES, "Only execute requested runs, without schedules or alerts (development).", hidden=True
     )
+    development: bool = _setting(
+        False, kinds.YES, "New watchers of remote sources start disabled (development).", hidden=True
+    )
     plain: bool = _setting(False, kinds.YES, "Run without supervisor and watchdog (development).", hidden=True)
 
     def __post_init__(self) -> None:

@@ -615,6 +615,23 @@ class WatchTriggerSpec(WatcherSpec):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FeedSpec(WatcherSpec):
+    """What a generated watcher does.
+
+    Attributes:
+        job: the job that it starts.
+        source: what it watches, for people.
+        state: the keys of its state, with their initial values.
+        version: changes whenever that job does, which ends the running watcher.
+    """
+
+    job: str
+    source: str
+    state: dict[str, Any] = field(default_factory=dict)
+    version: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TriggerSpec:
     """What starts runs of a job, other than a schedule. At most one of `files`, `watch` and `success` is set.
 
@@ -676,6 +693,7 @@ class JobSpec:
     state: dict[str, Any] | UnsetType = UNSET  # the keys that last between runs, with their first values as in JSON
     partitions: str | tuple[str, ...] | UnsetType = UNSET  # the name of a set, or a fixed list of keys
     partition: str | UnsetType = UNSET  # a member's key, which comes from `partitions.member_spec` and never a file
+    feeds: FeedSpec | UnsetType = UNSET  # of a watcher, which comes from `watchers.watcher_spec` and never a file
     run_name: str | UnsetType = UNSET  # a template, see `render/run_names.py`
 
     def retry_of(self, spec: TaskSpec | HookSpec) -> RetrySpec:

@@ -31,6 +31,8 @@ programs:
   - lib/prime/_transfer.py
   - lib/prime/_typed.py
   - lib/prime/_values.py
+  - lib/prime/_watch.py
+  - lib/prime/_watch_task.py
   - lib/prime/_wrote.py
 plugin_versions:
   default:

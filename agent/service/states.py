@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final
 
@@ -15,6 +16,7 @@ from agent.runtable import levels
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.state_rows import NO_STATE, ROW_BYTES_MAX, Shelf, StoredState, asset_key
 from agent.runtable.runs.state_hooks import shelf_for
+from agent.runtable.runs.triggered import watcher_of
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, SuppressRefusal, one_line
 from agent.service.jobs.catalog import Catalog
@@ -47,7 +49,7 @@ class States:
     async def of_job(self, project: str, name: str) -> StateValueView:
         """Return the state of an applied job."""
         job = await self._job(project, name)
-        row = self._row(f"{project}/{name}")
+        row = self._row(f"{project}/{job.name}")
         value = state.present(job, state.decoded(row.value))
         at = None if row.at_ms is None else moment(row.at_ms)
         return StateValueView(value=value, version=row.version, run=row.run or None, updated_at=at)
@@ -56,11 +58,12 @@ class States:
         """Replace a version of a job's state. Missing keys get their first values."""
         context = self._context
         why = one_line(caller.why)
-        _check(state.present(await self._job(project, name), {}), value)
+        job = await self._job(project, name)
+        _check(state.present(job, {}), value)
         if not why:
             raise Refusal("invalid", "reason: required for the audit log", 422)
         by = caller.by(context.agent)
-        key = f"{project}/{name}"
+        key = f"{project}/{job.name}"
         await context.propose(c.PutState(context.now_ms(), key, version, state.encoded(value), None, by, why))
 
     def of_asset(self, run: Run, asset: str) -> state.State:
@@ -104,7 +107,12 @@ class States:
         return self._context.replica.table.rows.states.get(key, NO_STATE)
 
     async def _job(self, project: str, name: str) -> JobSpec:
+        """Return the job whose state a name stands for. For a job without its own, that can be its watcher."""
         job = (await self._catalog.job_blob(self._catalog.job(project, name))).job
+        if job.feeds:
+            return replace(job, state=job.feeds.state)
+        if not job.state and (watcher := watcher_of(self._catalog.table.rows, project, name)):
+            return await self._job(project, watcher)
         if not job.state:
             raise Refusal("no_state", f"job {name} has no state; declare its keys in `state`, and apply it", 404)
         return job

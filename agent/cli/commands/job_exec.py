@@ -38,7 +38,7 @@ from agent.cli.option_types import TIME_OR_EMPTY, Day, Time
 from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from prime._contract import DEBUGGER, INPUTS_FILE, RETURN_KEY, RUN_FILE
+from prime._contract import DEBUGGER, INPUTS_FILE, RETURN_KEY, RUN_FILE, WATCH_PREVIEW
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -163,13 +163,15 @@ def exec_(
     files, sent = source.inputs(bundle, instance, label) if source is not None else ({}, [])
     if is_dag and (outputs or source):  # its task has no agent from which it could read them
         files[EARLIER_FILE] = outputs.read_bytes() if outputs else as_file(earlier)
-    compiled = replace(compiled, files={**compiled.files, **files})
+    compiled = replace(
+        compiled, files={**compiled.files, **files}, environment={**compiled.environment, **_preview(bundle)}
+    )
     compiled = _with_debugger(bundle, compiled) if debug else compiled
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
     window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
     window = f"{data['label']} ({window})" if (data := local_data(bundle, moment)) else window
     values = f"environment {environment.name}" if environment else "optimus.yaml"
-    formatting.note(plain(f"running {name}/{label} here for {window} with values from {values}; it writes real data"))
+    formatting.note(plain(_announcement(bundle, f"{name}/{label}", window, values)))
     in_container = _in_container(bundle, instance, environment)
     formatting.note(f"note: nothing is recorded; {listed(list(_left_out(bundle)))} do not apply")
     if environment is not None and environment.host and not yes:
@@ -194,6 +196,18 @@ def exec_(
     if bundle.job.state and code == 0:
         show_new_state(bundle.job.state, written, is_item=value is not None)
     raise SystemExit(code)
+
+
+def _announcement(bundle: Bundle, instance: str, window: str, values: str) -> str:
+    if bundle.job.feeds:
+        effect = "it reads the real source, and prints one event without acknowledging it"
+        return f"running {bundle.job.feeds.source} here with values from {values}; {effect}"
+    return f"running {instance} here for {window} with values from {values}; it writes real data"
+
+
+def _preview(bundle: Bundle) -> dict[str, str]:
+    """Return the variable that makes a watcher print one event and exit. Other jobs get none."""
+    return {WATCH_PREVIEW: json.dumps(bundle.job.feeds.state)} if bundle.job.feeds else {}
 
 
 def _show(blob: bytes) -> None:

@@ -66,6 +66,9 @@ def _object(option: str, text: str | None) -> dict[str, Any]:
 
 def starting_from(bundle: Bundle, loaded: dict[str, Any], text: str | None) -> Bundle:
     """Return the bundle of `job exec`, whose job begins with the state of --from-run and --state."""
+    if feeds := bundle.job.feeds:
+        first = first_state(replace(bundle.job, state=feeds.state), {}, text)
+        return replace(bundle, job=replace(bundle.job, feeds=replace(feeds, state=first)))
     first = first_state(bundle.job, loaded, text)
     return replace(bundle, job=replace(bundle.job, state=first)) if bundle.job.state else bundle
 

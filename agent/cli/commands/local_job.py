@@ -34,7 +34,7 @@ def local_run(
     from agent.jobspec.intervals import on_clock_of_window, zone_of
     from agent.project.checks import offline_checks
 
-    folder, job, spec = find(name, keeps_imports=keeps_imports)
+    folder, job, spec = find(name, keeps_imports=keeps_imports, allows_watcher=True)
     if spec.partitions and not spec.partition:
         fail(f"{name} is partitioned; choose a key with --partition KEY", USAGE)
     job, spec = _changed(job, spec, config, assets_of(asset))
@@ -83,8 +83,9 @@ def _changed(
     return replace(job, file=replace(job.file, assets={**job.file.assets, **assets})), with_config(spec, changes)
 
 
-def find(name: str, *, keeps_imports: bool = False) -> tuple[Folder, FolderJob, JobSpec]:
+def find(name: str, *, keeps_imports: bool = False, allows_watcher: bool = False) -> tuple[Folder, FolderJob, JobSpec]:
     """Return a job of the current project folder. Errors elsewhere in the folder do not matter."""
+    from agent.jobspec.watchers import SUFFIX, watcher_spec
     from agent.project.checks.offline_checks import NoSuchJob, find_job
     from agent.project.folder import load_folder
 
@@ -97,6 +98,10 @@ def find(name: str, *, keeps_imports: bool = False) -> tuple[Folder, FolderJob, 
     try:
         job, spec = checked(folder, lambda: find_job(folder, name))
     except NoSuchJob as error:
+        if allows_watcher and name.endswith(SUFFIX):
+            folder, job, spec = find(name.removesuffix(SUFFIX), keeps_imports=keeps_imports)
+            if watcher := watcher_spec(spec):
+                return folder, job, watcher
         show_problems(error.problems, folder)
         fail(str(error), USAGE)
     return folder, job, spec

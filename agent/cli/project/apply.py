@@ -304,7 +304,7 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
     # A new family adopts the jobs that are named like its members.
     families = {spec.name for job in selection.changed if (spec := job.file.parsed.job) and spec.partitions}
     missing = {namespace: list[str]() for namespace in whole}
-    homes = {job["name"]: job["namespace"] for job in jobs if not job.get("family")}
+    homes = {job["name"]: job["namespace"] for job in jobs if not (job.get("family") or job.get("watcher_of"))}
     if whole:
         homes |= {family["name"]: family["namespace"] for family in applied_families(client, folder.valid_project.name)}
     for name, namespace in homes.items():

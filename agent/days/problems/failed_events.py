@@ -22,12 +22,11 @@ from agent.errors import Refusal
 from agent.runtable.rows.audit import (
     BY_TASK,
     Action,
-    closing_actions,
 )
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
 from agent.service.actions.run_actions import RunActions
-from agent.service.actions.run_again import as_named_now, may_be_event
+from agent.service.actions.run_again import as_named_now, is_open_failure, may_be_event
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.queries import Queries
@@ -39,7 +38,6 @@ READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (
 PAGE: Final = 100
 AT_ONCE: Final = 50  # dismissals that are proposed together
 _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
-_CLOSING: Final = frozenset({Action.EVENT_DISMISSED, Action.EVENT_REPEATED, Action.EVENT_AWAITED})
 
 
 class FailedEvent(NamedTuple):
@@ -161,13 +159,7 @@ class FailedEvents:
                 await self._actions.close_failure(run.id, Action.EVENT_AWAITED, "", task)
 
     def _is_open(self, run: Run) -> bool:
-        """Return whether a run has failed, and nothing has closed it since its last retry."""
-        if run.state is not RunState.FAILED:
-            return False
-        finished = self._context.replica.table.rows.finished.get(run.id)
-        if finished is not None and finished.replaced:  # `retry --latest` has created a run in its place
-            return False
-        return _CLOSING.isdisjoint(closing_actions(run.audit))
+        return is_open_failure(self._context.replica.table, run)
 
     async def views(self, events: Sequence[FailedEvent]) -> list[FailedEventView]:
         """Return failed events as clients see them. It waits a moment for causes that are not read yet."""

@@ -16,6 +16,7 @@ from agent.jobspec.jobspec import EVENT, HEADERS, JobSpec, Overlap, WebhookTrigg
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
 from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.flow import Printed, printed
+from agent.jobspec.watchers import secrets_of
 
 _WARNINGS_MAX: Final = 10
 _QUOTE: Final = "shellQuote"
@@ -34,6 +35,10 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
     if not (job.trigger or any(param.is_free_text for param in job.params.values())):
         return []
     found = list(islice(_Scripts(job, assets).warnings(bundle), _WARNINGS_MAX))
+    for name in secrets_of(job.trigger.watch).values() if job.trigger and job.trigger.watch else ():
+        if name not in secrets:
+            message = f"the watcher cannot start until you set this secret: `prime secret set {name}`"
+            found.append(Problem(spec_file(job), 1, 1, "trigger.watch", message, Severity.WARNING))
     if not (job.trigger and job.trigger.webhook):
         return found
     if (name := job.trigger.webhook.secret) not in secrets:

@@ -25,6 +25,7 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     """Return the keys and values of a job as its author writes them, without values that are defaults."""
     plain: dict[str, Any] = _plain(job)
     plain.pop("partition", None)
+    plain.pop("feeds", None)
     plain.pop("inherits_workdir", None)
     if job.schedule.continuous:
         del plain["schedule"]["continuous"]

@@ -54,6 +54,8 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     if trigger.watcher:
         _add_params(params, {EVENT: _WATCHED_EVENT}, keys, first, "watcher")
         check_watched_job(job, reader, first)
+    if trigger.watcher and trigger.watcher.ordered and trigger.webhook:
+        keys.problem("webhook", "conflicts with `ordered`, because a webhook's events cannot wait for their turn")
     if trigger.success:
         for name in (name for name, param in params.items() if param.must_be_set):
             keys.problem("success", f"this trigger sets no params; {_make_optional(name, params[name])}")

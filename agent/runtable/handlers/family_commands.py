@@ -17,6 +17,7 @@ from agent.runtable.rows.audit import ITSELF
 from agent.runtable.rows.catalog_rows import Job, JobResources, Namespace
 from agent.runtable.rows.partition_rows import Family, FamilyChange, KeyDates, PartitionChanges, PartitionSet
 from agent.runtable.rows.tick_rows import NAMES_MAX, TickRecord
+from agent.runtable.runs import triggered
 from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, codes, former_windows, key_history, schedules, stale_ticks
 from agent.util.text import listed
@@ -29,6 +30,9 @@ def put_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
     if code is not None:
         return code
     _release_names(table, cmd.project, cmd.jobs)
+    for name in cmd.jobs if cmd.ended_watchers else ():
+        if triggered.watcher_of(table.rows, cmd.project, name) in cmd.ended_watchers:
+            _delete_watcher(table, cmd.project, name)
     for name in cmd.jobs:
         _drop_other_kind(table, cmd, name, changes.families.get(name))
     plain = {name: job for name, job in cmd.jobs.items() if name not in changes.families}
@@ -167,7 +171,10 @@ def delete_job(table: Table, cmd: c.DeleteJob) -> str:
     if families.partition_of(table.rows, cmd.project, cmd.job):
         return "partition_member"
     if family is None or family.job.namespace != cmd.namespace:
-        return catalog.delete_job(table, cmd)
+        code = catalog.delete_job(table, cmd)
+        if code == "ok":
+            _delete_watcher(table, cmd.project, cmd.job)
+        return code
     names = families.members(table.rows, cmd.project, cmd.job)
     for name in names:
         catalog.delete_job(table, replace(cmd, job=name, by=ITSELF))
@@ -179,19 +186,31 @@ def delete_job(table: Table, cmd: c.DeleteJob) -> str:
     return "ok"
 
 
+def _delete_watcher(table: Table, project: str, job: str) -> None:
+    """Delete a job's watcher, if it has one. Its running attempt notices that, and ends."""
+    if name := triggered.watcher_of(table.rows, project, job):
+        catalog.delete_job(table, c.DeleteJob(0, project, table.rows.jobs[project][name].namespace, name))
+
+
 def rename_job(table: Table, cmd: c.RenameJob) -> str:
-    """Rename a job, or a family with all its members."""
+    """Rename a job with its watcher, or a family with all its members."""
     rows = table.rows
     family = rows.families.get(f"{cmd.project}/{cmd.job}")
     if families.partition_of(table.rows, cmd.project, cmd.job) or families.owner(rows.families, cmd.project, cmd.name):
         return "partition_member"
     parts = [] if family is None else [_member_rename(table, cmd, key) for key in family.keys]
+    if watcher := triggered.watcher_of(rows, cmd.project, cmd.job):
+        if cmd.watcher is None:
+            return "stale"
+        row, schedule = cmd.watcher
+        name = cmd.name + triggered.WATCHER_SUFFIX
+        parts = [replace(cmd, job=watcher, name=name, row=row, resources=JobResources(), schedule=schedule)]
     for part in (cmd, *parts):
         if code := renames.refuse(table, part):
             return code
     _release_names(table, cmd.project, [cmd.name])
     if family is None:
-        renames.rename_jobs(table, [cmd])
+        renames.rename_jobs(table, [cmd, *parts])
     else:
         former_names = (*(name for name in family.former_names if name != cmd.name), cmd.job)[-NAMES_MAX:]
         renames.move_ticks(table, replace(cmd, schedule=replace(family.terms, of_family=True)))

@@ -56,6 +56,7 @@ from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
 from agent.service.schedules.windows import window_terms
 from agent.service.unused_state import UnusedStateView
+from agent.service.watchers import generated
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
@@ -108,8 +109,7 @@ class JobApplier:
         if dry_run:
             return Accepted(context.replica.applied_index, warnings=warnings)
         await self._catalog.ensure_project(project, caller)
-        if not move:
-            refuse_other_namespace(self._table, project, namespace, names)
+        refuse_other_namespace(self._table, project, namespace, () if move else names)
         applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
         blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied)
         rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
@@ -131,12 +131,13 @@ class JobApplier:
         names += kept
         before = schedules_before(self._table, project, names)
         replaced = Replaced.of(self._table, project, rows.jobs)
-        index = context.replica.applied_index
-        key_notes: list[str] = []
+        index, key_notes = context.replica.applied_index, list[str]()
+        watching = await generated.changes(context, self._catalog, project, jobs)
         pruned = names if prune_partitions else []
         if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
             await refuse_newer_keys(context, rows.blobs.values())
-            command = put_command(context.now_ms(), project, self._table.rows.projects.get(project, Project()), rows)
+            stored = await self._with_watchers(project, namespace, rows)
+            command = put_command(context.now_ms(), project, self._table.rows.projects.get(project, Project()), stored)
             command = replace(
                 command,
                 move=move,
@@ -144,9 +145,10 @@ class JobApplier:
                 holders=caller.rights.namespaces(Role.USER, project),
                 datings=datings,
                 windows=windows,
-                codes=codes,
+                codes=dict.fromkeys(stored.jobs.keys() - rows.jobs.keys()) | codes,
+                ended_watchers=watching.ended,
             )
-            index, key_notes = await store_jobs(context, self._catalog, command, rows, pruned)
+            index, key_notes = await store_jobs(context, self._catalog, command, stored, pruned)
         state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
         state_notes += tuple(one.note for one in unused)
         deployment = Deployment(context, self._catalog, project, rows.blobs, replaced, Reach.of(caller.rights))
@@ -163,7 +165,7 @@ class JobApplier:
         notes += (*await memory_notes(self._table, scope, blobs), *await volume_notes(self._table, scope, blobs))
         key_notes += family_hints.unlisted_notes(self._table.rows, project, names)
         key_notes += family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names])
-        notes += tuple(key_notes)
+        notes += (*key_notes, *watching.notes)
         return Accepted(
             index,
             names=tuple(names),
@@ -178,6 +180,7 @@ class JobApplier:
         """Delete a job. Its runs and their history are kept."""
         job = self._catalog.definition(project, name)
         family_hints.refuse_member(self._table.rows, project, name)
+        generated.refuse_watcher(self._table, project, name)
         if job.namespace != namespace:
             raise not_found(
                 "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
@@ -252,6 +255,14 @@ class JobApplier:
 
         specs, referenced = await asyncio.to_thread(encode)
         return await asyncio.to_thread(rows, await self._context.store(specs, also=referenced), self._context.now_ms())
+
+    async def _with_watchers(self, project: str, namespace: str, rows: JobRows) -> JobRows:
+        """Make the generated watchers of these jobs durable, and return the rows of both."""
+        watchers = generated.watcher_blobs(self._context, project, rows.blobs.values())
+        if not watchers:
+            return rows
+        more = await self._store_specs(project, namespace, CheckedJobs(watchers, (), {}, [b""] * len(watchers)))
+        return JobRows(rows.jobs | more.jobs, rows.resources, rows.terms | more.terms, rows.blobs | more.blobs)
 
     async def _ending_datings(self, project: str, changed: Mapping[str, JobBlob]) -> dict[str, bytes]:
         """Return the `datings` of the command that stores these jobs."""

@@ -17,6 +17,8 @@ from agent.errors import Refusal
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import CHARACTERS
 from agent.jobspec.files.partitions import FAMILY_NAME_MAX
+from agent.jobspec.files.watcher_keys import WATCHED_NAME_MAX
+from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.python_calls import is_dag
 from agent.lineage import partitions
 from agent.runtable import commands as c
@@ -24,7 +26,7 @@ from agent.runtable import levels
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
-from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason
+from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason, ScheduleTerms
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.triggered import watcher_of
 from agent.runtable.table import Table
@@ -36,6 +38,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, one_line
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import refuse_circle, relative_name
+from agent.service.jobs.job_commands import job_row
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.followed_jobs import follower_notes, stranded
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, first_ticks
@@ -46,6 +49,8 @@ from agent.service.schedules.statistics import ScheduleStatistics
 from agent.service.schedules.status import ScheduleStatus, State, TickFinder, state_of, ticks_after, with_wait
 from agent.service.schedules.take_over import continues_after, take_over_notes
 from agent.service.schedules.terms import terms_of
+from agent.service.watchers import generated
+from agent.service.watchers.room import why_held
 from agent.store.history.history import Namespaces, RunFilter
 from agent.util.pacing import paced
 from agent.util.text import listed
@@ -209,6 +214,7 @@ class Schedules:
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
         for changed in (name, new_name):
             family_hints.refuse_member(table.rows, project, changed)
+        generated.refuse_watcher(table, project, name)
         blob = await self._catalog.job_blob(row)
         if blob.job.partitions:
             if len(new_name) > FAMILY_NAME_MAX:
@@ -216,6 +222,7 @@ class Schedules:
             refuse_collisions(new_name, families.definitions(table.rows, project))
         blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
         (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
+        watcher = await self._renamed_watcher(project, name, blob)
         now_ms = context.now_ms()
         new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms, verdict=b"")
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
@@ -225,7 +232,7 @@ class Schedules:
         terms = terms_of(project, blob.job)
         holders = caller.rights.namespaces(Role.USER, project)
         command = c.RenameJob(
-            now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders
+            now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders, watcher
         )
         applied = await context.propose(command)
         notes = [f"rename it in its file too ({blob.path}), or `job apply` will recreate job {name}"]
@@ -239,6 +246,21 @@ class Schedules:
         if started := sorted(path.partition("/")[2] for path in table.triggers.after(key_of(project, new_name))):
             notes.append(f"use the new name in the `trigger.success` of these jobs: {listed(started, NAMED_MAX)}")
         return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
+
+    async def _renamed_watcher(self, project: str, name: str, renamed: JobBlob) -> tuple[Job, ScheduleTerms] | None:
+        """Store the watcher of a job under its new name, and return `RenameJob.watcher`. Raises Refusal."""
+        table = self._context.replica.table
+        old = self._catalog.applied(project, watcher_of(table.rows, project, name))
+        blob = generated.watcher_blob(self._context, renamed)
+        if old is None or blob is None or not blob.job.feeds:
+            return None
+        if not JOB_NAME.fullmatch(blob.job.name):
+            raise Refusal("invalid_name", f"a watched job's name is limited to {WATCHED_NAME_MAX} characters", 422)
+        generated.refuse_collisions(table, project, [renamed.job])
+        if held := await why_held(table, self._queries, project, replace(blob.job.feeds, job=name)):
+            raise Refusal("stale", f"cannot rename the job yet, because {held}", 409)  # that run would be forgotten
+        (digest,) = await self._context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
+        return job_row(project, old.namespace, digest, blob, self._context.now_ms(), b""), terms_of(project, blob.job)
 
     # -- reads -------------------------------------------------------------------------------------------------------
 

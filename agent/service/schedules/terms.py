@@ -54,6 +54,7 @@ def starts_of(job: JobSpec) -> Starts | None:
         return None
     return Starts(
         continuous=True,
+        target=job.feeds.job if job.feeds else "",
         first_ms=date_ms(schedule.start_date, schedule.location) if schedule.start_date else NEVER,
         last_ms=date_ms(schedule.end_date, schedule.location) if schedule.end_date else FOR_EVER,
         disable_after=job.behavior.disable_after or 0,

@@ -40,6 +40,7 @@ from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
+from agent.service.watchers import generated
 from agent.store.blobs import name_of
 from agent.util.pacing import paced
 from prime._dbt_contract import LISTING
@@ -111,6 +112,7 @@ class WarningPlan:
         parsed = await self._parse([preview.file for preview in planned])
         blobs = {blob.job.name: blob for blob in parsed}
         refuse_foreign_names(catalog.table, project, blobs, self._caller.rights, Role.VIEWER)
+        watching = await generated.changes(self._context, catalog, project, [blob.job for blob in parsed])
         replaced = Replaced.of(catalog.table, project, blobs)
         namespaces = {blob.job.name: preview.namespace for blob, preview in zip(parsed, planned, strict=True)}
         rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces)
@@ -127,6 +129,7 @@ class WarningPlan:
         warnings += await edit_warnings(deployment)
         downstreams = {name: _defined_below(catalog.table, project, name) for name in visible.keys() & downstream_of}
         notes = await self._agent_notes(planned, parsed, settings)
+        notes += watching.notes
         return PlannedWarnings(list(dict.fromkeys(warnings)), notes, downstreams)
 
     async def _agent_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:

@@ -1,0 +1,142 @@
+"""The jobs that are generated for `trigger.watch` and `trigger.files` (docs/design/watchers.md)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import fields, replace
+from typing import Any, Final
+
+import msgspec
+from msgspec import UNSET
+
+from agent.jobspec.jobspec import (
+    EVENT,
+    HEADERS,
+    BehaviorSpec,
+    FeedSpec,
+    FilesTriggerSpec,
+    JobSpec,
+    ResourceSpec,
+    RetrySpec,
+    ScheduleSpec,
+    TaskSpec,
+    WatchArgument,
+    WatcherSpec,
+    WatchTriggerSpec,
+)
+from agent.jobspec.python_calls import has_sources
+from agent.jobspec.render.notifications import EVENTS
+from prime._contract import CALL, IMPORTS, SECRET, STORE, TASK_MODULE, VALUES, WARM_START, call_text
+
+SUFFIX: Final = "--watch"
+START_WITHIN_S: Final = 600.0
+_RETRY: Final = RetrySpec(count=5, delay_s=10.0, exponential_backoff=True)  # about five minutes in all
+_ALERTS: Final = ("failure", "problem")
+_MODULE: Final = "prime._watch_task"
+_OF_ONE_CALL: Final = (CALL, VALUES, STORE, IMPORTS)
+# A template that only a run of the job itself can render.
+_OF_ONE_RUN: Final = re.compile(rf"\{{\{{[^{{}}]*\.(params\b.*\b({EVENT}|{HEADERS})|state|item|tasks|inputs)\b")
+
+
+def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
+    """Return the watcher that a job needs, or None. `version` identifies the job's content."""
+    trigger = job.trigger.watcher if job.trigger else None
+    if trigger is None:
+        return None
+    settings = {key.name: getattr(trigger, key.name) for key in fields(WatcherSpec)}
+    source = trigger.pattern if isinstance(trigger, FilesTriggerSpec) else trigger.function
+    state = trigger.state if isinstance(trigger, WatchTriggerSpec) else {}
+    behavior = BehaviorSpec(
+        retry=_RETRY,
+        queue_timeout_s=trigger.patience_s or START_WITHIN_S,
+        notify=tuple(one for one in job.behavior.notify if EVENTS.get(one.on) in _ALERTS),
+        webhook=tuple(one for one in job.behavior.webhook if EVENTS.get(one.on) in _ALERTS),
+        keep_logs_s=job.behavior.keep_logs_s,
+        starts_disabled=job.behavior.starts_disabled,
+    )
+    return replace(
+        _with_task(job, _watching_task(job, trigger)),
+        name=job.name + SUFFIX,
+        description=f"Starts {job.name} for each event from {source}",
+        schedule=ScheduleSpec(continuous=True),
+        behavior=behavior,
+        api=True,
+        feeds=FeedSpec(job=job.name, source=source, state=state, version=version, **settings),
+    )
+
+
+def rejecting_spec(job: JobSpec, reason: str) -> JobSpec:
+    """Return a job whose run only fails with a reason, and alerts as the job does."""
+    task = _function_task(job, "reject", {"reason": {"value": reason}})
+    alerts = {"notify": job.behavior.notify, "webhook": job.behavior.webhook}
+    return replace(_with_task(job, task), behavior=BehaviorSpec(**alerts))  # type: ignore[arg-type]
+
+
+def reads_remote(job: JobSpec) -> bool:
+    """Return whether a job's watcher can read anything but this machine's files."""
+    trigger = job.trigger.watcher if job.trigger else None
+    return isinstance(trigger, WatchTriggerSpec) or (trigger is not None and "://" in trigger.pattern)
+
+
+def secrets_of(trigger: WatchTriggerSpec) -> dict[str, str]:
+    """Return the names of the secrets that a watcher's function receives, by argument."""
+    return {name: name.upper() for name, kind in trigger.arguments.items() if kind is WatchArgument.SECRET}
+
+
+def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -> TaskSpec:
+    """Return the task of a watcher.
+
+    Its function gets `values` as they are, the state in the arguments that `state` names, and the loop in `watcher`.
+    """
+    described: dict[str, Any] = {"values": {}, "state": [], "watcher": []}
+    secrets: dict[str, str] = {}
+    if isinstance(trigger, FilesTriggerSpec):
+        values = {"pattern": trigger.pattern, "settle_s": trigger.settle_s, "since": trigger.since}
+        described |= {"function": "prime._file_events:check", "values": values, "watcher": ["watcher"]}
+    else:
+        secrets = secrets_of(trigger)
+        described |= {"function": trigger.function, "state": [one for one in trigger.arguments if one not in secrets]}
+    sources = {"prime_watch": {"value": described}, **{name: {"secret": secret} for name, secret in secrets.items()}}
+    task = _function_task(job, "watch", sources)
+    rendered = {SECRET + name: f"{{{{ toJson .secret.{secret} }}}}" for name, secret in secrets.items()}
+    return replace(task, config=task.config | rendered)
+
+
+def _function_task(job: JobSpec, function: str, sources: Mapping[str, object]) -> TaskSpec:
+    """Return a task that calls one of prime's functions, with the packages and variables of the job's own function."""
+    own = job.steps[-1] if job.steps else job.task
+    task = TaskSpec(name="python", env=_for_any_run(own.env or {}) or UNSET, secrets=own.secrets, executor=own.executor)
+    if has_sources(job):
+        kept = {key: text for key, text in own.config.items() if key not in _OF_ONE_CALL and not key.startswith(SECRET)}
+        task = replace(task, name=own.name, version=own.version, config=_for_any_run(kept))
+    call = call_text(f"{_MODULE}:{function}", "", [(_literal(name), _literal(one)) for name, one in sources.items()])
+    config = {"FILE": f"-m {TASK_MODULE}", CALL: call, VALUES: "{}", WARM_START: "false"}
+    return replace(task, config=task.config | config)
+
+
+def _with_task(job: JobSpec, task: TaskSpec) -> JobSpec:
+    """Return a job that runs another task where a job's own tasks run, but reserves no pool or memory."""
+    scheduler = replace(job.metadata.scheduler, pool="", pool_slots=1)
+    return JobSpec(
+        version=job.version,
+        name=job.name,
+        owner=job.owner,
+        task=task,
+        labels=job.labels,
+        metadata=replace(job.metadata, resource=ResourceSpec(), scheduler=scheduler),
+        params={name: param for name, param in job.params.items() if not param.must_be_set},
+        files=job.files,
+        env=_for_any_run(job.env or {}) or UNSET,
+        secrets=job.secrets,
+        volumes=job.volumes,
+    )
+
+
+def _for_any_run(values: Mapping[str, str]) -> dict[str, str]:
+    return {key: text for key, text in values.items() if not _OF_ONE_RUN.search(text)}
+
+
+def _literal(value: object) -> str:
+    """Return a value as JSON that a template leaves as it is."""
+    return msgspec.json.encode(value).decode().replace("{{", "{\\u007b")

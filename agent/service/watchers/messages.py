@@ -1,0 +1,91 @@
+"""The requests of a watcher's loop (`prime/_watch.py`), and their responses."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import msgspec
+
+_Text = Annotated[str, msgspec.Meta(max_length=1000)]
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
+
+
+class WatchReport(msgspec.Struct, frozen=True):
+    """The status of a watcher. It has ages in place of times, because a container's clock may be wrong."""
+
+    checked_s_ago: _Seconds | None = None
+    blocked: _Text = ""
+    blocked_s: _Seconds = 0.0
+    note: _Text = ""
+
+
+class WatchBeginBody(msgspec.Struct, frozen=True):
+    """The first request of an attempt."""
+
+
+class WatchCheckBody(msgspec.Struct, frozen=True):
+    """A report, and the question whether to go on. `asks_room`: the watcher is about to read its source."""
+
+    epoch: _Text
+    report: WatchReport
+    asks_room: bool = False
+
+
+class WatchEventBody(msgspec.Struct, frozen=True):
+    """An event. `body` is JSON text, unless `invalid` says why there is none."""
+
+    epoch: _Text
+    key: Annotated[str, msgspec.Meta(min_length=1)]
+    body: str
+    invalid: _Text = ""
+
+
+class WatchStateBody(msgspec.Struct, frozen=True):
+    """A new state, and the version that it replaces."""
+
+    epoch: _Text
+    version: Annotated[int, msgspec.Meta(ge=0, le=2**53)]
+    value: dict[str, Any]
+
+
+class WatchAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """What a watcher must do. Each field is a reason, or empty.
+
+    - `stop`: end as planned.
+    - `fail`: fail the run.
+    - `blocked`: its job has no room for an event.
+    """
+
+    stop: str = ""
+    fail: str = ""
+    blocked: str = ""
+
+
+class WatchBeginAnswer(WatchAnswer, frozen=True, kw_only=True):
+    """The state and settings of an attempt. `lifetime_s`: after this time, a healthy attempt ends its run."""
+
+    epoch: str = ""
+    version: int = 0
+    state: dict[str, Any] = {}
+    every_s: float = 0.0
+    patience_s: float | None = None
+    lifetime_s: float = 0.0
+
+
+class WatchEventAnswer(WatchAnswer, frozen=True, kw_only=True):
+    """The committed run of an event, if it has one.
+
+    - `duplicate`: an earlier request created the run. `conflict`: that request had another body.
+    - `invalid`: why the event cannot be used. Its run only fails.
+    """
+
+    run: str = ""
+    duplicate: bool = False
+    conflict: bool = False
+    invalid: str = ""
+
+
+class WatchStateAnswer(WatchAnswer, frozen=True, kw_only=True):
+    """The version of the saved state."""
+
+    version: int = 0

@@ -1,0 +1,239 @@
+"""The use cases of a running watcher: it begins, reports, submits events and saves its state."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Final, NamedTuple
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec import state
+from agent.jobspec.files import params
+from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
+from agent.jobspec.watchers import rejecting_spec
+from agent.runtable import commands as c
+from agent.runtable.rows.audit import BY_WATCHER
+from agent.runtable.rows.model import Attempt, Origin, Run
+from agent.runtable.rows.state_rows import NO_STATE, StoredState
+from agent.service import slots
+from agent.service.auth.caller import Caller
+from agent.service.context import Context, RunRequest, SuppressRefusal, new_id
+from agent.service.jobs.catalog import Catalog
+from agent.service.queries import Queries
+from agent.service.submit.runs import Runs
+from agent.service.watchers import room
+from agent.service.watchers.messages import (
+    WatchAnswer,
+    WatchBeginAnswer,
+    WatchCheckBody,
+    WatchEventAnswer,
+    WatchEventBody,
+    WatchStateAnswer,
+    WatchStateBody,
+)
+from agent.service.watchers.reports import Reported
+from agent.util.ids import AttemptKey
+from prime._contract import EVENT_BYTES_MAX
+
+EPOCH: Final = "_prime_epoch"  # in a watcher's state, beside the keys that it declares
+LIFETIME_S: Final = 86_400.0
+AFTER_FAILED_ATTEMPT_S: Final = 3600.0  # the next run has all its retries again
+AFTER_FAILED_RUN_S: Final = 60.0  # the success resolves the alert
+_NO_ROOM: Final = frozenset({"table_full", "line_full", "namespace_full"})
+_PLAIN_KEY: Final = re.compile(r"[!-~]{1,200}")
+_STATE_WAS_SET: Final = "the watcher's state was set or reset"
+
+
+class _Caller(NamedTuple):
+    """The attempt that has sent a request.
+
+    Attributes:
+        feeds: as the watcher is applied now; None if this attempt may submit nothing more.
+        stop: why it should end, or "".
+    """
+
+    run: Run
+    attempt: Attempt
+    feeds: FeedSpec | None
+    stop: str
+
+    @property
+    def path(self) -> str:
+        return f"{self.run.project}/{self.run.job}"
+
+
+class Watchers:
+    """The use cases. Each can be repeated, and raises Refusal("forbidden") once its attempt has ended."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
+        self._runs = runs
+
+    async def begin(self, key: AttemptKey) -> WatchBeginAnswer:
+        """Lend an attempt's slot, and return the current state. The first attempt after a reset starts a new epoch."""
+        caller = await self._caller(key)
+        if caller.feeds is None or caller.stop:
+            return WatchBeginAnswer(stop=caller.stop)
+        with SuppressRefusal("too_many_waiting"), SuppressRefusal("draining"):  # it keeps its slot then
+            await slots.lend(self._context, key, deferred=True)
+        row = self._state(caller)
+        if EPOCH not in (stored := state.decoded(row.value)):
+            with SuppressRefusal("state_moved"):
+                await self._put_state(key, row.version, {**stored, EPOCH: new_id()})
+        row = self._state(caller)
+        if EPOCH not in (stored := state.decoded(row.value)):
+            return WatchBeginAnswer(stop=_STATE_WAS_SET)
+        return WatchBeginAnswer(
+            epoch=stored[EPOCH],
+            version=row.version,
+            state={name: stored.get(name, first) for name, first in caller.feeds.state.items()},
+            every_s=caller.feeds.every_s,
+            patience_s=caller.feeds.patience_s,
+            lifetime_s=self._lifetime_s(caller),
+        )
+
+    async def check(self, key: AttemptKey, sent: WatchCheckBody) -> WatchAnswer:
+        """Pass on a report, and return whether the watcher may go on. This proposes nothing."""
+        caller = await self._caller(key, sent.epoch)
+        if caller.feeds is None:
+            return WatchAnswer(stop=caller.stop)
+        await self._context.reports.put(caller.path, Reported.of(key, sent.report, self._context.now_ms()))
+        if caller.stop or not sent.asks_room:
+            return WatchAnswer(stop=caller.stop)
+        fail, blocked = await self._obstacles(caller.run, caller.feeds)
+        return WatchAnswer(fail=fail, blocked=blocked)
+
+    async def submit(self, key: AttemptKey, sent: WatchEventBody) -> WatchEventAnswer:
+        """Return the committed run of an event (P1, P2), or why it has none yet."""
+        caller = await self._caller(key, sent.epoch)
+        if caller.feeds is None:
+            return WatchEventAnswer(stop=caller.stop)
+        digest, invalid = _checked_body(sent)
+        name = sent.key if _PLAIN_KEY.fullmatch(sent.key) else f"sha256:{_hash(sent.key.encode())}"
+        # An invalid event does not use up its key, so it gets a real run once the function is corrected.
+        stored_key = f"{BY_WATCHER}{sent.epoch}/{'invalid' if invalid else 'event'}/{name}"
+        rows = self._context.replica.table.rows
+        answer = WatchEventAnswer(stop=caller.stop, invalid=invalid)
+        if stored_key not in rows.requests:
+            fail, blocked = await self._obstacles(caller.run, caller.feeds)
+            if fail or blocked:
+                return WatchEventAnswer(stop=caller.stop, fail=fail, blocked=blocked)
+            request = RunRequest(
+                origin=Origin.EVENT,
+                shared_key=(stored_key, rows.limits.request_keep_ms),
+                body_hash=digest,
+                params={} if invalid else {EVENT: sent.body},
+                why=f"event {name}",
+            )
+            try:
+                run_id = await self._start(caller.run, caller.feeds, request, invalid and f"the event {name} {invalid}")
+            except Refusal as refusal:
+                if refusal.code in _NO_ROOM:
+                    return WatchEventAnswer(stop=caller.stop, blocked=refusal.message)
+                if refusal.code != "idempotency_conflict":
+                    raise
+            else:
+                return msgspec.structs.replace(answer, run=run_id)
+        earlier = self._context.replica.table.rows.requests[stored_key]
+        return msgspec.structs.replace(answer, run=earlier.run_id, duplicate=True, conflict=earlier.body_hash != digest)
+
+    async def save(self, key: AttemptKey, sent: WatchStateBody) -> WatchStateAnswer:
+        """Replace the state, unless a user has changed it."""
+        caller = await self._caller(key, sent.epoch)
+        if caller.feeds is None:
+            return WatchStateAnswer(stop=caller.stop)
+        declared = (await self._own_feeds(caller.run)).state
+        if missing := sorted(declared.keys() - sent.value.keys()):
+            return WatchStateAnswer(fail=f"the function has deleted state[{missing[0]!r}]; set it to None instead")
+        try:
+            value = {**state.changed(declared, sent.value), EPOCH: sent.epoch}
+        except ValueError as error:
+            return WatchStateAnswer(fail=f"trigger.watch.state: {error}")
+        with SuppressRefusal("state_moved"):
+            await self._put_state(key, sent.version, value)
+            row = self._state(await self._caller(key))
+            if row.value == state.encoded(value):
+                return WatchStateAnswer(version=row.version)
+        return WatchStateAnswer(stop=_STATE_WAS_SET)
+
+    async def _start(self, own: Run, feeds: FeedSpec, request: RunRequest, rejection: str) -> str:
+        """Submit the run of an event, or the one that fails with `rejection`, and return its id."""
+        row = self._catalog.job(own.project, feeds.job)
+        blob = await self._catalog.job_blob(row)
+        if rejection:
+            blob = msgspec.structs.replace(blob, job=rejecting_spec(blob.job, rejection), project_retry=False)
+        name = BY_WATCHER + own.job
+        done = await self._runs.submit_blob(own.project, row.namespace, blob, request, Caller(name, name))
+        assert done.run is not None
+        return done.run.id
+
+    async def _obstacles(self, own: Run, feeds: FeedSpec) -> tuple[str, str]:
+        """Return why a watcher must fail, and why its next event must wait. Either can be empty."""
+        table = self._context.replica.table
+        job = self._catalog.job(own.project, feeds.job)
+        if broken := await room.why_broken(table, self._queries, own.project, feeds.job, job):
+            return broken, ""
+        full = room.why_full(table, own.project, own.namespace, feeds)
+        return "", full or await room.why_held(table, self._queries, own.project, feeds)
+
+    async def _caller(self, key: AttemptKey, epoch: str | None = None) -> _Caller:
+        """Return the attempt of a request, and compare it with the applied watcher and the current epoch."""
+        run, _attempt = slots.open_attempt(self._context, key)
+        own = await self._own_feeds(run)
+        row = self._catalog.applied(run.project, run.job)
+        is_applied = row is not None and row.namespace == run.namespace
+        feeds = (await self._catalog.job_blob(row)).job.feeds if row is not None and is_applied else None
+        run, attempt = slots.open_attempt(self._context, key)
+        rows = self._context.replica.table.rows
+        caller = _Caller(run, attempt, feeds or None, "")
+        if not feeds or (switch := rows.triggered.get(caller.path)) is None:
+            return caller._replace(feeds=None, stop="the job was deleted or moved, or has lost its trigger")
+        if attempt.stop_wanted is not None:
+            return caller._replace(feeds=None, stop="the run was cancelled")
+        if epoch is not None and state.decoded(self._state(caller).value).get(EPOCH) != epoch:
+            return caller._replace(feeds=None, stop=_STATE_WAS_SET)
+        if switch.off is not None:
+            return caller._replace(stop="the job was disabled")
+        if feeds != own:
+            return caller._replace(stop="the job was changed")
+        return caller._replace(stop="its agent is being drained" if rows.agents[attempt.agent].draining else "")
+
+    async def _own_feeds(self, run: Run) -> FeedSpec:
+        """Return the settings with which a watcher's run was created. Raises Refusal for any other run."""
+        feeds = bundles.decode(await self._context.load(run.bundle)).job.feeds
+        if not feeds:
+            raise Refusal("forbidden", f"the job {run.job} is not a watcher", 403)
+        return feeds
+
+    def _lifetime_s(self, caller: _Caller) -> float:
+        switch = self._context.replica.table.rows.triggered.get(caller.path)
+        if switch is not None and switch.failures:
+            return AFTER_FAILED_RUN_S
+        return AFTER_FAILED_ATTEMPT_S if caller.attempt.number > 1 else LIFETIME_S
+
+    def _state(self, caller: _Caller) -> StoredState:
+        return self._context.replica.table.rows.states.get(caller.path, NO_STATE)
+
+    async def _put_state(self, key: AttemptKey, version: int, value: state.State) -> None:
+        await self._context.propose(c.PutState(self._context.now_ms(), "", version, state.encoded(value), key))
+
+
+def _checked_body(sent: WatchEventBody) -> tuple[str, str]:
+    """Return the hash of an event's body, whatever the order of its keys, and why the body is invalid or ""."""
+    if sent.invalid:
+        return "", sent.invalid
+    if len(sent.body.encode()) > EVENT_BYTES_MAX:
+        return "", f"has more than {EVENT_BYTES_MAX} bytes"
+    try:
+        return _hash(msgspec.json.encode(params.read(ParamType.JSON, sent.body), order="sorted")), ""
+    except ValueError as error:
+        return "", f"is not valid: {error}"
+
+
+def _hash(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
