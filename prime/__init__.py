@@ -195,6 +195,7 @@ if TYPE_CHECKING:
         run_name: str = ...,
         workdir: str = ...,
         volumes: Sequence[str] = ...,
+        artifacts: Sequence[str] = ...,
         env: Mapping[str, Any] = ...,
         secrets: Sequence[str] = ...,
         # The other top-level keys of a job.yaml. `**keys` would hide a misspelt keyword from type checkers.
@@ -264,6 +265,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         run_name: a template that labels each run in lists and notifications, such as "{{ .params.customer }}".
         workdir: "shared" starts all steps and hooks in one folder that holds the job's `files`, on one agent.
         volumes: the named volumes that Docker containers mount, such as ["archive:/archive:ro"].
+        artifacts: patterns for the files to keep from each attempt, such as ["report.html", "logs/**"].
         keys: any top-level key of a job.yaml.
     """
 
@@ -297,6 +299,7 @@ if TYPE_CHECKING:
         secrets: Sequence[str] = ...,
         memory: str | None = ...,
         memory_limit: str | None = ...,
+        artifacts: Sequence[str] = ...,
         # The other keys of a step in a job.yaml.
         alert: Any = ...,
         allow_failure: Any = ...,
@@ -329,6 +332,7 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
             skipped, and later steps receive None.
         env, secrets: environment variables for this step, in addition to the job's.
         memory, memory_limit: the memory that each attempt reserves, and the most that it may use, such as "4Gi".
+        artifacts: patterns for the files to keep from this step, in addition to the job's.
         keys: any job.yaml step key, such as `timeout` or `pool`.
     """
 

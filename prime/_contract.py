@@ -46,6 +46,7 @@ BATCH: Final = "PRIME_BATCH_TICKS"  # the number of ticks in the window, if the 
 BATCH_SIZE_MAX: Final = 400
 ONLY_COMPARES: Final = "PRIME_ONLY_COMPARE"  # a `with.batch` test asks the `sql` task for the rows of COMPARE
 RUNS_ONCE: Final = "PRIME_RUNS_ONCE"  # an `sql` task has no ticks or retries, so it may not be idempotent
+ARTIFACTS: Final = "PRIME_ARTIFACTS"  # one pattern per line, if the worker collects them in the working directory
 WORKDIR: Final = "PRIME_WORKDIR"  # the job has `workdir: shared`, so the task starts in $WORKSPACE
 COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its task reports a hash
 
@@ -97,6 +98,7 @@ DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: it
 KILLED_FACT: Final = "killed_processes"  # among those facts: the programs that still ran when the task exited
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
 VALUE_FACT: Final = "value"  # among the facts of an attempt: DROPPED if its return value was not kept
+ARTIFACTS_FACT: Final = "artifacts"  # among the facts of an attempt: the ID of the value with its artifacts
 ERROR_FACT: Final = "error"  # among the facts of an attempt: its masked ERROR_FILE. Views omit it
 DROPPED: Final = "dropped"
 COMPLETE: Final = "complete"

@@ -40,7 +40,7 @@ _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state", "partitions", "run_name"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
-    *("env", "secrets", "workdir", "volumes"),
+    *("env", "secrets", "workdir", "volumes", "artifacts"),
 }
 """The top-level keys of a job.yaml."""
 _ONLY_IN_BEHAVIOR: Final = {

@@ -312,6 +312,8 @@ class TaskSpec:
     config: dict[str, str] = field(default_factory=dict)
     env: dict[str, str] | UnsetType = UNSET
     secrets: tuple[str, ...] | UnsetType = UNSET
+    artifacts: tuple[str, ...] | UnsetType = UNSET
+    inherits_artifacts: bool | UnsetType = field(default=UNSET, compare=False)
     window: WindowSpec | None = None
     executor: str = ""
     timeout_s: float | None = None
@@ -373,6 +375,8 @@ class HookSpec:
     config: dict[str, str] = field(default_factory=dict)
     env: dict[str, str] | UnsetType = UNSET
     secrets: tuple[str, ...] | UnsetType = UNSET
+    artifacts: tuple[str, ...] | UnsetType = UNSET
+    inherits_artifacts: bool | UnsetType = field(default=UNSET, compare=False)
     hooktype: HookType | None = None
     executor: str = ""
     timeout_s: float | None = None
@@ -679,6 +683,8 @@ class JobSpec:
     )
     env: dict[str, str] | UnsetType = UNSET  # see `environment.py`, also for `secrets`
     secrets: tuple[str, ...] | UnsetType = UNSET
+    artifacts: tuple[str, ...] | UnsetType = UNSET  # see `artifacts.py`
+    inherits_artifacts: bool | UnsetType = field(default=UNSET, compare=False)  # True if all are from a `this.yaml`
     workdir: str | UnsetType = UNSET  # see `workdir.py`
     inherits_workdir: bool | UnsetType = field(default=UNSET, compare=False)  # True if a `this.yaml` sets `workdir`
     volumes: tuple[str, ...] | UnsetType = UNSET  # as `NAME:PATH[:ro]`, see `volumes.py`

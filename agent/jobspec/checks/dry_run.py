@@ -14,6 +14,7 @@ from typing import Final
 from msgspec import UNSET
 
 from agent.jobspec import bundle as bundles
+from agent.jobspec.artifacts import artifact_problems
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.checks.sql_warnings import sql_warnings
@@ -86,7 +87,7 @@ def try_bundle(
     problems = [*_workspace_problems(bundle, planned), *volume_problems(bundle.job, planned, spec_file(bundle.job))]
     missing: list[Problem] = []
     warnings: list[Problem] = []
-    for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at)):
+    for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at), *artifact_problems(bundle)):
         (problems if problem.severity is Severity.ERROR else warnings).append(problem)
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []

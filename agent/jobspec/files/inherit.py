@@ -10,8 +10,8 @@ Merging works on located nodes, before any value is read from them. So an inheri
 - a job with `steps` inherits only the window of `task`. Steps that call functions inherit its other keys;
 - of a window a job inherits only the keys that its version has;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
-- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []` and
-  `secrets: []` inherit none;
+- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []`,
+  `secrets: []` and `artifacts: []` inherit none;
 - any other list is taken whole, and so are `partitions` and the body of a webhook.
 """
 
@@ -35,7 +35,9 @@ LIST_KEYS: Final = {
 }
 """Lists that merge item by item, with the keys that identify an item."""
 
-_CLEARABLE: Final = frozenset({"files", "secrets", "task.secrets", "hooks[].secrets"})  # `[]` inherits no items
+_CLEARABLE: Final = frozenset(  # `[]` inherits no items
+    {"files", *(f"{holder}{key}" for holder in ("", "task.", "hooks[].") for key in ("secrets", "artifacts"))}
+)
 UNIONS: Final = _CLEARABLE | {"behavior.notify[].channels"}
 
 _VARIABLE_KEYS: Final = ("config", "env", "secrets")

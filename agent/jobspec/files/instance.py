@@ -9,6 +9,7 @@ from typing import Any, Final
 from msgspec import UNSET, UnsetType
 
 from agent.jobspec.files.approval import read_approval
+from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.asset_parsers import SOURCES_MAX
 from agent.jobspec.files.conditions import read_when, reject_when
 from agent.jobspec.files.environment import read_environment
@@ -55,6 +56,7 @@ def task_keys(reader: Reader, plugin_key: str) -> dict[str, Any]:
         "name": reader.required(plugin_key, INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
         "version": reader.string("version", ""),
         **_config_keys(reader),
+        **read_artifacts(reader),
         "executor": read_executor(reader),
         "timeout_s": reader.duration("timeout", None),
         "allow_failure": reader.boolean("allow_failure", False),
@@ -85,6 +87,7 @@ def read_hook(reader: Reader) -> HookSpec:
         retry=read_hook_retry(reader),
         discards_steps=reader.boolean("discards_steps", False) if reader.has("discards_steps") else UNSET,
         when=read_when(reader),
+        **read_artifacts(reader),
     )
     if hook.discards_steps and hook.hooktype is not HookType.TEARDOWN:
         reader.problem("discards_steps", "only applies to teardown hooks; set `hooktype: teardown`, or remove the key")

@@ -20,6 +20,7 @@ from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
+from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
@@ -245,6 +246,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         params=read_params(reader, _timezone(schedule, task)),
         files=_files(reader) or UNSET,
         **read_environment(reader),
+        **read_artifacts(reader),
         volumes=read_volumes(reader) or UNSET,
         inputs=tuple(dict.fromkeys(reader.strings("inputs"))) or UNSET,
         api=reader.boolean("api", False) or UNSET,

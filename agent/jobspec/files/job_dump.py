@@ -26,7 +26,6 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain: dict[str, Any] = _plain(job)
     plain.pop("partition", None)
     plain.pop("feeds", None)
-    plain.pop("inherits_workdir", None)
     if job.schedule.continuous:
         del plain["schedule"]["continuous"]
         plain["schedule"]["interval"] = CONTINUOUS
@@ -78,6 +77,8 @@ class _Field:
 def _fields(kind: type) -> tuple[_Field, ...]:
     fields = []
     for item in dataclasses.fields(kind):
+        if item.name.startswith("inherits_"):  # it says where a key was written
+            continue
         default = item.default if item.default_factory is dataclasses.MISSING else item.default_factory()
         key = item.name.removesuffix("_s")
         always = item.metadata.get("always", False)

@@ -98,6 +98,7 @@ def _without_operating_keys(task: TaskSpec) -> TaskSpec:
         )
     config = {key: text for key, text in task.config.items() if key != IMPORTS}
     task = replace(task, env=UNSET, secrets=UNSET)  # `_work_of` compares `env` together with the job's entries
+    task = replace(task, artifacts=UNSET)
     return replace(task, config=config, timeout_s=None, alert=AlertSpec(), approval=UNSET)
 
 
