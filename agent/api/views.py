@@ -21,6 +21,8 @@ from agent.runtable.rows.messages import display_text
 from agent.runtable.rows.model import Attempt, Gate, Instance, InstanceKind, Run, Slot
 from agent.runtable.rows.notification_rows import Event
 from agent.runtable.rows.schedule_rows import Missed, Off
+from agent.runtable.rows.triggered_rows import Triggered
+from agent.runtable.runs.triggered import WATCHER_SUFFIX, watched_by
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.runtable.views.result_warnings import skip_warning
@@ -239,6 +241,7 @@ def problems(items: Iterable[Problem]) -> list[s.ProblemView]:
 
 def job(project: str, name: str, row: Job, schedules: Schedules) -> c.JobView:
     """Convert an applied job."""
+    starter = schedules.trigger(project, name)
     return c.JobView(
         name=name,
         project=project,
@@ -253,6 +256,21 @@ def job(project: str, name: str, row: Job, schedules: Schedules) -> c.JobView:
         paused=pause(schedules.pause(project, name)),
         family=row.family or None,
         partition=row.partition or None,
+        trigger=trigger(name, starter),
+        watcher_of=watched_by(name, starter) or None,
+    )
+
+
+def trigger(name: str, row: Triggered | None) -> schedule_schema.TriggerView | None:
+    """Convert what starts a job, given its `trigger_of`."""
+    if row is None:
+        return None
+    is_watched = row.starts.target == name
+    return schedule_schema.TriggerView(
+        continuous=row.starts.continuous and not is_watched,
+        success=list(row.starts.success),
+        watcher=name + WATCHER_SUFFIX if is_watched else None,
+        disabled=pause(row.off),
     )
 
 

@@ -965,6 +965,8 @@ class JobView(TypedDict, closed=True):
     zones: dict[str, str]
     family: str | None
     partition: str | None
+    trigger: TriggerView | None
+    watcher_of: str | None
 
 class JobsAppliedView(TypedDict, closed=True):
     index: int
@@ -2379,6 +2381,12 @@ class TokensAnswer(TypedDict, closed=True):
 class TransferBody(TypedDict):
     to: str
 
+class TriggerView(TypedDict, closed=True):
+    continuous: bool
+    success: list[str]
+    watcher: str | None
+    disabled: PauseView | None
+
 class TroubleView(TypedDict, closed=True):
     kind: JobState
     project: str
@@ -2468,6 +2476,26 @@ class WarningPlanView(TypedDict, closed=True):
     warnings: list[ProblemView]
     notes: list[str]
     downstreams: dict[str, list[str]]
+
+WatcherState: TypeAlias = Literal["blocked", "disabled", "failing", "starting", "watching"]
+
+class WatcherView(TypedDict, closed=True):
+    job: str
+    watcher: str
+    namespace: str
+    source: str
+    state: WatcherState
+    run: str | None
+    last_check_at: str | None
+    last_event_at: str | None
+    last_event_run: str | None
+    blocked: str | None
+    blocked_since: str | None
+    note: str | None
+
+class WatchersAnswer(TypedDict, closed=True):
+    watchers: list[WatcherView]
+    meta: MetaView
 
 class WindowBody(TypedDict):
     start: str
@@ -2648,6 +2676,9 @@ class RunInputsQuery(ReadQuery):
 class RunResultQuery(ReadQuery):
     instance: NotRequired[str | None]
 
+class ListWatchersQuery(ReadQuery):
+    job: NotRequired[str | None]
+
 class JobGraphQuery(ReadQuery):
     grouped: NotRequired[bool | None]
     job: NotRequired[str | None]
@@ -2790,6 +2821,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["runs"], str, Literal["outputs"]], **query: Unpack[RunOutputsQuery]) -> OutputsAnswer: ...
     @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["inputs"]], **query: Unpack[RunInputsQuery]) -> InputsAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["watchers"]], **query: Unpack[ListWatchersQuery]) -> WatchersAnswer: ...
     @overload
     def get(self, path: tuple[Literal["pipelines"], str], **query: Unpack[ReadQuery]) -> PipelineAnswer: ...
     @overload

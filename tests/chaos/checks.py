@@ -42,6 +42,7 @@ SAID_TWICE: Final = (  # of which the second does nothing, whenever it comes
     c.EndRepairPart,
     c.TickOverdue,
     c.ScheduleTicks,
+    c.StartTriggered,
     c.Delivered,
     c.NotDelivered,
     c.PutState,

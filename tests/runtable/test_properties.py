@@ -26,7 +26,7 @@ from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.rows.access_rows import Issuer
 from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.audit import By
-from agent.runtable.rows.catalog_rows import Secret
+from agent.runtable.rows.catalog_rows import Job, Secret
 from agent.runtable.rows.code_rows import CodeChange
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
 from agent.runtable.rows.kept_rows import KeptFolder
@@ -50,6 +50,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import RepairTerms, ReplayPlan, Reprocess
+from agent.runtable.rows.schedule_rows import ScheduleTerms, Starts, Timetable
 from agent.runtable.rows.session_rows import Session
 from agent.runtable.rows.state_rows import Shelf
 from agent.runtable.rows.tick_rows import Doubt, StaleEdit, TickRecord
@@ -260,6 +261,26 @@ class RunTableMachine(RuleBasedStateMachine):
             assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "d")).ok
         run = driver.table.rows.runs.get(run_id)
         assert run is None or run.behind == (switch != "enable")
+        return run_id
+
+    @rule(target=runs, plans=jobs(), job=st.sampled_from(["poll", "either"]))
+    def the_leader_starts_a_triggered_job(self, plans: tuple[InstancePlan, ...], job: str) -> str:
+        """A continuous job never has two unfinished runs, and a repeated command starts nothing."""
+        self.count += 1
+        driver, run_id = self.driver, f"r{self.count}"
+        starts = Starts(continuous=True) if job == "poll" else Starts(success=("j", "k"))
+        row = Job("n", SPEC, "me", "", "", "bq2bq", START_MS)
+        driver.say(
+            c.PutScheduledJobs(driver.now_ms, "p", {job: row}, {}, {job: ScheduleTerms(Timetable(""), starts=starts)})
+        )
+        run = c.SubmitRun(
+            driver.now_ms, run_id, "p", "n", job, driver.now_ms, Origin.CONTINUOUS, "schedule", "a1", "", "", HOUR_MS,
+            "bundle", HOUR_MS, HOUR_MS, plans,
+        )  # fmt: skip
+        command = c.StartTriggered(driver.now_ms, "p", job, SPEC, run)
+        driver.say(command)
+        assert not driver.say(command).ok
+        assert len(list(driver.table.listing.newest("p", "poll"))) <= 1
         return run_id
 
     @rule(target=runs, plans=jobs(), digest=st.sampled_from([b"a", b"b", b"c"]), code=st.integers(0, 3))

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from agent.api.schemas.schedule_schema import PauseView, ScheduleView
+from agent.api.schemas.schedule_schema import PauseView, ScheduleView, TriggerView
 from agent.api.schemas.schema import (
     AppliedView,
     Config,
@@ -210,6 +210,8 @@ class JobView(View, frozen=True):
     - `paused`: null unless it is a paused DAG.
     - `zones`: if requested, the time zones of its days of `data`, of a run's `window` and of its `schedule`.
     - `family`, `partition`: the partitioned job that it belongs to, and its key. Both are null for other jobs.
+    - `trigger`: null unless it is continuous, or has `trigger.success` or a watcher.
+    - `watcher_of`: for a generated watcher, the job that it starts.
     """
 
     name: str
@@ -226,6 +228,8 @@ class JobView(View, frozen=True):
     zones: dict[str, str] = {}
     family: str | None = None
     partition: str | None = None
+    trigger: TriggerView | None = None
+    watcher_of: str | None = None
 
 
 class JobsView(View, frozen=True):

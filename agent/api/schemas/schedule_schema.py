@@ -101,7 +101,7 @@ class ScheduleView(View, frozen=True):
 
 
 class PauseView(View, frozen=True):
-    """Why a DAG is paused, since when and by whom.
+    """Why a DAG is paused or a trigger is disabled, since when and by whom.
 
     - `reason`: `disabled` (by an operator), `not_taken_over` (another scheduler runs it) or `failures`.
     """
@@ -110,6 +110,20 @@ class PauseView(View, frozen=True):
     message: str
     disabled_at: datetime
     disabled_by: str
+
+
+class TriggerView(View, frozen=True):
+    """What starts a job without ticks. Exactly one of `continuous`, `success` and `watcher` is set.
+
+    - `success`: the jobs in its `trigger.success`, by their present names.
+    - `watcher`: the name of its generated watcher, whose status is in `listWatchers`.
+    - `disabled`: null while it is enabled.
+    """
+
+    continuous: bool
+    success: list[str]
+    watcher: str | None
+    disabled: PauseView | None
 
 
 class SchedulesAnswer(View, frozen=True):

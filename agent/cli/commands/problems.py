@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -176,6 +177,9 @@ def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]
         yield from ("", *_failing_job(job, names))
     for event in response.get("failed_events", []):
         yield from ("", *_event(event, names))
+    for job, number in Counter(f"{one['project']}/{one['job']}" for one in response.get("failed_events", [])).items():
+        if number > 1:
+            yield from ("", f"to retry all failed events of {job}: {completed(f'prime run retry {job} --events')}")
     for callback in response.get("failed_callbacks", []):
         yield from ("", *_callback(callback, names))
     for ending in response.get("ending_schedules", []):

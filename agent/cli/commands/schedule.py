@@ -99,9 +99,9 @@ def _row(group: Sequence[api.ScheduleView]) -> list[object]:
 
 
 def next_of(status: api.ScheduleView) -> str | None:
-    """Return the next tick of a schedule, or `after JOB` if the job has `schedule.after`."""
-    follows = status["state"] == "enabled" and status["interval"].startswith("after ")
-    return status["interval"] if follows else status["next_tick"]
+    """Return the next tick of a schedule, or else `after JOB` or `@continuous`."""
+    has_no_time = status["state"] == "enabled" and status["interval"].startswith(("after ", "@continuous"))
+    return status["interval"] if has_no_time else status["next_tick"]
 
 
 def _late(status: api.ScheduleView) -> str | None:
@@ -138,7 +138,7 @@ def show_ticks(response: api.TicksAnswer) -> None:
     formatting.table(["TICK", "RUN", "STATE", "DATA", "REASON"], rows)
     status = response["schedule"]
     if status is None:
-        click.echo("the job has no schedule.interval: it runs only on demand")
+        click.echo("the job has no ticks, because it has no cron schedule; `prime run list JOB` shows its runs")
         return
     if status["due_tick"] is not None and status["late_s"] >= 1:
         why = f": {status['message']}" if status["message"] else ""
@@ -275,7 +275,8 @@ def _selected(
     for family in applied_families(client, project):  # new keys inherit their family's state
         if namespace in (None, family["namespace"]):
             jobs.append(client.get(("projects", project, "jobs", family["name"]))["job"])
-    return tuple(job["name"] for job in jobs if job["interval"] or job.get("dag"))
+    switched = (job for job in jobs if job["interval"] or job.get("dag") or job.get("trigger"))
+    return tuple(job["name"] for job in switched if not job.get("watcher_of"))
 
 
 def _change(verb: str, names: Sequence[str], send: Callable[[Sequence[str]], api.AppliedView]) -> None:

@@ -14,9 +14,14 @@ if TYPE_CHECKING:
     from agent.cli import api
 
 MISSING: Final = " (not applied)"
-WRITTEN, INFERRED, UNAWAITED = "-~."  # the end of a branch: a kind of dependency
-ARROWS: Final = {WRITTEN: "-->", INFERRED: "-.->", UNAWAITED: "-. not awaited .->"}
-STYLES: Final = {WRITTEN: "", INFERRED: " [style=dashed]", UNAWAITED: " [style=dotted]"}
+WRITTEN, TRIGGER, INFERRED, UNAWAITED = "->~."  # the end of a branch: a kind of dependency
+ARROWS: Final = {WRITTEN: "-->", TRIGGER: "-- on success -->", INFERRED: "-.->", UNAWAITED: "-. not awaited .->"}
+STYLES: Final = {
+    WRITTEN: "",
+    TRIGGER: ' [label="on success"]',
+    INFERRED: " [style=dashed]",
+    UNAWAITED: " [style=dotted]",
+}
 MARKUP: Final = re.compile(r'["#&<>`\\]')  # what Mermaid reads as entities, HTML or Markdown
 
 
@@ -51,6 +56,7 @@ def ascii_tree(graph: api.GraphAnswer) -> str:
     """Return a tree: the jobs that depend on a job are indented below it. A job drawn before is marked with `^`.
 
     Branches end with `~` for inferred dependencies, and with `.` for those of them that no run waits for.
+    `>` stands for `trigger.success`.
     """
     dependents = _below(graph)
     labels = _labels(graph)
@@ -109,6 +115,8 @@ def dot(graph: api.GraphAnswer) -> str:
 
 def _kind(edge: api.EdgeView) -> str:
     """Return the kind of a dependency. Agents of older releases have written ones only."""
+    if edge.get("trigger"):
+        return TRIGGER
     if not edge.get("awaited", True):
         return UNAWAITED
     return INFERRED if edge.get("inferred") else WRITTEN

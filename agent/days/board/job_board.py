@@ -23,10 +23,13 @@ from agent.days.problems.census.open_kinds import OpenKind
 from agent.days.problems.problems import Problems
 from agent.days.problems.survey.survey import Census, total
 from agent.lineage.job_keys import applied_job, job_of, record_of
+from agent.runtable.indexes.change_list import Follower
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import RUN_FAILED, RUN_UNSUCCESSFUL, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import Off, OffReason
 from agent.runtable.rows.tick_rows import Ranges, TickState
+from agent.runtable.rows.triggered_rows import Triggered
+from agent.runtable.runs.triggered import WATCHER_SUFFIX, trigger_of, watched_by
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.tick_runs import tick_run
@@ -128,6 +131,7 @@ class JobRow:
         newest_id: the newest run that no replay has created.
         pause: of a paused DAG.
         keys: set if the row stands for its whole family (`family_rows.py`).
+        trigger: the row that starts it without ticks, which is its watcher's if it has one.
     """
 
     project: str
@@ -147,6 +151,12 @@ class JobRow:
     is_dag: bool = False
     pause: Off | None = None
     keys: KeyCounts | None = None
+    trigger: Triggered | None = None
+
+    @property
+    def watcher_of(self) -> str:
+        """For a generated watcher, the job that it starts. Else ""."""
+        return watched_by(self.name, self.trigger)
 
     @property
     def title(self) -> str:
@@ -162,9 +172,10 @@ class JobRow:
 Board = Mapping[JobKey, JobRow]
 
 
-def rows_of(board: Board, project: str | None, reach: Reach) -> list[JobRow]:
-    """Return the rows of a project, or of all, that are within a reach."""
+def rows_of(board: Board, project: str | None, reach: Reach, *, watchers: bool = False) -> list[JobRow]:
+    """Return the rows of a project, or of all, that are within a reach. Watchers are only included on request."""
     rows = list(board.values()) if project is None else [row for row in board.values() if row.project == project]
+    rows = rows if watchers else [row for row in rows if row.trigger is None or not row.watcher_of]
     return rows if reach.everywhere else [row for row in rows if reach.has(row.project, row.job.namespace)]
 
 
@@ -195,6 +206,7 @@ class JobBoard:
         self._ended: dict[JobKey, list[RecentRun]] = {}  # without those of replays, by creation
         self._replayed: dict[JobKey, list[RecentRun]] = {}  # by their ticks
         self._seen: _Seen | None = None
+        self._triggers = Follower()
         self._census: Census | None = None
         self._open: dict[JobKey, _Lacking] = {}
         self._dismissed: dict[JobKey, Ranges] = {}
@@ -211,6 +223,7 @@ class JobBoard:
             if changed is None:
                 self._rows = {}
                 changed = self._applied()
+            changed |= self._follow_triggers()
             changed |= reopened | {
                 key for key, row in self._rows.items() if row.changes_ms and row.changes_ms <= now_ms
             }
@@ -269,6 +282,13 @@ class JobBoard:
             self._add(summary_of(run))
         self._seen = now
         return changed
+
+    def _follow_triggers(self) -> set[JobKey]:
+        """Return the triggered jobs that have changed since the last call, and the jobs of changed watchers."""
+        table = self._context.replica.table
+        paths = self._triggers.take(table.triggers)
+        keys = set(map(job_of, table.rows.triggered if paths is None else paths))
+        return keys | {(project, name.removesuffix(WATCHER_SUFFIX)) for project, name in keys}
 
     async def _follow_ticks(self, min_index: int) -> set[JobKey]:
         """Return the jobs whose open, stale or dismissed ticks have changed since the last call."""
@@ -370,6 +390,8 @@ class JobBoard:
         pause = paused_dags.off_of(table.rows, f"{project}/{name}")
         if pause is not None and pause.reason in OFF and all(run.behind for run in open_runs):
             state = JobState.DISABLED
+        trigger = trigger_of(table.rows, project, name)
+        state = _with_trigger(state, trigger, is_idle=not open_runs)
         if state is JobState.NONE and _has_data(table, project, name):
             state = JobState.SUCCESS
         by_ticks, open_ticks, stale_ticks, lacking_ms = self._open.get((project, name)) or (state, 0, 0, None)
@@ -390,7 +412,17 @@ class JobBoard:
             next((run.id for run in open_runs if run.origin is not Origin.REPLAY), ended[-1].id if ended else None),
             f"{project}/{name}" in table.rows.dags,
             pause,
+            trigger=trigger,
         )
+
+
+def _with_trigger(state: JobState, trigger: Triggered | None, *, is_idle: bool) -> JobState:
+    """Return a job's state, given that of its runs. It has failed if its watcher has, or if it can get no run."""
+    if trigger is None:
+        return state
+    if trigger.off is not None and trigger.off.reason in OFF:
+        return JobState.DISABLED if is_idle else state
+    return JobState.FAILED if trigger.failures or trigger.obstacle else state
 
 
 def _lacking(census: Census, key: str) -> _Lacking:

@@ -129,7 +129,7 @@ class JobSearch:
         after = _place(cursor) if cursor else None
         wanted.reach.require_project(self._context.replica.table, wanted.project)
         board = await self._board.read()
-        rows = rows_of(board, wanted.project, wanted.reach)
+        rows = rows_of(board, wanted.project, wanted.reach, watchers=wanted.names is not None)
         if wanted.grouped:
             grouped = grouped_rows(self._context.replica.table, board, wanted.project, wanted.reach)
             families = {(row.project, row.title): row for row in grouped if row.keys and _matches(row, wanted)}

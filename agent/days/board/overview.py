@@ -259,6 +259,7 @@ class Overviews:
         """Return the newest runs at work, with one for each batch. Waits for approval have their own list."""
         table = self._context.replica.table
         begun = (run for run in unfinished_runs(table, part.runs(RunState.RUNNING)) if not run.is_passenger)
+        begun = (run for run in begun if not _is_watcher(board, run))  # they always run, and would hide all others
         at_work = (run for run in begun if run.id not in table.asking or any(one.open_attempt for one in run.instances))
         runs = list(islice(at_work, LISTED_MAX))
         rows = [board.get((run.project, run.job)) for run in runs]
@@ -311,6 +312,11 @@ def _grouped(runs: list[Run], params: dict[str, Params]) -> list[list[Run]]:
         rank_in_job[key] = counts[key[:2]]
     kept = set(heapq.nsmallest(LISTED_MAX, groups, key=rank_in_job.__getitem__))
     return [failed for key, failed in groups.items() if key in kept]
+
+
+def _is_watcher(board: Board, run: Run) -> bool:
+    row = board.get((run.project, run.job))
+    return row is not None and bool(row.watcher_of)
 
 
 def _scheduled(rows: Sequence[JobRow]) -> list[JobRow]:

@@ -122,6 +122,8 @@ def _held_up(graph: WaitGraph, numbers: tuple[int, ...]) -> tuple[str, ...]:
 
 def last_failure(row: JobRow) -> RunEnd | None:
     """Return the run because of which a job has failed, or None."""
+    if row.trigger is not None and row.trigger.failures:  # perhaps of its watcher
+        return RunEnd(row.trigger.failed_run, row.trigger.failed_ms)
     return RunEnd(row.failed[-1].id, row.failed[-1].finished_at_ms) if row.failed else None
 
 
@@ -133,10 +135,13 @@ async def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach,
     last = last_failure(row)
     if row.state is JobState.LATE:
         return _late(table, row, blocks, await days.of_jobs([row.key]))
+    trigger = row.trigger
+    if last is None and trigger is not None and trigger.obstacle:
+        return Trouble(row, row.state, "", "", trigger.obstacle, trigger.due_ms)
     if last is None:  # no run can be made of the job
         status = row.schedule
         return Trouble(row, row.state, "", "", status.message if status else "", status.since_ms if status else None)
-    since_ms = row.failed[0].scheduled_at_ms
+    since_ms = trigger.failing_since_ms if trigger is not None and trigger.failures else row.failed[0].scheduled_at_ms
     ending = endings.get(last, reach)
     if ending is None:
         unread = Cause.UNREAD

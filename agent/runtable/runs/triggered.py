@@ -27,10 +27,20 @@ def watcher_of(rows: TableImage, project: str, job: str) -> str:
     return name if row is not None and row.starts.target == job else ""
 
 
+def trigger_of(rows: TableImage, project: str, job: str) -> Triggered | None:
+    """Return the row that decides whether a job starts: its watcher's, or else its own."""
+    return rows.triggered.get(f"{project}/{watcher_of(rows, project, job) or job}")
+
+
+def watched_by(job: str, trigger: Triggered | None) -> str:
+    """Return the job that a watcher starts, or "" for any other job. `trigger` is the job's `trigger_of`."""
+    return trigger.starts.target if trigger is not None and trigger.starts.target != job else ""
+
+
 def has_events(rows: TableImage, project: str, job: str) -> bool:
     """Return whether a watcher or `trigger.success` starts runs of a job."""
-    row = rows.triggered.get(f"{project}/{job}")
-    return bool(watcher_of(rows, project, job) or (row is not None and row.starts.success))
+    row = trigger_of(rows, project, job)
+    return row is not None and (row.starts.target == job or bool(row.starts.success))
 
 
 def due_ms(table: Table, path: str) -> int | None:

@@ -16,6 +16,7 @@ from agent.lineage.job_keys import job_of
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import Edges, JobKey, awaited_jobs
 from agent.runtable.rows.catalog_rows import DependencyKind
+from agent.runtable.runs.triggered import trigger_of, watched_by
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
@@ -130,6 +131,7 @@ class Graphs:
                 self._whole = {}
             if (project, reach) not in self._whole:
                 starts = [(project, name) for name in sorted(reach.jobs_of(table, project))]
+                starts = [key for key in starts if not watched_by(key[1], trigger_of(table.rows, *key))]
                 defined = ((project, name) for name in families.of_project(table.rows.families, project))
                 starts += [key for key in defined if _is_empty_family(table, key) and reach.has_job(table, key)]
                 keys = await paced(_reach(reach.edges(table, partial(_above, table)), starts, None))

@@ -28,7 +28,8 @@ from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason, ScheduleTerms
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.runs.triggered import watcher_of
+from agent.runtable.rows.triggered_rows import Triggered
+from agent.runtable.runs.triggered import trigger_of, watcher_of
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.schedules import is_elsewhere, key_of, switch_of
@@ -46,7 +47,15 @@ from agent.service.jobs.partitions.checks import refuse_collisions
 from agent.service.queries import Queries
 from agent.service.schedules.recorded_ticks import TickRange, newest_ranges
 from agent.service.schedules.statistics import ScheduleStatistics
-from agent.service.schedules.status import ScheduleStatus, State, TickFinder, state_of, ticks_after, with_wait
+from agent.service.schedules.status import (
+    ScheduleStatus,
+    State,
+    TickFinder,
+    of_continuous,
+    state_of,
+    ticks_after,
+    with_wait,
+)
 from agent.service.schedules.take_over import continues_after, take_over_notes
 from agent.service.schedules.terms import terms_of
 from agent.service.watchers import generated
@@ -257,7 +266,7 @@ class Schedules:
         if not JOB_NAME.fullmatch(blob.job.name):
             raise Refusal("invalid_name", f"a watched job's name is limited to {WATCHED_NAME_MAX} characters", 422)
         generated.refuse_collisions(table, project, [renamed.job])
-        if held := await why_held(self._context.replica, self._queries, project, replace(blob.job.feeds, job=name)):
+        if held := await why_held(table, self._queries, project, replace(blob.job.feeds, job=name)):
             raise Refusal("stale", f"cannot rename the job yet, because {held}", 409)  # that run would be forgotten
         (digest,) = await self._context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
         return job_row(project, old.namespace, digest, blob, self._context.now_ms(), b""), terms_of(project, blob.job)
@@ -267,6 +276,10 @@ class Schedules:
     def state(self, project: str, name: str, job: Job) -> State:
         """Return the state of an applied job's schedule."""
         return state_of(self._context.replica.table.rows, project, name, job)
+
+    def trigger(self, project: str, name: str) -> Triggered | None:
+        """Return what starts an applied job without ticks, if anything does."""
+        return trigger_of(self._context.replica.table.rows, project, name)
 
     def is_dag(self, project: str, name: str) -> bool:
         """Return whether an applied job is a DAG that can be paused."""
@@ -324,7 +337,7 @@ class Schedules:
             job = rows.jobs.get(owner, {}).get(name)
             if job is None or namespace not in (None, job.namespace):  # None: it was deleted meanwhile
                 continue
-            status = self._explained(self._ticks.status(rows, owner, name, now_ms))
+            status = self._explained(self._ticks.status(rows, owner, name, now_ms)) or of_continuous(rows, owner, name)
             if status is None or state not in (None, status.state):
                 continue
             at_ms = status.due_ms if status.due_ms is not None else status.next_ms

@@ -7,6 +7,9 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
+from msgspec import structs
+
+from agent.jobspec.jobspec import CONTINUOUS
 from agent.jobspec.ticks import latest_tick
 from agent.jobspec.timing.schedules import schedule_of
 from agent.leader.schedules.due_ticks import Upcoming, next_of, spec_of
@@ -74,6 +77,19 @@ def with_wait(table: Table, status: ScheduleStatus | None) -> ScheduleStatus | N
     if not status.message and asking_ticks(table, status.project, status.name):
         return replace(status, message=f"an earlier run is {ASKING}")
     return status
+
+
+def of_continuous(rows: TableImage, project: str, name: str) -> ScheduleStatus | None:
+    """Return a continuous job's entry in the list of schedules, with its last run for a tick. A watcher has none."""
+    row = rows.triggered.get(key_of(project, name))
+    if row is None or not row.starts.continuous or row.starts.target:
+        return None
+    job = structs.replace(rows.jobs[project][name], interval=CONTINUOUS)
+    last_ms = None if row.started_ms == NEVER else row.started_ms
+    status = ScheduleStatus(project, name, job, last_ms=last_ms, run_id=row.run)
+    if row.off is not None:
+        return replace(status, reason=row.off.reason, message=row.off.text, since_ms=row.off.at_ms, who=row.off.who)
+    return replace(status, message=row.obstacle or ("its last run failed" if row.failures else ""))
 
 
 def state_of(rows: TableImage, project: str, name: str, job: Job) -> State:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 import pytest
 
@@ -80,3 +81,16 @@ def test_without_the_keys_dags_only_get_warnings(tmp_path_factory: pytest.TempPa
         assert project.result(run)[0] == "success"
         assert "airflow.hold_future_runs" in project.prime("run", "show", run)
         assert [one["state"] for one in project.runs("reminder", 2)] == ["success", "success"]
+
+
+def test_the_data_intervals_of_a_continuous_dag_adjoin_until_a_failure_pauses_it(project: DagProject) -> None:
+    runs = project.runs("restless", 3)
+    assert [run["state"] for run in runs] == ["success", "success", "failed"], project.logs(runs[0]["id"])
+    kinds, starts, ends, previous_ends = zip(*project.marked("polled"), strict=True)
+    assert kinds == ("scheduled",) * 3
+    assert starts == (datetime(2026, 3, 1, tzinfo=UTC).timestamp(), *ends[:2])
+    assert previous_ends == (None, *ends[:2])
+    assert (
+        project.agent.client().get(path("projects", "moved", "jobs", "restless"))["job"]["paused"]["reason"]
+        == "failures"
+    )

@@ -87,10 +87,10 @@ CLASSIFIED: Final = {
         SUPPORTED: """
             AssetOrTimeSchedule AssetTriggeredTimetable CronDataIntervalTimetable CronTriggerTimetable
             DatasetOrTimeSchedule DatasetTriggeredTimetable DeltaDataIntervalTimetable DeltaTriggerTimetable
-            EventsTimetable MultipleCronTriggerTimetable NullTimetable OnceTimetable
+            ContinuousTimetable EventsTimetable MultipleCronTriggerTimetable NullTimetable OnceTimetable
         """,
         REJECTED: """
-            AssetAndTimeSchedule ContinuousTimetable CronPartitionTimetable PartitionedAssetTimetable
+            AssetAndTimeSchedule CronPartitionTimetable PartitionedAssetTimetable
             PartitionedAtRuntime
         """,
     },

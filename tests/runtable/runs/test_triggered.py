@@ -10,7 +10,7 @@ from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import Origin, Reason
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Starts, Timetable
-from agent.runtable.runs.triggered import due_ms, has_events, watcher_of
+from agent.runtable.runs.triggered import due_ms, has_events, watched_by, watcher_of
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, task
 from tests.runtable.scheduling import SPEC, Scheduling
@@ -165,6 +165,8 @@ def test_the_row_follows_a_rename_and_is_deleted_with_the_job(driver: Triggering
     driver.rename("c", "load--watch", replace(CONTINUOUS, target="load"))
     assert (watcher_of(driver.table.rows, "p", "load"), watcher_of(driver.table.rows, "p", "j")) == ("load--watch", "")
     assert [has_events(driver.table.rows, "p", job) for job in ("load", "load--watch")] == [True, False]
+    row = driver.table.rows.triggered["p/load--watch"]
+    assert (watched_by("load--watch", row), watched_by("load", row)) == ("load", "")
     driver.enable("load--watch")
     assert (driver.wait_ms("load--watch"), driver.wait_ms()) == (0, None)
     assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "load--watch")).ok

@@ -73,3 +73,22 @@ with DAG("invoice", schedule=None):
 
 with DAG("reminder", schedule=None):
     empty("send")
+
+
+with DAG(
+    "restless",
+    schedule="@continuous",
+    start_date=datetime(2026, 3, 1, tzinfo=UTC),
+    max_active_runs=1,
+    max_consecutive_failed_dag_runs=1,
+):
+
+    @task
+    def poll(data_interval_start=None, data_interval_end=None, prev_data_interval_end_success=None, dag_run=None):
+        dates = [
+            at.timestamp() if at else None
+            for at in (data_interval_start, data_interval_end, prev_data_interval_end_success)
+        ]
+        assert mark("polled", [dag_run.run_id.partition("__")[0], *dates]) < 3
+
+    poll()
