@@ -15,6 +15,7 @@ import pytest
 from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess, submit_file
 from tests.e2e.conftest import Start
+from tests.e2e.watchers.containers import check_watcher
 from tests.framework.docker_engine import IMAGE
 from tests.framework.masks import PEM, TOKEN
 from tests.framework.waiting import until
@@ -228,6 +229,7 @@ def test_python_runs_with_its_files_and_packages(agent: AgentProcess, tmp_path: 
     subprocess.run([*docker, "load", "--input", python_jobs.save_image(tmp_path / "image.tar")], check=True)
     try:
         python_jobs.check_run(agent, tmp_path / "project", "docker")
+        check_watcher(agent, tmp_path, "docker")
     finally:
         subprocess.run([*docker, "rm", "--force", python_jobs.IMAGE], check=False)
 

@@ -32,6 +32,7 @@ from tests.e2e import python_jobs
 from tests.e2e.agents import AgentProcess, submit_file
 from tests.e2e.conftest import Start
 from tests.e2e.large_outputs import check_api_and_outputs
+from tests.e2e.watchers.containers import check_watcher
 from tests.executors.contract import (
     FOREVER,
     MIB,
@@ -476,6 +477,7 @@ def test_python_runs_with_its_files_and_packages_as_a_restricted_pod(
     options = ("--executors", "kubernetes", "--pull", "never", "--kubernetes-pod-template", str(TEMPLATE), *where)
     agent = start_agent("a", *options, KUBECONFIG=str(cluster.kubeconfig))
     python_jobs.check_run(agent, tmp_path / "project", "kubernetes")
+    check_watcher(agent, tmp_path, "kubernetes")
 
 
 @pytest.mark.system

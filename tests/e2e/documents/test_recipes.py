@@ -6,16 +6,19 @@ import os
 import shlex
 from collections.abc import Iterator
 
+import boto3
 import psycopg
 import pytest
 import stripe
 import urllib3
 
+from agent.client.client import Client
 from tests.e2e.documents.conftest import Agents
 from tests.e2e.documents.reader import Shell, chapter, document, follow
 from tests.e2e.ports import free_ports
 from tests.framework.postgresql import NoDatabase, own_server, without_database
 from tests.framework.s3 import s3
+from tests.framework.waiting import until
 from tests.plugins.real_packages import CACHE
 
 pytestmark = [pytest.mark.timeout(600)]
@@ -131,3 +134,33 @@ def test_dlt_loads_each_day_of_a_backfill_once(reader: Shell, database: str) -> 
 @pytest.mark.walk
 def test_snakemake_keeps_its_cache_between_runs(empty: Shell, tmp_path) -> None:
     follow(document("docs/recipes/snakemake.md").replace("/tmp/genomes", str(tmp_path / "cache")), empty)
+
+
+@pytest.mark.walk
+def test_each_message_of_a_queue_becomes_a_row_and_a_bad_one_only_fails_its_run(
+    agents: Agents, reader: Shell, database: str, tmp_path
+) -> None:
+    with s3(free_ports(1)[0], tmp_path) as server:
+        keys = {"aws_access_key_id": "key-of-tests", "aws_secret_access_key": "secret-of-tests"}
+        sqs = boto3.resource("sqs", endpoint_url=server.endpoint, region_name="eu-west-1", **keys)
+        queue = sqs.create_queue(QueueName="orders")
+        for body in ('{"id": "A-17", "cents": 1900}', "<order/>", '{"id": "A-18", "cents": 5}'):
+            queue.send_message(MessageBody=body)
+        export(reader, QUEUE_URL=queue.url, **server.environment)
+        mock = f'env={{"AWS_ENDPOINT_URL": "{server.endpoint}", "AWS_EC2_METADATA_DISABLED": "true", '
+        page = document("docs/recipes/queues.md").replace("env={", mock).replace("retries=5", "retries=0")
+        client = Client([f"http://{agents.address}"])
+
+        def states() -> list[str]:
+            return sorted(run["state"] for run in client.get(["runs"], project="orders", job="order")["runs"])
+
+        follow(page.replace("prime job enable order", "prime job list"), reader)
+        assert client.get(["projects", "orders", "watchers"])["watchers"][0]["state"] == "disabled"
+        assert reader.run("prime job enable order")[0] == 0
+        try:
+            until(lambda: states() == ["failed", "success", "success"], "each message has its run", 300)
+            assert rows(database, "SELECT * FROM placed_orders") == [("A-17", 1900), ("A-18", 5)]
+            until(lambda: queue.reload() or queue.attributes["ApproximateNumberOfMessagesNotVisible"] == "0")
+            assert queue.attributes["ApproximateNumberOfMessages"] == "0"
+        finally:
+            reader.run("prime job delete order; prime run cancel order--watch")

@@ -48,7 +48,9 @@ class Shop:
         (self.folder / "optimus.yaml").write_text(PROJECT.format(name=name))
 
     def __call__(self, *words: str, code: int = 0) -> str:
-        done = prime("--host", self.agent.url, *words, folder=self.folder)
+        done = prime(
+            "--host", self.agent.url, *words, folder=self.folder, env={"PRIME_TOKEN": self.agent.token or None}
+        )
         assert done.code == code, done
         return done.out + done.err
 

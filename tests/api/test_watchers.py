@@ -1,0 +1,146 @@
+"""The requests of a watcher. The test plays its loop, and the mock engine holds all attempts open."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.service.watchers.room import FAILURES_MAX
+from tests.api.harness import AGENT, Prime, in_loop, prime
+from tests.api.tasks import CONFIG, Task, apply, running
+
+JOB = "/api/v1/projects/p/jobs/ship"
+
+
+async def apply_ship(agent: Prime, config: dict[str, str] | None = None, **watch: object) -> None:
+    task = {"name": "container", "executor": "mock", "config": {**CONFIG, "PRIME_VALUES": "{}", **(config or {})}}
+    await apply(agent, "ship", task=task, trigger={"watch": {"function": "jobs:orders", "state": {"last": 0}, **watch}})
+
+
+class Loop:
+    def __init__(self, task: Task, begun: Any) -> None:
+        self.task = task
+        self.begun = begun
+
+    @classmethod
+    async def begin(cls, agent: Prime) -> Loop:
+        await agent.until(lambda: agent.replica.table.rows.triggered["p/ship--watch"].run)
+        run_id = agent.replica.table.rows.triggered["p/ship--watch"].run
+        attempt = await agent.running(run_id)
+        task = Task(agent, run_id, attempt, f"/{agent.worker.attempts[attempt].capability}/api/v1")
+        status, begun = await task.ask("watch/begin", {})
+        assert status == 200, begun
+        return cls(task, begun)
+
+    async def ask(self, what: str, **body: object) -> Any:
+        status, answer = await self.task.ask(f"watch/{what}", {"epoch": self.begun["epoch"], **body})
+        return answer if status == 200 else answer["code"]
+
+    async def event(self, key: str, body: object = None) -> Any:
+        return await self.ask("event", key=key, body=json.dumps(body))
+
+    async def check(self, **report: object) -> Any:
+        return await self.ask("check", report=report, asks_room=True)
+
+
+async def finish(agent: Prime, run_id: str) -> None:
+    agent.engine.release(await agent.running(run_id))
+    await agent.ended(run_id)
+
+
+@in_loop
+async def test_p2_a_key_has_one_run_whatever_its_text_and_even_when_the_backlog_is_full(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent, backlog=2)
+        loop = await Loop.begin(agent)
+        long = "é {{ .x }}\n" * 1000
+        first, second = await loop.event("a", {"x": 1, "y": 2}), await loop.event(long)
+        third = await loop.event("c")
+        assert (third["run"], bool(third["blocked"])) == ("", True)
+        again = [await loop.event("a", {"y": 2, "x": 1}), await loop.event(long, "other")]
+        assert [(one["run"], one["conflict"]) for one in again] == [(first["run"], False), (second["run"], True)]
+        await finish(agent, first["run"])
+        assert (await loop.event("c"))["run"]
+
+
+@in_loop
+async def test_p12_a_watcher_leaves_half_of_the_cluster_s_room(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        limits = replace(agent.replica.table.rows.limits, runs_max=4)
+        await agent.replica.propose(c.SetLimits(agent.replica.clock_ms(), limits))
+        loop = await Loop.begin(agent)
+        answers = [await loop.event(key) for key in "abc"]
+        assert [bool(answer["run"]) for answer in answers] == [True, True, False]
+        assert "runs_max" in answers[-1]["blocked"]
+
+
+@in_loop
+async def test_a_job_that_always_fails_gets_no_more_events_until_one_is_dismissed(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent, {"MOCK_EXIT_CODE": "1"})
+        loop = await Loop.begin(agent)
+        for number in range(FAILURES_MAX):
+            assert not (await loop.check())["fail"]
+            await finish(agent, run_id := (await loop.event(str(number)))["run"])
+        refused = await loop.event("next")
+        assert (refused["run"], bool(refused["fail"]), bool((await loop.check())["fail"])) == ("", True, True)
+        await agent.ok("POST", "/api/v1/problems/dismiss", {"runs": [run_id], "reason": "a test order"})
+        assert (await loop.event("next"))["run"]
+
+
+@in_loop
+async def test_reports_show_in_the_status_and_add_nothing_to_the_log(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        loop = await Loop.begin(agent)
+        states = []
+        index = agent.replica.applied_index
+        for report in ({}, {"checked_s_ago": 3}, {"checked_s_ago": 70, "blocked": "no room", "blocked_s": 60}):
+            await loop.check(**report)
+            (status,) = (await agent.ok("GET", "/api/v1/projects/p/watchers?job=ship"))["watchers"]
+            states.append(status["state"])
+        assert (states, status["blocked"]) == (["starting", "watching", "blocked"], "no room")
+        assert agent.replica.applied_index == index
+        metrics = await (await agent.client.get("/metrics")).text()
+        (line,) = (one for one in metrics.splitlines() if one.startswith("prime_watcher_blocked_seconds{"))
+        assert float(line.split()[-1]) >= 60
+
+
+@in_loop
+async def test_a_change_or_a_drain_lets_the_call_finish_but_a_reset_ends_it_at_once(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        loop = await Loop.begin(agent)
+        await apply_ship(agent)
+        assert not (await loop.check())["stop"]
+        await agent.replica.propose(c.AgentDraining(agent.replica.clock_ms(), AGENT, on=True))
+        assert "drained" in (await loop.check())["stop"]
+        await apply_ship(agent, every="5s")
+        answer = await loop.event("a")
+        assert (bool(answer["run"]), "changed" in answer["stop"]) == (True, True)
+        for value in ({}, {"last": 1, "other": 2}):
+            assert (await loop.ask("state", version=loop.begun["version"], value=value))["fail"]
+        saves = [await loop.ask("state", version=loop.begun["version"], value={"last": 1}) for _repeat in range(2)]
+        assert saves[0] == saves[1]
+        assert (await agent.ok("GET", f"{JOB}/state"))["value"] == {"last": 1}
+
+        await agent.ok("PUT", f"{JOB}/state", {"value": {}, "version": saves[0]["version"], "reason": "reload"})
+        assert (await loop.event("b"))["run"] == ""
+        assert (await loop.ask("state", version=saves[0]["version"], value={"last": 2}))["stop"]
+        assert (await agent.ok("GET", f"{JOB}/state"))["value"] == {"last": 0}
+
+
+@in_loop
+async def test_p8_only_the_open_attempt_of_a_watcher_can_submit(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        await apply(agent, "other", api=True)
+        loop = await Loop.begin(agent)
+        assert await Loop(await running(agent, "other"), loop.begun).event("a") == "forbidden"
+        await finish(agent, loop.task.run)
+        assert await loop.event("a") == "forbidden"

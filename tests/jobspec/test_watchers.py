@@ -1,0 +1,126 @@
+"""The keys `trigger.watch` and `trigger.files`, and the jobs that are generated for them."""
+
+from __future__ import annotations
+
+import json
+
+import msgspec
+import pytest
+
+from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
+from agent.jobspec.jobspec import FeedSpec, JobSpec, ResourceSpec
+from agent.jobspec.watchers import reads_remote, rejecting_spec, watcher_spec
+from prime._contract import CALL, SECRET, VALUES
+
+FUNCTION = {"name": "python", "config": {VALUES: "{}"}}
+WATCH = {"function": "jobs:orders"}
+
+
+def parsed(trigger: object, **keys: object) -> ParsedJob:
+    job = {"version": 3, "name": "ship", "owner": "me", "task": FUNCTION, "trigger": trigger, **keys}
+    return parse_job(json.dumps(job), "job.yaml")
+
+
+def job_of(trigger: object, **keys: object) -> JobSpec:
+    result = parsed(trigger, **keys)
+    assert result.job is not None, result.problems
+    return result.job
+
+
+def watcher_of(trigger: object, **keys: object) -> JobSpec:
+    watcher = watcher_spec(job_of(trigger, **keys), "v1")
+    assert watcher is not None
+    return watcher
+
+
+@pytest.mark.parametrize(
+    "trigger",
+    [
+        {"watch": "jobs:orders"},
+        {"watch": {**WATCH, "every": "5s", "ordered": True, "state": {"last": 0}, "arguments": {"at": "state"}}},
+        {"files": "/drop/*.csv", "webhook": {"secret": "HOOK"}},
+        {"files": {"pattern": "/drop", "settle": "0s", "since": "2026-01-01", "backlog": 5, "patience": "2h"}},
+    ],
+)
+def test_a_trigger_declares_the_event_and_survives_a_dump(trigger: object) -> None:
+    job = job_of(trigger)
+    assert list(job.params) == ["event"]
+    assert (
+        parse_job(dump_job(job), "job.yaml").job == job == msgspec.json.decode(msgspec.json.encode(job), type=JobSpec)
+    )
+
+
+@pytest.mark.parametrize(
+    ("trigger", "keys", "key"),
+    [
+        ({"watch": "orders"}, {}, "trigger.watch"),
+        ({"watch": WATCH, "files": "/drop"}, {}, "trigger.watch"),
+        ({"watch": {**WATCH, "every": "10ms"}}, {}, "trigger.watch.every"),
+        ({"watch": {**WATCH, "patience": "1s"}}, {}, "trigger.watch.patience"),
+        ({"watch": {**WATCH, "ordered": True, "backlog": 2}}, {}, "trigger.watch.backlog"),
+        ({"watch": {**WATCH, "ordered": True}, "webhook": {"secret": "HOOK"}}, {}, "trigger.webhook"),
+        ({"watch": {**WATCH, "arguments": {"at": "state"}}}, {}, "trigger.watch.state"),
+        ({"watch": WATCH}, {"task": {"name": "shell"}}, "trigger.watch"),
+        ({"watch": WATCH}, {"schedule": {"interval": "@daily", "start_date": "2026-01-01"}}, "trigger.watch"),
+        ({"watch": WATCH}, {"dependencies": [{"job": "other"}]}, "trigger.watch"),
+        ({"watch": WATCH}, {"behavior": {"overlap": "skip"}}, "behavior.overlap"),
+        ({"watch": WATCH}, {"params": {"region": {"type": "string"}}}, "trigger.watch"),
+        ({"watch": WATCH}, {"partitions": ["eu"]}, "partitions"),
+        ({"watch": WATCH}, {"name": "s" * 214}, "trigger.watch"),
+        ({"success": []}, {}, "trigger.success"),
+        ({"success": "early"}, {"params": {"region": {"type": "string"}}}, "trigger.success"),
+    ],
+)
+def test_what_would_lose_or_never_get_events_is_rejected(trigger: object, keys: dict[str, object], key: str) -> None:
+    result = parsed(trigger, **keys)
+    assert (result.job, {problem.key for problem in result.problems}) == (None, {key})
+
+
+def test_only_a_webhook_can_be_inherited() -> None:
+    text = "version: 3\nname: ship\nowner: me\ntask: {name: shell}"
+    assert parse_job(text, "job.yaml", [("this.yaml", "trigger: {webhook: {secret: HOOK}}")]).job is not None
+    problems = parse_job(text, "job.yaml", [("this.yaml", "trigger: {files: /drop}")]).problems
+    assert [(problem.file, problem.key) for problem in problems] == [("this.yaml", "trigger.files")]
+
+
+def test_a_watcher_runs_where_its_job_does_but_reserves_and_repeats_nothing_of_it() -> None:
+    config = {
+        VALUES: "{}",
+        "REQUIREMENTS": "r.txt",
+        f"{SECRET}own": "{{ .secret.OWN }}",
+        "ID": "{{ .params.event.id }}",
+    }
+    watcher = watcher_of(
+        {"watch": {**WATCH, "arguments": {"url": "secret", "at": "state"}, "state": {"last": 0}, "patience": "1h"}},
+        task={"name": "python", "executor": "docker", "config": config, "timeout": "1m"},
+        env={"REGION": "{{ .params.region }}", "LAST": "{{ .state.last }}", "STATE": "a.state"},
+        params={"region": {"default": "eu"}},
+        hooks=[{"name": "shell"}],
+        metadata={"scheduler": {"pool": "db", "queue": "near"}, "resource": {"request": {"memory": "8Gi"}}},
+        behavior={"notify": [{"on": on, "channels": ["slack://#a"]} for on in ("success", "job_failure", "problem")]},
+    )
+    assert watcher.feeds == FeedSpec(job="ship", source="jobs:orders", state={"last": 0}, version="v1", patience_s=3600)
+    assert (watcher.name, watcher.schedule.continuous, watcher.behavior.queue_timeout_s) == ("ship--watch", True, 3600)
+    assert (watcher.task.executor, watcher.task.timeout_s, watcher.hooks) == ("docker", None, ())
+    assert watcher.task.config.keys() & {*config, f"{SECRET}url"} == {VALUES, "REQUIREMENTS", f"{SECRET}url"}
+    assert (list(watcher.env or ()), list(watcher.params)) == (["REGION", "STATE"], ["region"])
+    scheduler = watcher.metadata.scheduler
+    assert (scheduler.pool, scheduler.queue, watcher.metadata.resource) == ("", "near", ResourceSpec())
+    assert [notify.on for notify in watcher.behavior.notify] == ["job_failure", "problem"]
+
+
+def test_a_job_with_another_task_gets_a_python_watcher() -> None:
+    watcher = watcher_of({"files": "/drop"}, task={"name": "shell", "config": {"SCRIPT": "true"}})
+    assert (watcher.task.name, "SCRIPT" in watcher.task.config) == ("python", False)
+
+
+def test_only_local_files_are_safe_to_read_in_development() -> None:
+    triggers = {"watch": WATCH}, {"files": "s3://drop/*"}, {"files": "/drop"}, {"webhook": {"secret": "HOOK"}}
+    assert [reads_remote(job_of(trigger)) for trigger in triggers] == [True, True, False, False]
+    assert watcher_spec(job_of(triggers[-1])) is None
+
+
+def test_the_reason_for_rejecting_an_event_is_no_template() -> None:
+    call = rejecting_spec(job_of({"watch": WATCH}), "the event {{ .secret.A }} is too large").task.config[CALL]
+    assert "{{" not in call
+    assert json.loads(call)["sources"]["reason"] == {"value": "the event {{ .secret.A }} is too large"}
