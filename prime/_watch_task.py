@@ -118,7 +118,7 @@ def _exit(end: End, watcher: Watcher) -> NoReturn:
     try:
         folder = Path(os.environ["JOB_DIR"])
         if end.error is not None:
-            _print_traceback(end.error)
+            _print_traceback(_from_user_code(end.error))
         if end.outcome is not Outcome.STOPPED:
             _report(folder, end.message)
         elif watcher.warning:
@@ -128,6 +128,14 @@ def _exit(end: End, watcher: Watcher) -> NoReturn:
             watcher.outside.log(f"stopping: {end.message}" if end.outcome is Outcome.STOPPED else end.message)
     finally:
         os._exit(_EXIT_CODES[end.outcome])
+
+
+def _from_user_code(error: BaseException) -> BaseException:
+    """Remove the loop's frames from the top of an exception's traceback."""
+    first = error.__traceback__
+    while first is not None and first.tb_frame.f_globals.get("__package__") == "prime":
+        first = first.tb_next
+    return error.with_traceback(first)
 
 
 def _preview(returned: object, watcher: Watcher) -> NoReturn:

@@ -54,6 +54,7 @@ from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.config_names import ConfigNames, config_names
 from agent.jobspec.render.resources import Resources, job_resources, tried_resources
 from agent.jobspec.template_lookups import Masked
+from agent.jobspec.watchers import SUFFIX
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.plugins import with_shipped
 from agent.project.checks.families import family_problems
@@ -162,8 +163,10 @@ def _lacks_place(problem: Problem) -> bool:
 
 def duplicate_names(jobs: Iterable[tuple[str, ParsedJob]]) -> Iterator[Problem]:
     """Yield a problem for each name that another job of the project has. jobs: with the paths of their files."""
-    names: dict[str, str] = {}
-    for path, parsed in jobs:
+    listed_jobs = list(jobs)
+    drafts = ((path, parsed.draft) for path, parsed in listed_jobs if parsed.draft is not None)
+    names = {job.name + SUFFIX: f"the watcher of {path}" for path, job in drafts if job.trigger and job.trigger.watcher}
+    for path, parsed in listed_jobs:
         name = parsed.draft.name if parsed.draft is not None else ""
         first = names.setdefault(name, path)
         if name and first != path:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.bundle import plan
 from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, unrelated, without_reported
@@ -24,9 +25,11 @@ from agent.jobspec.file_archive import Listing
 from agent.jobspec.files.job import JOB_NAME, ParsedJob, names_in, parse_job
 from agent.jobspec.job_blob import JobBlob, param_order
 from agent.jobspec.limits import size_problems
+from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationTarget, unresolved
 from agent.jobspec.render.resources import job_resources
+from agent.jobspec.watchers import watcher_spec
 from agent.leader.notify.notifier import SECRET_CHECKS
 from agent.project.resource_rows import resource_row
 from agent.rendering.renderer import SecretUnread
@@ -252,8 +255,18 @@ def _trial(
     warnings += code_problems(bundle, file.assets, file.path, archives)
     resources = resource_row(found)
     warnings += (*policy_problems(scope, parsed.draft, trial.planned), *claim_warnings(scope, resources))
+    warnings += _watcher_problems(scope, blob)
     placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)
     return [*trial.problems, *missing, *trial.warnings, *placed], resources
+
+
+def _watcher_problems(scope: Scope, blob: JobBlob) -> list[Problem]:
+    """Return the policy's objections to a job's watcher, whose `python` task can get another executor than the job."""
+    watcher = watcher_spec(blob.job) if scope.policy is not None else None
+    if watcher is None or has_sources(blob.job):
+        return []
+    found = policy_problems(scope, watcher, plan(scope.bundle(JobBlob(watcher, path=blob.path))))
+    return [replace(problem, key="trigger", message=f"for its watcher, {problem.message}") for problem in found]
 
 
 def _duplicate_names(files: Sequence[JobFile], parsed: Sequence[ParsedJob]) -> Iterator[Problem]:

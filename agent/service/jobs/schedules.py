@@ -266,7 +266,7 @@ class Schedules:
         if not JOB_NAME.fullmatch(blob.job.name):
             raise Refusal("invalid_name", f"a watched job's name is limited to {WATCHED_NAME_MAX} characters", 422)
         generated.refuse_collisions(table, project, [renamed.job])
-        if held := await why_held(table, self._queries, project, replace(blob.job.feeds, job=name)):
+        if held := await why_held(self._context.replica, self._queries, project, replace(blob.job.feeds, job=name)):
             raise Refusal("stale", f"cannot rename the job yet, because {held}", 409)  # that run would be forgotten
         (digest,) = await self._context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
         return job_row(project, old.namespace, digest, blob, self._context.now_ms(), b""), terms_of(project, blob.job)

@@ -179,7 +179,7 @@ class Watchers:
         if broken := await room.why_broken(table, self._queries, own.project, feeds.job, job):
             return broken, ""
         full = room.why_full(table, own.project, own.namespace, feeds)
-        return "", full or await room.why_held(table, self._queries, own.project, feeds)
+        return "", full or await room.why_held(self._context.replica, self._queries, own.project, feeds)
 
     async def _caller(self, key: AttemptKey, epoch: str | None = None) -> _Caller:
         """Return the attempt of a request, and compare it with the applied watcher and the current epoch."""

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Final
 
 from agent.jobspec.jobspec import FeedSpec
+from agent.replication.replica import Replica
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.runs import namespace_room
@@ -40,13 +41,15 @@ def why_full(table: Table, project: str, namespace: str, feeds: FeedSpec) -> str
     return ""
 
 
-async def why_held(table: Table, queries: Queries, project: str, feeds: FeedSpec) -> str:
+async def why_held(replica: Replica, queries: Queries, project: str, feeds: FeedSpec) -> str:
     """Return why the next of a job's ordered events must wait for an earlier one that has failed, or ""."""
     if not feeds.ordered:
         return ""
+    if replica.history.missing:
+        return "its agent is still copying the history, which has the result of the previous event"
     newest = await queries.page(RunFilter(project=project, job=feeds.job, origin=Origin.EVENT.value), 1)
     for run in newest.runs:
-        if run.finished_at_ms is None or is_open_failure(table, run):  # an operator may just have retried it
+        if run.finished_at_ms is None or is_open_failure(replica.table, run):  # an operator may just have retried it
             cure = f"`prime run retry {run.id}`, or dismiss it in `prime problems`"
             return f"the events of {feeds.job} are ordered, and the last one has not succeeded; run {cure}"
     return ""

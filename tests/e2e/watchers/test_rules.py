@@ -183,12 +183,15 @@ def test_p2_a_watcher_follows_its_job_through_a_rename_and_goes_with_the_trigger
     shop = Shop(agent, tmp_path, "moving")
     other = "\n@prime.job(name='{}')\ndef other(): ...\n"
     shop.define(ONE_JOB + other.format("ship--watch"))
-    assert "needs the name ship--watch" in shop("job", "apply", code=4)
+    assert "ship--watch is taken by the watcher" in shop("job", "validate", code=1)
     shop.apply(ONE_JOB + other.format("clock--watch"))
     shop.send("orders", "a", 1)
     shop.wait_runs("ship", "success")
     assert "is the watcher of ship" in shop("job", "delete", "ship--watch", code=4)
     assert "needs the name clock--watch" in shop("job", "rename", "ship", "clock", code=4)
+
+    shop.define(ONE_JOB.replace("def ship", "def clock"))
+    assert "needs the name clock--watch" in shop("job", "apply", code=4)
 
     shop("job", "rename", "ship", "deliver")
     renamed = ONE_JOB.replace("def ship", "def deliver")
