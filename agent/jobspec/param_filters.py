@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from datetime import datetime
+from typing import Final, NamedTuple
 
 from agent.jobspec.files import params
+from agent.jobspec.files.file_params import safe_name
 from agent.jobspec.files.params import Value
-from agent.jobspec.jobspec import ParamType
+from agent.jobspec.jobspec import ParamSpec, ParamType
 from agent.jobspec.yaml_document import shorten
+
+_TEXT: Final = ParamSpec()
 
 
 class ParamFilter(NamedTuple):
@@ -26,18 +30,26 @@ class ParamFilter(NamedTuple):
         return cls(name, text)
 
 
-def matches(filters: Iterable[ParamFilter], types: Mapping[str, ParamType], values: Mapping[str, Value]) -> bool:
-    """Return whether a run satisfies all filters. types: as its own version of the job declared them."""
-    return all(name in values and _matches(types.get(name), values[name], text) for name, text in filters)
+def matches(filters: Iterable[ParamFilter], declared: Mapping[str, ParamSpec], values: Mapping[str, Value]) -> bool:
+    """Return whether a run satisfies all filters. declared: by its own version of the job."""
+    return all(name in values and _matches(declared.get(name, _TEXT), values[name], text) for name, text in filters)
 
 
-def _matches(kind: ParamType | None, value: Value, text: str) -> bool:
-    """Return whether a text stands for a value, or for one of its elements."""
+def _matches(spec: ParamSpec, value: Value, text: str) -> bool:
+    """Return whether a text stands for a value, for one of its elements, or for the name of its file."""
+    if spec.type is ParamType.FILE and isinstance(value, dict):
+        return bool(value["name"] == safe_name(text))
     candidates = [value, *value] if isinstance(value, list) else [value]
     if text in candidates:
         return True
     try:
-        wanted = params.read(kind or ParamType.STRING, text)
+        wanted = params.checked(ParamSpec(type=spec.type, timezone=spec.timezone), text)
     except ValueError:
         return False
+    if spec.type is ParamType.DATETIME:
+        return _instant(wanted) in [_instant(one) for one in candidates if isinstance(one, str)]
     return any(one == wanted and isinstance(one, bool) == isinstance(wanted, bool) for one in candidates)
+
+
+def _instant(value: Value) -> datetime:
+    return datetime.fromisoformat(str(value))

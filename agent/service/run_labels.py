@@ -14,7 +14,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec import param_filters
-from agent.jobspec.jobspec import ParamType
+from agent.jobspec.jobspec import ParamSpec
 from agent.jobspec.param_filters import ParamFilter
 from agent.jobspec.render.run_names import run_name
 from agent.runtable.rows.model import Run
@@ -53,12 +53,8 @@ class Label:
     omitted: tuple[str, ...] = ()
 
 
-class _Declaration(msgspec.Struct):
-    type: ParamType = ParamType.STRING
-
-
 class _Job(msgspec.Struct):
-    params: dict[str, _Declaration] = {}
+    params: dict[str, ParamSpec] = {}
     run_name: str = ""
 
 
@@ -67,11 +63,6 @@ class Inputs(msgspec.Struct):
 
     job: _Job
     params: dict[str, Any] = {}
-
-    @property
-    def types(self) -> dict[str, ParamType]:
-        """The declared params."""
-        return {name: declared.type for name, declared in self.job.params.items()}
 
 
 _inputs_of: Final = msgspec.json.Decoder(Inputs).decode
@@ -100,7 +91,7 @@ class ParamSearch:
         return [run for run in runs if verdicts.get(run.bundle)]
 
     def _matches(self, inputs: Inputs) -> bool:
-        return param_filters.matches(self.filters, inputs.types, inputs.params)
+        return param_filters.matches(self.filters, inputs.job.params, inputs.params)
 
 
 class RunLabels:

@@ -7,12 +7,13 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from msgspec import UNSET
 
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.files import params
 from agent.jobspec.files.job import dump_job, parse_job
-from agent.jobspec.jobspec import ParamType
+from agent.jobspec.jobspec import ParamSpec, ParamType
 from agent.jobspec.param_filters import ParamFilter, matches
 from agent.jobspec.partitions import member_spec
 from agent.jobspec.render.printed_params import unquoted
@@ -93,18 +94,25 @@ def test_a_name_is_written_as_it_was_read_and_needs_no_quoting() -> None:
         ("number", 2.0, ["2", "2.0"], ["2.5"]),
         ("boolean", True, ["true", "yes"], ["false"]),
         ("string", ["eu", "us"], ["eu", "us"], ["e"]),
+        ("file", {"upload": "0" * 32, "name": "a_b.csv", "size": 1}, ["a_b.csv", "a b.csv"], ["a_b", "0" * 32]),
+        ("datetime", "2026-03-05T15:00:00Z", ["2026-03-06", "2026-03-05T16:00+01:00"], ["2026-03-05T15:00"]),
+        ("datetime", ["2026-03-05T15:00:00Z"], ["2026-03-06T00:00"], ["soon"]),
         ("json", {"a": 1}, ['{"a":1}'], ["1", "a"]),
         ("json", [1, "eu"], ["1", "eu", '"eu"', '[1, "eu"]'], ["true"]),
     ],
 )
 def test_a_filter_compares_by_type(kind: str, value: params.Value, matching: list[str], others: list[str]) -> None:
+    zone = "Asia/Tokyo" if kind == "datetime" else UNSET
+
     def is_found(text: str) -> bool:
-        return matches([ParamFilter.parse(f"x={text}")], {"x": ParamType(kind)}, {"x": value})
+        return matches(
+            [ParamFilter.parse(f"x={text}")], {"x": ParamSpec(type=ParamType(kind), timezone=zone)}, {"x": value}
+        )
 
     assert list(filter(is_found, [*matching, *others])) == matching
 
 
 def test_a_filter_needs_a_name_that_the_run_has() -> None:
-    assert not matches([ParamFilter("x", "")], {"x": ParamType.STRING}, {})
+    assert not matches([ParamFilter("x", "")], {"x": ParamSpec()}, {})
     with pytest.raises(ValueError, match="NAME=VALUE"):
         ParamFilter.parse("acme")

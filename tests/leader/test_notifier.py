@@ -118,6 +118,23 @@ async def test_slack_and_pagerduty_get_their_formats_and_a_success_resolves_the_
 
 
 @in_loop
+async def test_a_run_name_is_escaped_and_identifies_no_alert(tmp_path: Path) -> None:
+    async with receiver() as server, prime(tmp_path) as agent, delivering(agent, pagerduty_url=f"{server.url}/pd"):
+        await agent.ok("PUT", "/api/v1/projects/p", {})
+        await secret(agent, "NOTIFY_SLACK", f"{server.url}/slack")
+        await secret(agent, "NOTIFY_PAGERDUTY", ROUTING_KEY)
+        spec = job("job", "  notify: [{on: failure, channels: ['slack://#a', 'pagerduty://#x']}]\n", code="3")
+        spec["yaml"] += "params: {who: {}}\nrun_name: '{{ .params.who }}'\n"
+        assert await apply(agent, spec) == []
+        run_id = (await agent.submit("job", {"params": {"who": '<!channel>\n"x'}}))["id"]
+        await server.until(lambda: server.got["/slack"] and server.got["/pd"])
+        slack, alarm = (json.loads(server.got[path][0][1]) for path in ("/slack", "/pd"))
+        assert slack["text"].startswith(r'p/job "&lt;!channel&gt; \"x" ')
+        assert alarm["payload"]["custom_details"]["run_name"] == '<!channel> "x'
+        assert alarm["dedup_key"] == f"prime/p/{run_id}"
+
+
+@in_loop
 async def test_a_mail_is_tried_again_until_the_server_accepts_it(tmp_path: Path) -> None:
     async with mail_server() as server, prime(tmp_path) as agent, delivering(agent):
         server.refusals["RCPT"] = ["450 greylisted"]
