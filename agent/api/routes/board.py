@@ -217,6 +217,7 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
         rights=caller(request).rights,
     )
     data = await context.service.data_days.of_runs([column.run for column in grid.columns])
+    labels = await context.service.run_labels.of([column.run for column in grid.columns])
     now_ms = context.service.context.now_ms()
     return b.GridAnswer(
         instances=[b.GridRowView(name=name, hook_type=hook_type) for name, hook_type in grid.instances.items()],
@@ -233,6 +234,7 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
                 cells=[column.cells.get(name) for name in grid.instances],
                 attempts=[column.attempts.get(name, 0) for name in grid.instances],
                 warnings=warnings_of(column.run)[:_WARNINGS_MAX],
+                name=labels[column.run.id].name,
             )
             for column in grid.columns
         ],

@@ -273,6 +273,7 @@ class GridRunView(View, frozen=True):
       `approval` means that it is waiting for approval.
     - `attempts`: the number of attempts of each.
     - `warnings`: the first few about discarded return values and outputs, and about a function that a step skipped.
+    - `name`: as in `RunView`.
     """
 
     id: str
@@ -286,6 +287,7 @@ class GridRunView(View, frozen=True):
     data: DataDays | None = None
     why_text: str = ""
     warnings: list[str] = []
+    name: str | None = None
 
 
 class GridAnswer(View, frozen=True):

@@ -1,7 +1,7 @@
 // Retry, clear, cancel and mark, of one run or of several. The agent says beforehand what each would do.
 import { Problem, get, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, menu } from "./dom.js";
 import { count, listed, sentence, tickText, time, withCode, withCommands } from "./format.js";
 import { isApproval, label, labels, urgentItems } from "./items.js";
 import { guardedButton, lacks } from "./rights.js";
@@ -45,26 +45,41 @@ export async function plansOf(run) {
   // A run that lacks an approval can still be marked as failed.
   return { ...plans, refusedSuccess: plans.mark, mark: await planOf(run, "mark", { state: "failed" }) };
 }
-/** The buttons of the actions that are possible. @param {Run} run @param {Record<string, Plan>} plans */
-export function buttons(run, plans) {
+/**
+ * The buttons of the actions that are possible. A failed run shows one, and has the others in a menu.
+ * @param {Run} run @param {Record<string, Plan>} plans @param {(() => unknown) | null} again opens Run again
+ */
+export function buttons(run, plans, again) {
   /** @type {Record<string, string>} */
   const hints = {
     clear: "Reruns the selected instances, even if they succeeded.",
     mark: "Sets the result manually. Downstream jobs use the new result.",
   };
   const result = plans.refusedSuccess ? "failed" : run.finished_at && opposite(run);
-  return ACTIONS.filter((action) => plans[action] && !plans[action].refused).map((action) =>
+  const possible = ACTIONS.filter((action) => plans[action] && !plans[action].refused);
+  // A retry cannot correct a param.
+  const hasParams = Object.keys(run.params ?? {}).length > 0 || run.params_omitted?.length > 0;
+  const prefersAgain = Boolean(again && hasParams && run.state === "failed");
+  const all = possible.map((action) =>
     guardedButton(
       lacks("operator", run),
       action === "mark" && result ? `Mark as ${word(result).toLowerCase()}` : WORDS[action],
       () => open(action, run, result),
       {
         key: action,
-        class: action === "retry" ? "first" : null,
+        class: action === "retry" && !prefersAgain ? "first" : null,
         "data-hint": hints[action] ?? effectOf(plans[action], run),
       },
     ),
   );
+  if (again) {
+    const hint = "Starts a new run with the current job definition. You can change its params.";
+    const props = { key: "again", class: prefersAgain ? "first" : null, "data-hint": hint };
+    all[prefersAgain ? "unshift" : "push"](guardedButton(lacks("operator", run), "Run again", again, props));
+  }
+  if (run.state !== "failed" || !all.length) return all;
+  const prominent = prefersAgain || possible.includes("retry") ? all.shift() : null;
+  return [prominent, all.length > 0 && menu("More", all)];
 }
 
 /** @param {Plan} plan @param {Schemas["RunView"]} run @returns {string} */

@@ -10,6 +10,7 @@ const PATIENCE_MS = 20_000; // for the first byte of a response
 const PLAN_MS = 900_000; // for the largest plan of a repair on a busy agent
 const SILENCE_MS = 40_000; // without a heartbeat a stream is dead
 const PAUSE_MS = 1_000;
+const PROGRESS_MS = 200; // between two reports about a download
 const HOME = location.origin + PREFIX;
 
 /** An error response of an agent. */
@@ -203,10 +204,10 @@ const problemOf = async (response) => new Problem(response.status, await respons
 
 /** @param {Record<string, unknown>} parameters */
 export function query(parameters) {
-  const given = Object.entries(parameters).filter(
-    ([, value]) => value !== null && value !== undefined && value !== "" && value !== false,
-  );
-  return given.length ? `?${new URLSearchParams(given.map(([name, value]) => [name, String(value)]))}` : "";
+  const given = Object.entries(parameters)
+    .filter(([, value]) => value !== null && value !== undefined && value !== "" && value !== false)
+    .flatMap(([name, value]) => [value].flat().map((one) => [name, String(one)]));
+  return given.length ? `?${new URLSearchParams(given)}` : "";
 }
 /** @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>} */
 export const get = (path, parameters = {}) => call("GET", `/api/v1${path}${query(parameters)}`);
@@ -236,12 +237,55 @@ export const post = (path, body = {}) => call("POST", `/api/v1${path}`, body);
  */
 export const postOnce = (path, body) =>
   call("POST", `/api/v1${path}`, body, { "Idempotency-Key": crypto.randomUUID?.() ?? String(Math.random()).slice(2) });
-/** Return a response as a file. @param {string} path @returns {Promise<File>} */
-export async function download(path) {
-  const response = await ask(base, `/api/v1${path}`, { headers: headers({ Accept: "text/plain" }) }, 30_000);
+/**
+ * Return a response as a file, or only its `first` bytes. `progress` gets the number of bytes so far.
+ * @param {string} path @param {{first?: number, progress?: (done: number) => void}} [options] @returns {Promise<File>}
+ */
+export async function download(path, { first, progress } = {}) {
+  const sent = headers({ Accept: "text/plain", ...(first ? { Range: `bytes=0-${first - 1}` } : {}) });
+  const response = await ask(base, `/api/v1${path}`, { headers: sent }, 30_000);
   if (!response.ok) throw await problemOf(response);
   const name = response.headers.get("Content-Disposition")?.split("UTF-8''")[1] ?? "";
-  return new File([await response.blob()], decodeURIComponent(name));
+  let [done, shownAt] = [0, 0];
+  const counter = new TransformStream({
+    transform(piece, stream) {
+      done += piece.length;
+      stream.enqueue(piece);
+      if (Date.now() - shownAt < PROGRESS_MS) return;
+      shownAt = Date.now();
+      progress?.(done);
+    },
+  });
+  return new File([await new Response(response.body?.pipeThrough(counter)).blob()], decodeURIComponent(name));
+}
+/** Let the browser save a file. A plain link could not send the token. @param {Blob} file @param {string} name */
+export function saveFile(file, name) {
+  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(file), download: name });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), PAUSE_MS);
+}
+/**
+ * Send a file, and return the response. Unlike `fetch`, XMLHttpRequest reports the progress of a request.
+ * @param {string} path @param {File} file @param {(done: number) => void} progress @param {AbortSignal} signal
+ * @returns {Promise<any>}
+ */
+export async function upload(path, file, progress, signal) {
+  await get("/me"); // finds an agent that responds, and renews the sign-in
+  signal.throwIfAborted();
+  const request = new XMLHttpRequest();
+  request.open("POST", `${base}/api/v1${path}`);
+  request.responseType = "json";
+  for (const header of Object.entries(headers({ "Content-Type": "application/octet-stream" })))
+    request.setRequestHeader(...header);
+  request.upload.addEventListener("progress", (event) => progress(event.loaded));
+  signal.addEventListener("abort", () => request.abort());
+  await new Promise((ended) => {
+    request.addEventListener("loadend", ended);
+    request.send(file);
+  });
+  if (!request.status) throw new Error(`The upload of ${file.name} failed. If the file has changed, choose it again.`);
+  if (request.status >= 300 || !request.response) throw new Problem(request.status, request.response ?? {});
+  return request.response;
 }
 /** The part of a path that names something. @param {string} name */
 export const part = encodeURIComponent;

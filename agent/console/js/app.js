@@ -13,6 +13,7 @@ import {
 } from "./api.js";
 import { notice, showKeys } from "./dialogs.js";
 import { at, draw, dropDown, el, linkButton, sheet } from "./dom.js";
+import { checkPages, emptyPages, recheckPages } from "./empty-pages.js";
 import { MINUTE, SECOND, ZONE, clock, now, seconds, withCommands } from "./format.js";
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
@@ -228,6 +229,7 @@ function listen() {
   changes ??= follow(`/changes${queryOf({ project: session.project })}`, (_name, change) => {
     const missed = !change.what.length && change.index !== session.index; // before this stream began
     session.index = change.index;
+    if (missed || change.what.length) recheckPages(change.what, drawNavigation);
     if (missed || (change.what.length && screen?.concerns?.(change) !== false)) refresh(change.all_runs ? 100 : PAUSE);
   });
 }
@@ -271,12 +273,18 @@ const SHORT_ZONE =
   new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" })
     .formatToParts(Date.now())
     .find((one) => one.type === "timeZoneName")?.value ?? "";
-function drawFrame() {
+function drawNavigation() {
   const scope = queryOf({ project: session.chosen });
+  const hidden = emptyPages().filter((path) => path !== page);
   draw(
     at("nav"),
-    PAGES.map(([path, word]) => el("a", { href: path + scope, "aria-current": path === page ? "page" : null }, word)),
+    PAGES.filter(([path]) => !hidden.includes(path)).map(([path, word]) =>
+      el("a", { key: path, href: path + scope, "aria-current": path === page ? "page" : null }, word),
+    ),
   );
+}
+function drawFrame() {
+  drawNavigation();
   const projects = [["", "All projects"], ...session.projects.map((name) => [name, name])];
   draw(at("scope"), session.projects.length > 1 ? dropDown("Project", projects, session.chosen, choose) : null);
   draw(
@@ -318,6 +326,8 @@ function drawCaller() {
 }
 addEventListener("click", (event) => {
   if (!at("caller").contains(event.target)) at("caller").open = false;
+  for (const menu of document.querySelectorAll(".menu[open]"))
+    if (!menu.contains(/** @type {Node} */ (event.target))) menu.removeAttribute("open");
 });
 // An admin can change the grants of a sign-in.
 setInterval(async () => {
@@ -333,6 +343,7 @@ function choose(project) {
   if (project) address.searchParams.set("project", project);
   else address.searchParams.delete("project");
   session.go(pathOf(address) + address.search);
+  checkPages(drawNavigation);
 }
 
 let went = 0;
@@ -378,6 +389,7 @@ async function start() {
   lastRead = Date.now();
   listen();
   readCluster();
+  checkPages(drawNavigation);
 }
 /** Learn the agents' addresses. Show on every page that the cluster is paused, until it is resumed. */
 async function readCluster() {

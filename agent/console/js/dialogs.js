@@ -62,6 +62,7 @@ export function ask({ title, word, wide, body, effect, act }) {
     /** @type {HTMLElement | null} */ (form.querySelector("input:not([type=number], :disabled)"))?.focus();
   });
   let asked = 0;
+  let acting = false; // a change to the form must not enable the button meanwhile
   const tell = async () => {
     const mine = (asked += 1);
     yes.disabled = true;
@@ -78,13 +79,14 @@ export function ask({ title, word, wide, body, effect, act }) {
     }
     if (mine !== asked) return;
     draw(told, text);
-    yes.disabled = !possible;
+    yes.disabled = !possible || acting;
   };
   form.addEventListener("input", tell);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     yes.disabled = true;
     failure.hidden = true;
+    acting = true;
     try {
       const done = await act(form);
       box.close();
@@ -94,6 +96,7 @@ export function ask({ title, word, wide, body, effect, act }) {
       failure.hidden = false;
       yes.disabled = false;
     }
+    acting = false;
   });
   box.addEventListener("close", () => box.remove());
   document.body.append(box);

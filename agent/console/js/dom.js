@@ -73,6 +73,13 @@ export const plainTable = (heads, rows) => el("table", { class: "plain-table" },
 export const actionButton = (text, click, props) => el("button", { type: "button", ...props, on: { click } }, text);
 /** Create a button that looks like a link. @param {Child} text @param {Handlers[string]} click */
 export const linkButton = (text, click) => actionButton(text, click, { class: "link" });
+/** Create a button that reveals others. @param {string} text @param {Child} buttons */
+export function menu(text, buttons) {
+  const close = (/** @type {any} */ event) => (event.currentTarget.closest("details").open = false);
+  const keydown = (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close(event);
+  const list = el("div", { on: { click: close } }, buttons);
+  return el("details", { class: "menu", on: { keydown } }, el("summary", { class: "button" }, text), list);
+}
 /** Create a form field with its label. @param {Child} label @param {...Child} content */
 export const formField = (label, ...content) => el("label", { class: "field" }, el("span", {}, label), content);
 /** Create the filter bar of a list. @param {string} label @param {...Child} fields */

@@ -31,10 +31,11 @@ import {
 import { jobState } from "./job-state.js";
 import { health } from "./keys.js";
 import { outdatedLines } from "./outdated.js";
+import { local } from "./params.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
 import { guardedButton, lacks, may } from "./rights.js";
-import { local, runNow } from "./run-now.js";
+import { runNow } from "./run-now.js";
 import { describeSchedule, hasSwitch, switchedOff, unscheduled } from "./schedule.js";
 import { parameters, session } from "./session.js";
 import {
@@ -448,7 +449,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
             href: runPath(run.id),
             "data-cell": true,
             "data-hint": hintOf(run),
-            "aria-label": `Run for ${tickText(run)}: ${word(run.state)}`,
+            "aria-label": `Run ${run.name ? `${run.name} ` : ""}for ${tickText(run)}: ${word(run.state)}`,
           },
           svg(
             "svg",
@@ -571,7 +572,12 @@ function failures(grid) {
               "li",
               { key: run.id },
               el("a", { href: runPath(run.id) }, tickTime(run.scheduled_at, run.data)),
-              el("span", { class: "soft reason" }, withCommands(run.why_text || word(run.state))),
+              el(
+                "span",
+                { class: "soft reason" },
+                run.name && el("b", {}, `${run.name}: `),
+                withCommands(run.why_text || word(run.state)),
+              ),
               el(
                 "span",
                 { class: "quiet nowrap" },

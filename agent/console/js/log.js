@@ -1,5 +1,5 @@
 // The output of an attempt or of a whole run: follows it, keeps its position while the user reads, and searches it.
-import { LoggedOut, download, follow, get, part, query } from "./api.js";
+import { LoggedOut, download, follow, get, part, query, saveFile } from "./api.js";
 import { pieces } from "./ansi.js";
 import { say } from "./dialogs.js";
 import { actionButton, draw, el, own } from "./dom.js";
@@ -431,9 +431,7 @@ export function logView(choose) {
   async function saveAll() {
     const [run, instance, attempt] = shown.split("/");
     const file = await download(`/runs/${run}/instances/${part(instance)}/logs${query({ attempt, timestamps: true })}`);
-    const link = el("a", { href: URL.createObjectURL(file), download: `${run}-${instance}-${attempt}.log` });
-    link.click();
-    setTimeout(() => URL.revokeObjectURL(link.href), SECOND);
+    saveFile(file, `${run}-${instance}-${attempt}.log`);
   }
 
   return {

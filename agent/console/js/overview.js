@@ -33,6 +33,7 @@ import {
 } from "./problems.js";
 import { gapLines } from "./gaps.js";
 import { outdatedModels } from "./outdated.js";
+import { paramsText } from "./params.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacks } from "./rights.js";
 import { kindOf, ran, splitBar } from "./replay-grid.js";
@@ -591,10 +592,12 @@ const failures = (data) =>
           { class: "clip" },
           fullyNamed({ ...one, name: one.job }, runPath(one.run)),
           " ",
+          one.name && el("bdi", {}, `${one.name} `),
           el("span", { class: "soft" }, tickTime(one.scheduled_at, one.data)),
         ),
         one.recovered && badge("success", "Recovered"),
         !one.recovered && (one.dismissed ? badge("cancelled", "Dismissed") : badge("failed", `×${one.count}`)),
+        paramsText(one) && el("p", { class: "soft small wide clip" }, paramsText(one)),
         el("p", { class: "quiet small wide reason" }, withOutput(one)),
       ),
     ),

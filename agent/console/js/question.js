@@ -5,7 +5,7 @@ import { actionButton, draw, el, formField, own } from "./dom.js";
 import { listed, time } from "./format.js";
 import { asText, parse, stringify } from "./json.js";
 import { lacks } from "./rights.js";
-import { paramField } from "./run-now.js";
+import { paramField } from "./params.js";
 import { session } from "./session.js";
 
 /** @typedef {import("./session.js").Schemas["ApprovalView"]} Question */

@@ -2,8 +2,10 @@
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
 import { decisions, runQuestions } from "./approvals.js";
+import { runArtifacts } from "./artifacts.js";
 import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
+import { say } from "./dialogs.js";
 import { actionButton, crown, el, linkButton, own, sheet, titledSection } from "./dom.js";
 import {
   MINUTE,
@@ -22,11 +24,12 @@ import {
   withCommands,
 } from "./format.js";
 import { decides, has, hasLog, isApproval, isPassenger, labels, urgentItems, withItems } from "./items.js";
-import { asText } from "./json.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
+import { paramText } from "./params.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacksAll, may } from "./rights.js";
+import { runAgain } from "./run-now.js";
 import { parameters, remember, session } from "./session.js";
 import { asks, attemptState, badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
 import { MANY, stepGraph, stepsOf, urgentSteps } from "./steps.js";
@@ -62,6 +65,7 @@ export default function run(id) {
   const log = logView(pick);
   const graph = stepGraph(chooseStep);
   const nodes = dbtNodes();
+  const artifacts = runArtifacts();
   const questions = runQuestions();
   const code = codeView(() => `/runs/${id}`);
   const tabs = tabsView(log.node, code);
@@ -253,7 +257,7 @@ export default function run(id) {
   }
 
   return {
-    title: () => `${explained?.run.job ?? id}, ${explained ? tickText(explained.run) : ""}`,
+    title: () => `${explained?.run.job ?? id}, ${explained ? (explained.run.name ?? tickText(explained.run)) : ""}`,
     async read() {
       const ended = explained?.run.finished_at;
       [detail, explained] = await Promise.all([get(`/runs/${part(id)}`), get(`/runs/${part(id)}/explain`)]);
@@ -269,12 +273,16 @@ export default function run(id) {
         get("/jobs", { project: explained.run.project, job: explained.run.job, limit: 1 }).catch(() => null),
         readPlans(),
         questions.read(explained.run),
+        artifacts.read(explained.run),
       ]);
       job = found?.jobs[0] ?? null;
     },
     view() {
       const { run } = explained;
       const name = { project: run.project, namespace: run.namespace, name: run.job };
+      const canRunAgain = job && run.finished_at && ["manual", "pipeline"].includes(run.origin);
+      const again = () => runAgain(detail).catch((error) => say(`Could not run it again: ${error.message}`));
+      const tick = tickTime(run.scheduled_at, run.data, job?.schedule?.location);
       log.node.hidden = !current();
       return sheet(
         crown(
@@ -284,16 +292,21 @@ export default function run(id) {
             el("code", { "data-hint": run.id }, run.id.slice(0, 8)),
           ],
           [
-            el("h1", {}, jobName(name), ", ", tickTime(run.scheduled_at, run.data, job?.schedule?.location)),
+            el("h1", {}, jobName(name), ", ", run.name && [el("bdi", {}, run.name), ", "], tick),
             badge(isStale(explained.outlook) ? "stale" : (explained.progress ?? run.state)),
           ],
           [facts(explained, detail, job)],
-          el("div", { class: "row", role: "group", "aria-label": "Actions" }, buttons(run, plans)),
+          el(
+            "div",
+            { class: "row", role: "group", "aria-label": "Actions" },
+            buttons(run, plans, canRunAgain ? again : null),
+          ),
         ),
         questions.view(),
         decisions(run),
         trouble(explained, detail.replaced_by, job, reveal, outputOf),
         lostWork(run),
+        artifacts.view(run),
         graph.view(run.instances),
         run.instances.length > 0 &&
           !isPassenger(run) &&
@@ -371,7 +384,7 @@ function facts({ run, outlook }, detail, job) {
     run.batch_size && el("span", {}, `Executes a batch of ${run.batch_size} runs`),
     isPassenger(run) && el("a", { href: runPath(run.batch ?? "") }, "Part of a batch"),
     run.unchanged && el("span", {}, "Data unchanged"),
-    params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
+    params.length > 0 && el("span", {}, params.map(paramText).join(", ")),
   );
 }
 

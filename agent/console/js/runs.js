@@ -14,7 +14,8 @@ import {
   sheet,
   thead,
 } from "./dom.js";
-import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
+import { HOUR, SECOND, clipped, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
+import { paramsText } from "./params.js";
 import { guardedButton, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
 import { parameters, remember, session } from "./session.js";
@@ -37,6 +38,7 @@ export default function runs() {
   /** @type {Schemas["JobStatesAnswer"]} */
   let known;
   let [asked, limit, typing] = [0, PAGE, 0];
+  let searching = false;
   /** Ids of runs. Only those in the list count. @type {Set<string>} */
   const selected = new Set();
 
@@ -49,18 +51,42 @@ export default function runs() {
     session.redraw();
   }
 
+  const paramFilters = () => (parameters().get("job") ? parameters().getAll("param") : []);
+  /** Fill a page. A request with params searches only some runs. @param {object} wanted @param {number} mine */
+  async function search(wanted, mine) {
+    const param = paramFilters();
+    /** @type {Schemas["RunsAnswer"]} */
+    let found = await get("/runs", { ...wanted, param, limit });
+    while (param.length && found.next_cursor && found.runs.length < limit && mine === asked) {
+      const next = await get("/runs", {
+        ...wanted,
+        param,
+        limit: limit - found.runs.length,
+        cursor: found.next_cursor,
+      });
+      const replaced_by = { ...found.replaced_by, ...next.replaced_by };
+      found = {
+        ...next,
+        replaced_by,
+        runs: [...found.runs, ...next.runs],
+        unchecked: found.unchecked + next.unchecked,
+      };
+    }
+    return found;
+  }
   async function read() {
     const mine = (asked += 1);
     const { hours, ...given } = Object.fromEntries(FILTERS.map((name) => [name, parameters().get(name)]));
     const since = Number(hours) > 0 && new Date(now() - Number(hours) * HOUR).toISOString();
     const { project } = session;
     const found = await Promise.all([
-      get("/runs", { ...given, project, since, limit }),
+      search({ ...given, project, since }, mine),
       getGrouped("/jobs", { project, q: given.job, sort: "name", limit: 10 }),
     ]);
     if (mine !== asked) return;
     const [before, ids] = [answer?.runs ?? [], new Set(found[0].runs.map((/** @type {Run} */ run) => run.id))];
     [answer, known] = found;
+    searching = false;
     // New runs do not push selected ones out of the list.
     const oldest = answer.next_cursor ? Date.parse(answer.runs[answer.runs.length - 1].created_at) : 0;
     answer.runs.push(
@@ -69,7 +95,7 @@ export default function runs() {
     session.agent = answer.meta.agent;
   }
   const readNow = () => read().then(session.redraw, session.refresh); // which reports the failure if it lasts
-  /** @param {Record<string, string | null>} changes @param {number} [pause] */
+  /** @param {Record<string, string | string[] | null>} changes @param {number} [pause] */
   function change(changes, pause = 0) {
     remember(changes);
     selected.clear();
@@ -80,6 +106,33 @@ export default function runs() {
   /** @param {string} name @param {string} title @param {string} any @param {string[][]} options values and words */
   const filter = (name, title, any, options) =>
     dropDown(title, [["", any], ...options], parameters().get(name), (value) => change({ [name]: value }));
+  /** @param {string[]} param */
+  function filterByParams(param) {
+    change({ param: [...new Set(param)] });
+    searching = true;
+    session.redraw();
+  }
+  /** The field that adds a filter on a param, and a button to remove each. */
+  function paramFields() {
+    if (!parameters().get("job")) return null;
+    const keydown = (/** @type {any} */ { key, target }) => {
+      if (key !== "Enter" || !target.value || !target.reportValidity()) return;
+      const written = target.value.trim().replace(/\s*=\s*/, "=");
+      target.value = "";
+      filterByParams([...paramFilters(), written]);
+    };
+    const remove = (/** @type {string} */ one) => filterByParams(paramFilters().filter((other) => other !== one));
+    return [
+      searchField("Param", "param=value, then Enter", { pattern: "[^=]+=.*", title: "NAME=VALUE", on: { keydown } }),
+      paramFilters().map((one) =>
+        actionButton(`${clipped(one, 40)} ✕`, () => remove(one), {
+          key: one,
+          class: "chip",
+          "aria-label": `Remove ${one}`,
+        }),
+      ),
+    ];
+  }
   /** @param {Run[]} some @param {boolean} on */
   function select(some, on) {
     for (const { id } of some) on ? selected.add(id) : selected.delete(id);
@@ -97,6 +150,7 @@ export default function runs() {
   function row(run) {
     const start = run.started_at && Date.parse(run.started_at);
     const newer = answer.replaced_by[run.id];
+    const params = paramsText(run);
     const waits = run.state === "queued" && run.gates.some((gate) => gate.state === "waiting");
     return el(
       "tr",
@@ -111,8 +165,10 @@ export default function runs() {
           {},
           fullyNamed({ ...run, name: run.job }, runPath(run.id)),
           " ",
+          run.name && el("a", { class: "run-name", href: runPath(run.id) }, el("bdi", {}, run.name)),
           newer && el("a", { class: "quiet", href: runPath(newer) }, "replaced by a newer run"),
         ),
+        params && el("div", { class: "soft small", "data-hint": clipped(params, 1000) }, params),
       ),
       el(
         "td",
@@ -171,7 +227,7 @@ export default function runs() {
         readNow();
       };
       return sheet(
-        liveHeading("Runs", more && "Latest ", count(answer.runs.length, "run")),
+        liveHeading("Runs", searching ? "Searching…" : [more && "Latest ", count(answer.runs.length, "run")]),
         filterForm(
           "Runs",
           searchField("Job", "Job name", {
@@ -184,6 +240,7 @@ export default function runs() {
             { id: "names" },
             known.jobs.map((job) => el("option", { value: job.name })),
           ),
+          paramFields(),
           namespaceFilter(known.namespaces, parameters().get("namespace"), change),
           filter(
             "state",
@@ -197,6 +254,12 @@ export default function runs() {
         ),
         answer.incomplete &&
           el("p", { class: "why" }, "Some finished runs are missing on this agent. Other agents may have them."),
+        answer.unchecked > 0 &&
+          el(
+            "p",
+            { class: "why" },
+            `Could not search ${count(answer.unchecked, "run")} whose params are unavailable or expired.`,
+          ),
         some && asTimeline() && timeline,
         some && selection(),
         some
@@ -215,7 +278,9 @@ export default function runs() {
               el("p", {}, filtered ? "No runs match these filters." : "No runs yet."),
               answer.notes.map((note) => el("p", { class: "small" }, withCode(note))),
               filtered &&
-                actionButton("Clear filters", () => change(Object.fromEntries(FILTERS.map((name) => [name, null])))),
+                actionButton("Clear filters", () =>
+                  change(Object.fromEntries([...FILTERS, "param"].map((name) => [name, null]))),
+                ),
             ),
         more &&
           el(
@@ -230,6 +295,7 @@ export default function runs() {
     concerns: (change) => !change.all_runs || change.what.includes("runs"),
     drawn: () => drawRuns(timeline, answer.runs),
     close() {
+      asked += 1; // ends a search
       clearTimeout(typing);
       size.disconnect();
     },

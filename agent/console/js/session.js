@@ -42,9 +42,13 @@ export const session = {
 
 /** The parameters of the address. A view that is shared has its filters. */
 export const parameters = () => new URLSearchParams(location.search);
-/** Change parameters of the address. @param {Record<string, string | null | undefined>} changes */
+/** Change parameters of the address. @param {Record<string, string | string[] | null | undefined>} changes */
 export function remember(changes) {
   const known = parameters();
-  for (const [name, value] of Object.entries(changes)) value ? known.set(name, value) : known.delete(name);
+  for (const [name, value] of Object.entries(changes)) {
+    const [first, ...more] = [value].flat();
+    first ? known.set(name, first) : known.delete(name);
+    for (const one of more) known.append(name, one ?? "");
+  }
   history.replaceState(history.state, "", `${location.pathname}${known.size ? `?${known}` : ""}${location.hash}`);
 }

@@ -1,6 +1,6 @@
 // The states of jobs, runs and instances: words, icons, and the newest runs of a job as bars.
 import { el, svg } from "./dom.js";
-import { span, tickText } from "./format.js";
+import { bytes, span, tickText } from "./format.js";
 import { showHint } from "./hints.js";
 import { lacks, may } from "./rights.js";
 import { session } from "./session.js";
@@ -242,8 +242,15 @@ function described(runs) {
 /** @param {Omit<RecentRun, "id"> & {why_text?: string}} run */
 export function hintOf(run) {
   const length = run.seconds === null ? "" : ` · ${span(run.seconds)}`;
-  return `${tickText(run)}\n${word(run.state)}${length}${run.why_text ? `\n${run.why_text}` : ""}`;
+  const name = "name" in run && run.name ? `${run.name}\n` : "";
+  return `${name}${tickText(run)}\n${word(run.state)}${length}${run.why_text ? `\n${run.why_text}` : ""}`;
 }
+
+/** The progress of an upload or a download. @param {string} what @param {number} done @param {number} size bytes */
+export const transfer = (what, done, size) => [
+  el("span", { class: "quiet small" }, `${what}: ${bytes(done)} of ${bytes(size)}`),
+  progress(done, size || 1),
+];
 
 /** How far something is, as a bar. @param {number} done @param {number} most @param {string} [state] */
 export function progress(done, most, state = "running") {

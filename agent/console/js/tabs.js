@@ -1,8 +1,8 @@
 // The tabs of a run: its log, code, rendered files, outputs, the changes since the last success, and notes.
-import { Problem, download, get, post, query } from "./api.js";
+import { Problem, download, get, post, query, saveFile } from "./api.js";
 import { say } from "./dialogs.js";
 import { actionButton, draw, el, linkButton, own, roving } from "./dom.js";
-import { SECOND, bytes, clipped, count, sentence, time, withCommands } from "./format.js";
+import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
 import { isPassenger, labels } from "./items.js";
 import { readRunState, runState, stateHooks } from "./job-state.js";
 import { asText, stringify } from "./json.js";
@@ -254,13 +254,11 @@ function described({ type, size, length, shape, columns, url, gone }) {
       ),
   ];
 }
-/** Download a result. A plain link could not send the token. @param {string} run @param {string} instance */
+/** @param {string} run @param {string} instance */
 async function saveResult(run, instance) {
   try {
     const file = await download(`/runs/${run}/result${query({ instance })}`);
-    const link = el("a", { href: URL.createObjectURL(file), download: file.name || `${run}-${instance}.json` });
-    link.click();
-    setTimeout(() => URL.revokeObjectURL(link.href), SECOND);
+    saveFile(file, file.name || `${run}-${instance}.json`);
   } catch (error) {
     say(`Could not download the result: ${/** @type {Error} */ (error).message}`);
   }

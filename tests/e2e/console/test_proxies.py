@@ -82,7 +82,7 @@ def test_the_console_works_below_a_prefix_and_outlasts_an_expired_login(
             page.get_by_role("button", name="Download").click()
         assert [line.split()[-1] for line in download.value.path().read_text().splitlines()] == ["first", "last"]
         assert links_outside() == []
-        for screen in ("Overview", "Days", "Runs", "Graph", "Backfills", "Cluster"):
+        for screen in ("Overview", "Runs", "Graph", "Cluster"):
             page.get_by_role("navigation", name="Pages").get_by_role("link", name=screen).click()
             expect(page).to_have_title(re.compile(screen))
             assert links_outside() == []
@@ -93,25 +93,25 @@ def test_the_console_works_below_a_prefix_and_outlasts_an_expired_login(
 def test_a_proxy_that_asks_for_a_login_without_a_redirect_does_not_cost_the_token(
     guarded: AgentProcess, browser: Browser, tmp_path: Path
 ) -> None:
-    refusal = "if ($uri ~ /days) { return 401; } default_type text/html; return 200 'Log in';"
+    refusal = "if ($uri ~ /runs) { return 401; } default_type text/html; return 200 'Log in';"
     changes = {"return 302 /oauth2/start?rd=$request_uri;": refusal}
     with (
         login_service() as login,
         nginx(tmp_path, guarded.url, login, changes) as url,
         clean_page(browser, TOKEN_WANTED, ignore_https_errors=True) as page,
     ):
-        page.goto(f"{url.removesuffix('/prime')}/oauth2/start?rd=/prime/ui/replays")
+        page.goto(f"{url.removesuffix('/prime')}/oauth2/start?rd=/prime/ui/jobs")
         sign_in(page, guarded.token)
-        expect(page).to_have_title(re.compile("Backfills"))
+        expect(page).to_have_title(re.compile("Jobs"))
         pages, again = page.get_by_role("navigation", name="Pages"), page.get_by_role("button", name="Sign in again")
-        for screen in ("Days", "Runs"):
+        for screen in ("Runs", "Cluster"):
             login.session += 1
             pages.get_by_role("link", name=screen).click()
             expect(again).to_be_visible()
             login.session -= 1  # as after a login in another tab
-            pages.get_by_role("link", name="Backfills").click()
+            pages.get_by_role("link", name="Jobs").click()
             expect(again).to_have_count(0)
-        assert page.evaluate("Object.entries(sessionStorage)") == [["prime-token/prime", guarded.token]]
+        assert page.evaluate("sessionStorage.getItem('prime-token/prime')") == guarded.token
 
 
 def test_commands_work_from_a_network_that_needs_no_login(guarded: AgentProcess, tmp_path: Path) -> None:

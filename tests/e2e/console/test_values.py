@@ -47,6 +47,7 @@ def test_a_failed_item_is_named_opened_found_and_cleared(agent: AgentProcess, pa
     expect(log).to_contain_text("file is missing")
     page.set_viewport_size({"width": 360, "height": 900})
     assert cramped(page) == []
+    page.get_by_role("group", name="Actions").get_by_text("More").click()
     page.get_by_role("button", name="Clear").click()
     dialog = page.get_by_role("dialog")
     expect(dialog.locator(".effect")).to_contain_text("Reruns shell and 14 items")

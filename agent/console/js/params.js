@@ -1,0 +1,230 @@
+// A run's params: as short texts in lists, and as the fields of a form.
+import { check } from "./dialogs.js";
+import { el, formField } from "./dom.js";
+import { MINUTE, ZONE, bytes } from "./format.js";
+import { asText, parse, stringify } from "./json.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+/** @typedef {{name?: string | null, params?: Record<string, unknown> | null, params_omitted?: string[]}} Labelled */
+
+const UPLOAD_MAX = 256 * 1024 ** 2; // bytes
+
+/** @param {any} value @returns {value is {upload: string, name: string, size: number}} */
+const isUpload = (value) => typeof value?.upload === "string" && typeof value.name === "string" && "size" in value;
+/** Return a value for reading. A file is shown by its name. @param {unknown} value */
+const valueText = (value) => (value instanceof File || isUpload(value) ? value.name : asText(value));
+/** @param {[string, unknown]} pair */
+export const paramText = ([name, value]) => `${name} = ${valueText(value)}`;
+/** Return the params of a listed run as one line. @param {Labelled} run */
+export const paramsText = (run) =>
+  [...Object.entries(run.params ?? {}).map(paramText), ...(run.params_omitted ?? []).map((name) => `${name} = …`)].join(
+    ", ",
+  );
+
+/** The local time of a moment, for a field. @param {number} moment @param {number} [length] 19 includes seconds */
+export const local = (moment, length = 16) =>
+  new Date(moment - new Date(moment).getTimezoneOffset() * MINUTE).toISOString().slice(0, length);
+/**
+ * @typedef {{type: string, default: string | null, description: string, pattern?: string, choices?: string[],
+ * required?: boolean, multiple?: boolean}} Param
+ */
+/** Whether a run can do without a value. @param {Param} param */
+const isOptional = (param) => param.default === null && param.required === false;
+/** @param {Param} param */
+export const isRequired = (param) => param.default === null && !isOptional(param);
+/** What a parameter of each type accepts, as a pattern and in words. @type {Record<string, string[]>} */
+const FORMS = {
+  integer: [String.raw`\s*[+\-]?\d+\s*`, "A whole number"],
+  number: [String.raw`\s*[+\-]?(\d+(\.\d*)?|\.\d+)([eE][+\-]?\d+)?\s*`, "A number, such as 2.5"],
+};
+/** Return whether a choice is the default. 1.0 is the same as 1. @param {Param} param @param {string} text */
+const isDefault = (param, text) =>
+  text === param.default || (param.type === "number" && param.default !== null && +text === +param.default);
+/** Let the form refuse a text that is not JSON. @param {{target: HTMLTextAreaElement}} event */
+function checkJson({ target }) {
+  try {
+    if (target.value.trim()) JSON.parse(target.value);
+    target.setCustomValidity("");
+  } catch (error) {
+    target.setCustomValidity(`Expected JSON: ${/** @type {Error} */ (error).message}`);
+  }
+}
+/**
+ * Return a field that keeps a value as it is: one for numbers would round, and one of a single line drops line ends.
+ * @param {string} name @param {Param} param @param {boolean} disabled
+ */
+export function paramField(name, param, disabled) {
+  const props = { name: `param ${name}`, required: isRequired(param), autocomplete: "off", disabled };
+  const choices = param.type === "boolean" ? ["true", "false"] : param.choices;
+  if (choices)
+    return el(
+      "select",
+      { ...props, required: props.required && !choices.includes("") },
+      param.default === null &&
+        !choices.includes("") &&
+        el("option", { value: "" }, props.required ? "Choose…" : "Not set"),
+      choices.map((value) => el("option", { value, selected: isDefault(param, value) }, value)),
+    );
+  if (param.type === "date") return el("input", { ...props, type: "date", value: param.default ?? "" });
+  if (param.type === "json")
+    return el("textarea", { ...props, rows: 4, spellcheck: "false", on: { input: checkJson } }, param.default ?? "");
+  if (param.default?.includes("\n")) return el("textarea", { ...props, rows: 4 }, param.default);
+  const [pattern, title] = FORMS[param.type] ?? [];
+  return el("input", { ...props, value: param.default ?? "", pattern, title });
+}
+
+/**
+ * The form field of a param.
+ * @typedef {object} Control
+ * @property {Child} node
+ * @property {() => unknown} read returns the value, a File to upload, or undefined to send none; throws if invalid
+ * @property {() => boolean} isDefault whether it has the job's default, which a summary can leave out
+ */
+/** @typedef {{name: string, param: Param, label: Child, help: Child, disabled: boolean, earlier: any}} Field */
+
+/**
+ * @param {string} name @param {Param} param
+ * @param {string} missing the grant that the user lacks to set it @param {unknown} [earlier] its value in another run
+ * @returns {Control}
+ */
+export function paramControl(name, param, missing, earlier) {
+  const need = param.default === null && (isRequired(param) ? " (required)" : " (optional)");
+  const help = [
+    param.description && el("small", {}, param.description),
+    param.type === "json" && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),
+    param.pattern && !param.choices && el("small", {}, "Must match ", el("code", {}, param.pattern)),
+    missing && el("small", {}, `${missing}: a string without a pattern counts as an override`),
+  ];
+  const label = [name, need && el("span", { class: "quiet" }, need)];
+  const field = { name, param, label, help, disabled: Boolean(missing), earlier };
+  if (param.multiple) return param.choices ? choicesControl(field) : linesControl(field);
+  if (param.type === "boolean" && !isOptional(param)) return switchControl(field);
+  if (param.type === "datetime" && !param.choices) return timeControl(field);
+  return param.type === "file" ? fileControl(field) : textControl(field);
+}
+
+/** @param {Field} field @returns {Control} */
+function textControl({ name, param, label, help, disabled, earlier }) {
+  const shown = earlier === undefined ? param.default : param.type === "json" ? stringify(earlier) : asText(earlier);
+  const prefilled = { ...param, default: shown };
+  // If the job no longer offers the earlier choice, the form must not pick another one unnoticed.
+  if (shown !== null && param.choices?.every((one) => !isDefault(prefilled, one)))
+    prefilled.choices = [...param.choices, shown];
+  const input = paramField(name, prefilled, disabled);
+  input.required &&= isRequired(param);
+  if (input instanceof HTMLSelectElement && isOptional(param) && shown !== null && !param.choices?.includes(""))
+    input.prepend(el("option", { value: "" }, "Not set"));
+  const first = input.value;
+  function read() {
+    const text = input.value.trim();
+    if (earlier !== undefined && input.value === first && param.type === "string") return shown; // with its line ends
+    if (param.type === "string") return isOptional(param) && !input.value ? undefined : input.value;
+    if (!text) return undefined;
+    if (param.type === "boolean") return text === "true";
+    if (param.type === "json") return input.value; // as text, which keeps all digits
+    return /^[+-]?\d+$/.test(text) ? BigInt(text) : text; // the agent reads the others
+  }
+  const hasDefault = () => {
+    const value = read();
+    if (value === undefined) return true;
+    if (param.type === "json" && earlier !== undefined && input.value === first)
+      return param.default !== null && stringify(parse(param.default)) === shown;
+    return isDefault(param, String(value)) || (param.default === null && value === "");
+  };
+  return { node: formField(label, input, help), read, isDefault: hasDefault };
+}
+
+/** @param {Field} field @returns {Control} */
+function switchControl({ name, param, earlier }) {
+  const checked = String(earlier ?? param.default) === "true";
+  const node = check({ name: `param ${name}`, checked }, name, param.description);
+  const read = () => node.querySelector(":checked") !== null;
+  return { node, read, isDefault: () => String(read()) === param.default };
+}
+
+/** Times are entered in the user's zone, like all others in the web UI. @param {Field} field @returns {Control} */
+function timeControl({ name, param, label, help, earlier }) {
+  const given = String(earlier ?? param.default ?? "");
+  const hasOffset = /T.*(Z|[+-]\d\d:\d\d)$/.test(given) && !Number.isNaN(Date.parse(given));
+  const value = hasOffset ? local(Date.parse(given), 19) : "";
+  const input = el("input", { type: "datetime-local", name: `param ${name}`, step: 1, value });
+  input.required = isRequired(param);
+  const first = input.value;
+  const read = () => (!input.value ? undefined : input.value === first ? given : new Date(input.value).toISOString());
+  const zone = el("small", {}, ZONE, param.default !== null && !hasOffset && `. Default: ${param.default}`);
+  return {
+    node: formField(label, input, zone, help),
+    read,
+    isDefault: () => (read() ?? param.default) === param.default,
+  };
+}
+
+/** The texts of a list's elements. @param {unknown} list @returns {string[]} */
+const elements = (list) => (Array.isArray(list) ? list.map(asText) : []);
+/** @param {Field} field @param {Child} node @param {() => string[]} entered @returns {Control} */
+function listControl({ param, earlier }, node, entered) {
+  const defaults = param.default === null ? undefined : parse(param.default);
+  const first = stringify(entered());
+  function read() {
+    const texts = entered();
+    if (stringify(texts) === first && (earlier ?? defaults)) return earlier ?? defaults; // exactly as it was
+    return texts.length || !isOptional(param) ? texts : undefined;
+  }
+  const hasDefault = () =>
+    read() === undefined || (defaults && stringify(elements(read())) === stringify(elements(defaults)));
+  return { node, read, isDefault: hasDefault };
+}
+/** @param {Field} field */
+const firstElements = ({ param, earlier }) => elements(earlier ?? parse(param.default ?? "[]"));
+
+/** @param {Field} field @returns {Control} */
+function choicesControl(field) {
+  const { name, param, label, help } = field;
+  const chosen = firstElements(field);
+  const offered = (param.choices ?? []).map(
+    (one) => chosen.find((text) => isDefault({ ...param, default: text }, one)) ?? one,
+  );
+  const boxes = [...new Set([...offered, ...chosen])].map((value) =>
+    check({ name: `param ${name}`, value, checked: chosen.includes(value) }, value),
+  );
+  const node = el(
+    "fieldset",
+    { class: "field" },
+    el("legend", {}, label),
+    el("div", { class: "row choices" }, boxes),
+    help,
+  );
+  return listControl(field, node, () =>
+    [...node.querySelectorAll("input")].filter((box) => box.checked).map((box) => box.value),
+  );
+}
+
+/** @param {Field} field @returns {Control} */
+function linesControl(field) {
+  const { name, label, help, disabled } = field;
+  const input = el("textarea", { name: `param ${name}`, rows: 3, spellcheck: "false", disabled });
+  input.value = firstElements(field).join("\n");
+  const node = formField(label, input, el("small", {}, "One value per line"), help);
+  const lines = () => input.value.split("\n").map((line) => line.trim());
+  return listControl(field, node, () => lines().filter(Boolean));
+}
+
+/** @param {Field} field @returns {Control} */
+function fileControl({ name, param, label, help, earlier }) {
+  const input = el("input", { type: "file", name: `param ${name}` });
+  const keep = isUpload(earlier) && check({ checked: true }, `Reuse ${earlier.name} (${bytes(earlier.size)})`);
+  const box = keep && /** @type {HTMLInputElement} */ (keep.firstChild);
+  if (box) {
+    input.addEventListener("input", () => (box.checked = !input.value));
+    box.addEventListener("input", () => (input.value = ""));
+  }
+  function read() {
+    const file = input.files?.[0];
+    if (file && file.size > UPLOAD_MAX)
+      throw new Error(`${file.name} is too large: the limit is ${bytes(UPLOAD_MAX)}. Compress or split it.`);
+    const value = file ?? (box && box.checked ? earlier : undefined);
+    if (!value && isRequired(param)) throw new Error(`Choose a file for ${name}.`);
+    return value;
+  }
+  return { node: el("div", { class: "field" }, formField(label, input, help), keep), read, isDefault: () => !read() };
+}
