@@ -11,8 +11,9 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
+from enum import Enum
 from http.client import HTTPException
 from numbers import Integral
 from pathlib import Path
@@ -22,13 +23,14 @@ from urllib.parse import quote, urlencode, urlsplit
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from prime import _values
-from prime._basics import Fail
-from prime._contract import IDLE, lacks_outputs
+from prime._basics import Fail, File
+from prime._contract import IDLE, VALUE_BYTES_MAX, lacks_outputs
 
 TEMPORARY: Final = (429, 502, 503, 504)
 WAIT_S: Final = 10  # of one request that waits for a run; Envoy ends a request after 15 seconds by default
 READ_S: Final = 40  # of silence, before a request fails
 QUICK_S: Final = 0.5  # a task keeps its slot for a wait that ends so soon
+_PIECE_BYTES: Final = 256 * 1024
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 _Json = dict[str, Any]
 
@@ -52,6 +54,22 @@ class RunFailed(Exception):
         super().__init__(message)
         self.error = error
         self.run = run or {}
+
+
+class _Upload:
+    """An open file as the body of a request. Each attempt to send it starts at its beginning."""
+
+    def __init__(self, file: IO[bytes], size: int) -> None:
+        self._file = file
+        self.size = size
+
+    def __iter__(self) -> Iterator[bytes]:
+        self._file.seek(0)
+        for _offset in range(0, self.size, _PIECE_BYTES):
+            piece = self._file.read(_PIECE_BYTES)
+            if os.fstat(self._file.fileno()).st_size != self.size:  # before the last piece, so that no agent keeps it
+                raise RequestFailed(f"{self._file.name} changed during the upload; try again when it is complete")
+            yield piece
 
 
 class Client:
@@ -107,21 +125,37 @@ class Client:
         params: Mapping[str, Any] | None = None,
         key: str = "",
         partition: str | int | uuid.UUID | None = None,
+        params_from: str = "",
     ) -> str:
         """Start a run of an applied job, and return its id. Raises RequestFailed.
 
         Args:
             at: the run's logical time, including a time zone. Default: now.
+            params: each `prime.File` among them is uploaded first, which can raise OSError.
+            params_from: the id of an earlier run of the job, which supplies the params and files that `params` lacks.
             key: an idempotency key. The same key returns the same run, even across processes (P2).
             partition: the partition key, if the job is partitioned.
         """
         if partition is not None:
             job = f"{job}.{_partition_key(partition)}"
-        body: dict[str, Any] = {"params": {name: _plain(value) for name, value in (params or {}).items()}}
+        path = f"projects/{quote(self.project, safe='')}/jobs/{quote(job, safe='')}"
+        body: dict[str, Any] = {"params": {name: self._param(path, value) for name, value in (params or {}).items()}}
+        if params_from:
+            body["params_from"] = params_from
         if at is not None:
             body["scheduled_at"] = _plain(at)
-        path = f"projects/{quote(self.project, safe='')}/jobs/{quote(job, safe='')}/runs"
-        return str(self.request(path, body, key=key or str(uuid.uuid4()))["run"]["id"])
+        return str(self.request(f"{path}/runs", body, key=key or str(uuid.uuid4()))["run"]["id"])
+
+    def _param(self, job_path: str, value: object) -> object:
+        """Return the value of a param as JSON. Raises RequestFailed, and OSError if a file cannot be read."""
+        if not isinstance(value, File):
+            return _plain(value)
+        with value.path.open("rb") as file:
+            if (size := file.seek(0, os.SEEK_END)) > VALUE_BYTES_MAX:
+                text = f"{value.path} has {size} bytes, and the limit for an upload is {VALUE_BYTES_MAX // 2**20} MiB"
+                raise RequestFailed(text, 413, "too_large")
+            name = quote(value.path.name, safe="", errors="replace")
+            return self._request(f"{job_path}/uploads?name={name}", _Upload(file, size), key="upload")
 
     def runs(
         self, job: str, *, params: Mapping[str, Any] | None = None, state: str = "", limit: int = 20
@@ -295,7 +329,7 @@ class Client:
     ) -> Any:
         """See `request`. into: gets the bytes of the response, which is no JSON."""
         method = method or ("GET" if body is None else "POST")
-        data = None if body is None else json.dumps(body).encode()
+        data = body if body is None or isinstance(body, _Upload) else json.dumps(body).encode()
         is_safe = method == "GET" or bool(key)
         until_s = time.monotonic() + self._patience_s
         for number in itertools.count():
@@ -305,6 +339,7 @@ class Client:
             except HTTPError as error:
                 failure = _refusal(error)
                 repeats = error.code in TEMPORARY and (is_safe or error.code == TEMPORARY[0])
+                repeats = repeats and failure.code != "too_many_uploads"  # that lasts for up to an hour
             except (OSError, HTTPException, json.JSONDecodeError) as error:
                 reason = error.reason if isinstance(error, URLError) else error
                 failure = RequestFailed(f"{'the agent' if self._in_task else host}: {reason}")  # PRIME_API is secret
@@ -316,14 +351,19 @@ class Client:
             time.sleep(min(0.1 * number, 5))
         raise failure
 
-    def _send(self, url: str, method: str, data: bytes | None, key: str, into: IO[bytes] | None) -> Any:
+    def _send(self, url: str, method: str, data: bytes | _Upload | None, key: str, into: IO[bytes] | None) -> Any:
         request = Request(url, data, {"Content-Type": "application/json"}, method=method)  # noqa: S310  HTTP, see above
-        if key:
+        read_s = READ_S
+        if isinstance(data, _Upload):
+            request.add_header("Content-Type", "application/octet-stream")
+            request.add_header("Content-Length", str(data.size))
+            read_s += data.size // 2**20  # the agents first copy it, at 1 MiB a second or more
+        elif key:
             request.add_header("Idempotency-Key", key)
         if self._token:
             request.add_unredirected_header("Authorization", f"Bearer {self._token}")
         proxies = ProxyHandler({} if self._in_task or urlsplit(url).hostname in _LOOPBACK else None)
-        with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=READ_S) as response:
+        with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=read_s) as response:
             if into is None:
                 return json.loads(response.read() or "null")
             into.truncate(into.seek(0))
@@ -351,6 +391,10 @@ def _take_slot(client: Client) -> None:
 
 
 def _plain(value: object) -> object:
+    if isinstance(value, list | tuple):
+        return [_plain(one) for one in value]
+    if isinstance(value, Enum):
+        return _plain(value.value)
     return value.isoformat() if isinstance(value, date) else value
 
 

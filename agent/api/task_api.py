@@ -16,7 +16,7 @@ import msgspec
 from aiohttp import web
 
 from agent.api import views
-from agent.api.routes import partitions, runs, values
+from agent.api.routes import partitions, runs, uploads, values
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import auth, problems, sse
@@ -63,7 +63,7 @@ _OF_RUN_IDS: Final = ("run-id:", "reset:")  # before keys with which a DAG claim
 _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
 CHECKED: Final = web.RequestKey[AttemptKey]("checked attempt")  # set by `task_port.py`
-_PUBLIC: Final = {route.name: route for route in (*runs.ROUTES, *values.ROUTES, *partitions.ROUTES)}
+_PUBLIC: Final = {route.name: route for route in (*runs.ROUTES, *uploads.ROUTES, *values.ROUTES, *partitions.ROUTES)}
 _TASK_ROUTES: Final = Routes()
 
 
@@ -350,6 +350,12 @@ async def _start(request: web.Request, sent: StartBody) -> r.AcceptedAnswer:
     return views.accepted(await service.dag_runs.start(dag, run_id, submission, who, resets=resets))
 
 
+async def _upload(request: web.Request) -> uploads.UploadAnswer:
+    if _job(request).namespace != _OWN.get().namespace:
+        raise _beyond(f"uploading to the job {request.match_info['job']}")
+    return await uploads.upload(request)
+
+
 async def _refuse_code(request: web.Request, job: Job, sent: StartBody) -> None:
     """Raise Refusal if a request has free text for a param that can become code of the job."""
     service = context_of(request).service
@@ -575,5 +581,6 @@ ROUTES: Final = (
     replace(_PUBLIC["waitForRun"], handler=_wait),
     replace(_PUBLIC["listRuns"], handler=_list),
     replace(_PUBLIC["submitRun"], handler=_start, body_bytes_max=BODY_BYTES_MAX),
+    replace(_PUBLIC["uploadFile"], handler=_upload),
     *_TASK_ROUTES,
 )

@@ -60,6 +60,23 @@ class Command(click.Command):
         super().format_epilog(ctx, formatter)
 
 
+class SectionedCommand(Command):
+    """A command whose help groups its options. sections: their flags by heading. The remaining options come last."""
+
+    def __init__(self, *args: Any, sections: Mapping[str, Sequence[str]], **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.sections = sections
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write each group of options under its heading."""
+        records = ((option, option.get_help_record(ctx)) for option in self.get_params(ctx))
+        rows = {max(option.opts, key=len): record for option, record in records if record is not None}
+        groups = {heading: [rows.pop(flag) for flag in flags] for heading, flags in self.sections.items()}
+        for heading, group in (*groups.items(), ("Other options", [*rows.values()])):
+            with formatter.section(heading):
+                formatter.write_dl(group)
+
+
 class CommandOrGroup(Command):
     """A command that is a group if its first word names a command of that group, and it gets none of `own_options`."""
 

@@ -15,6 +15,7 @@ import urllib3
 
 from agent.client.connections import Connections, never_sent, pieces, short
 from agent.client.errors import ClientError, Refused, Unreachable
+from agent.client.uploads import FileBody
 from agent.util.proxies import Proxy
 
 __all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]
@@ -24,6 +25,7 @@ ApiPath = str | Sequence[str]
 """A whole path such as `"/readyz"`, or the parts after `/api/v1`, which the client quotes: `("runs", run_id)`."""
 
 READ_S: Final = 60.0
+SLOWEST_COPY_BYTES_S: Final = 1024 * 1024  # between the agents, before they confirm an upload
 SLOW_S: Final = 5.0  # without a response, before the user is notified
 STREAM_SILENCE_S: Final = 45.0  # three heartbeats
 RESUME_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 8.0, 8.0)  # waits before a stream is resumed, without progress
@@ -50,7 +52,7 @@ PROXY_ADVICE: Final = {
     403: "access is denied or requires a login. Ask for a proxy exemption, or set --host to another address",
     404: "check the address and its path",
     407: "add USER:PASSWORD@ to the proxy URL",
-    413: "raise the proxy's limit for request bodies to 96 MiB (nginx: client_max_body_size 96m)",
+    413: "raise the proxy's limit for request bodies to 256 MiB (nginx: client_max_body_size 256m)",
     **dict.fromkeys(UNAVAILABLE, "check that the proxy can reach the agents. The request may have taken effect"),
 }
 
@@ -145,6 +147,13 @@ class Client:
         headers = {"Idempotency-Key": key} if key else {}
         return self._json("POST", path, body, headers=headers, repeatable=bool(key), read_s=read_s)
 
+    def upload(self, path: ApiPath, file: FileBody) -> Any:
+        """POST a file under its name. The request can be repeated at another agent. Raises ClientError."""
+        headers = {"Content-Type": "application/octet-stream", "Content-Length": str(file.size)}
+        read_s = READ_S + file.size / SLOWEST_COPY_BYTES_S
+        parameters = {"name": file.path.name}
+        return self._json("POST", path, file, parameters=parameters, headers=headers, repeatable=True, read_s=read_s)
+
     def put(self, path: ApiPath, body: object) -> Any:
         """PUT a JSON body."""
         return self._json("PUT", path, body, repeatable=True)
@@ -237,7 +246,7 @@ class Client:
         repeatable: bool,
         read_s: float | None = None,
     ) -> Any:
-        data = None if body is None else json.dumps(body).encode()
+        data = body if body is None or isinstance(body, FileBody) else json.dumps(body).encode()
         response = self._send(
             method, _with(path, parameters or {}), data, headers or {}, repeatable=repeatable, read_s=read_s
         )
@@ -254,7 +263,7 @@ class Client:
         self,
         method: str,
         path: str,
-        data: bytes | None,
+        data: bytes | FileBody | None,
         headers: Mapping[str, str],
         *,
         repeatable: bool,
@@ -316,7 +325,7 @@ class Client:
         attempt: _Attempt,
         method: str,
         path: str,
-        data: bytes | None,
+        data: bytes | FileBody | None,
         headers: Mapping[str, str],
         *,
         repeatable: bool,
@@ -351,7 +360,14 @@ class Client:
         return None if old is None else self._prefer(*old)
 
     def _request(
-        self, method: str, url: str, data: bytes | None, headers: Mapping[str, str], read_s: float, *, stream: bool
+        self,
+        method: str,
+        url: str,
+        data: bytes | FileBody | None,
+        headers: Mapping[str, str],
+        read_s: float,
+        *,
+        stream: bool,
     ) -> urllib3.BaseHTTPResponse:
         sent = {"Content-Type": "application/json", "Prime-User": _ascii(self.user), **headers}
         if self.token:

@@ -12,10 +12,12 @@ import urllib3
 from urllib3 import exceptions
 
 from agent.client.errors import Unreachable
+from agent.client.uploads import FileBody
 from agent.util.proxies import Proxy
 
 CONNECT_S: Final = 3.0
 PROXY_CONNECT_S: Final = 10.0  # includes the proxy's own name lookup and connection
+SENDING_S: Final = 60.0  # for a piece of a file; an agent may first wait for other uploads
 PIECE_BYTES: Final = 64 * 1024
 PORTS: Final = {"http": 80, "https": 443}
 _NO_TUNNEL: Final = "Tunnel connection failed: "  # how http.client begins its error, before the status
@@ -51,7 +53,7 @@ class Connections:
         self,
         method: str,
         url: str,
-        data: bytes | None,
+        data: bytes | FileBody | None,
         headers: Mapping[str, str],
         *,
         limit_s: float | None,
@@ -62,7 +64,10 @@ class Connections:
         proxy = self.proxy_for(url)
         if proxy not in self._pools:
             self._pools[proxy] = self._new_pool(proxy)
-        timeout = urllib3.Timeout(total=limit_s, connect=PROXY_CONNECT_S if proxy else CONNECT_S, read=read_s)
+        connect_s = PROXY_CONNECT_S if proxy else CONNECT_S
+        if isinstance(data, FileBody):  # urllib3 uses this limit for each write too
+            connect_s = SENDING_S
+        timeout = urllib3.Timeout(total=limit_s, connect=connect_s, read=read_s)
         try:
             return self._pools[proxy].request(
                 method, url, body=data, headers=headers, preload_content=not stream, timeout=timeout, redirect=False

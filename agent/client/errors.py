@@ -1,6 +1,7 @@
 """The exceptions of the client. Commands import them without loading the client and urllib3.
 
 ClientError
+├── UnreadableFile a file changed or became unreadable during its upload
 ├── Unreachable    no agent responds at any of the addresses
 └── Refused        an agent refused the request: `code`, `detail`, `status`, `problems`
 """
@@ -14,6 +15,10 @@ from typing import Any
 
 class ClientError(Exception):
     """Base class of the errors between a client and the agents."""
+
+
+class UnreadableFile(ClientError):
+    """A file could not be sent as a whole."""
 
 
 class Unreachable(ClientError):

@@ -17,6 +17,7 @@ from agent.replication.replica import Replica
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.dependencies import JobKey
 from agent.store.errors import NoRoom
+from agent.store.upload_uses import UploadUses
 from agent.store.value_eviction import Demand, DemandOf, Needs, Rank, demands, evicted, evicted_artifacts, rank_of
 from agent.store.values import Opener, ValueStore, crc32c_of
 from agent.util.notify import Notify
@@ -59,6 +60,7 @@ class LocalValues:
         causes: why it has deleted or refused others, by id.
         sizes: by project and job, that of the largest result that this agent has had or was offered.
         demand: returns how much a value is still wanted.
+        upload_uses: finds the uploads of unfinished runs. None until the worker sets it.
     """
 
     def __init__(self, store: ValueStore, stored: Sequence[Held], replica: Replica, limits: ValueLimits) -> None:
@@ -74,6 +76,7 @@ class LocalValues:
         results = sorted((held for held in stored if held.kind is Kind.RESULT), key=lambda held: held.size)
         self.sizes = {(held.project, held.job): held.size for held in results}
         self.demand: DemandOf = _unknown_demand
+        self.upload_uses: UploadUses | None = None
         self.causes: dict[str, str] = {}
         self._changed = Notify()
         self._evicting = asyncio.Lock()
@@ -136,6 +139,8 @@ class LocalValues:
     async def _write(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None) -> Held:
         is_linked = opener is not None and await asyncio.to_thread(self._store.link, held, opener)
         checksums = []
+        if not held.size:  # an empty upload has no piece
+            await asyncio.to_thread(self._store.append, held.id, b"")
         async for piece in pieces:
             if not is_linked:
                 await asyncio.to_thread(self._store.append, held.id, piece)
@@ -143,6 +148,37 @@ class LocalValues:
                 checksums.append(await asyncio.to_thread(crc32c_of, piece))
             del piece  # else it would stay in memory while the next one is read
         return msgspec.structs.replace(held, pieces=held.pieces or tuple(checksums))
+
+    async def rename(self, staged: Held, upload: Held) -> Held:
+        """Give a new upload its final ID, and return it. If that is here already, it is renewed. Raises NoRoom."""
+        try:
+            if upload.id in self.held:
+                self._drop(staged.id)
+                await asyncio.to_thread(self._store.remove, [staged.id])
+                return await self.renew(upload)
+            async with self._evicting:
+                if not self._drop(staged.id):
+                    raise NoRoom(self.causes.get(staged.id, "it was deleted to make room"))
+                await asyncio.to_thread(self._store.rename, staged.id, upload)
+                self._add(upload)
+        except OSError as error:
+            raise NoRoom(f"an agent could not store it: {error.strerror or error}") from error
+        return upload
+
+    async def renew(self, upload: Held) -> Held:
+        """Record the new time or run of an upload that is here, and return it. A claim stays. Raises NoRoom."""
+        async with self._evicting:
+            own = self.held.get(upload.id)
+            if own is None:
+                raise NoRoom(self.causes.get(upload.id, "it was deleted to make room"))
+            renewed = msgspec.structs.replace(own, run=upload.run or own.run, at_ms=max(upload.at_ms, own.at_ms))
+            if renewed != own:
+                self._add(renewed)  # first, so that `expire` leaves its file
+                try:
+                    await asyncio.to_thread(self._store.complete, renewed)
+                except OSError as error:
+                    raise NoRoom(f"an agent could not store it: {error.strerror or error}") from error
+        return renewed
 
     async def piece(self, held: Held, number: int) -> bytes | None:
         """Return a checked piece of a value; None if it is not here. A damaged value is deleted."""
@@ -180,16 +216,24 @@ class LocalValues:
     async def needs(self) -> Needs:
         """Return what the unfinished runs need."""
         needs = Needs()
+        with_uploads = {held.scope for held in self.held.values() if held.kind is Kind.UPLOAD}
+        possible_users = []
         async for run in in_slices([*self._replica.table.rows.runs.values()]):
             needs.add(run)
+            if (run.project, run.namespace) in with_uploads:
+                possible_users.append(run)
+        if possible_users and self.upload_uses is not None:
+            await self.upload_uses.add_to(needs, possible_users)
         return needs
 
     async def _evicted(self, size: int, demand: DemandOf, new: Held | None = None) -> list[Held]:
         if size <= 0:
             return []
-        if new is not None and rank_of(new) <= Rank.UNCLAIMED:  # it displaces nothing that a run could need
+        if new is not None and rank_of(new) is Rank.ARTIFACT:  # it displaces nothing that a run could need
             return evicted(self.held.values(), size, Needs(), new)
         needs = await self.needs()
+        if new is not None and new.is_unclaimed:
+            return evicted(self.held.values(), size, needs, new)
         wanted = await demands((held for held in self.held.values() if not needs(held)), size, demand)
         return evicted(self.held.values(), size, await self.needs(), new, wanted)  # runs have begun meanwhile
 
@@ -260,9 +304,11 @@ class LocalValues:
         suspects = (held for held in self.held.values() if held.at_ms < oldest_ms or not held.run)
         if old := [*filter(self.has_expired, suspects)]:
             needs = await self.needs()
-            old = [held for held in old if not needs(held) and self.held.get(held.id) is held]
-            await self.remove([held for held in old if held.is_unclaimed], "no run used it within an hour")
-            await self.remove([held for held in old if not held.is_unclaimed], self.expiry)
+            old = [held for held in old if not needs(held)]
+            async with self._evicting:  # the same upload may arrive again while its file is deleted
+                old = [held for held in old if self.held.get(held.id) is held]
+                await self.remove([held for held in old if held.is_unclaimed], "no run used it within an hour")
+                await self.remove([held for held in old if not held.is_unclaimed], self.expiry)
 
     async def remove(self, values: Sequence[Held], cause: str) -> None:
         """Delete values, and remember why. Raises OSError."""

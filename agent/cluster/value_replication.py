@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 import msgspec
@@ -178,9 +178,23 @@ class Values:
             return
         is_possible = bool(others) and is_majority(config, {node, *others} - refused.keys())
         if refused and (not is_possible or self._replica.clock_ms() > held.at_ms + STORE_MS):
-            await self.local.remove([held], cause := next(iter(refused.values())))
+            cause = next(iter(refused.values()))
+            if held.kind is not Kind.UPLOAD or held.is_unclaimed:  # else an earlier run may need this copy
+                await self.local.remove([held], cause)
             raise ValueGone(cause)
         raise Refusal("no_majority", "too few agents are reachable to store the value", 503, retry_after_s=1)
+
+    async def rename(self, staged: Held, upload_id: str) -> Held:
+        """Give an upload that has just arrived here its final ID, and return it. Raises ValueGone."""
+        async with self._only_writer(upload_id):
+            upload = msgspec.structs.replace(staged, id=upload_id, at_ms=self._replica.clock_ms())
+            return await self.local.rename(staged, upload)
+
+    async def renew(self, upload: Held) -> None:
+        """Wait until a majority has an upload with its new time and run. Raises as `spread`, and BlobMissing."""
+        with suppress(NoRoom):  # the others can be a majority
+            await self._copy(upload)
+        await self.spread(upload)
 
     async def _request_hold(self, node: int, held: Held) -> tuple[int, Refusal | None]:
         assert self._calls is not None
@@ -200,17 +214,24 @@ class Values:
             raise Refusal("unreachable", str(error), 503, retry_after_s=1) from error
         return ListedValues()
 
-    async def _copy(self, held: Held, node: int) -> None:
-        """Store a value that a node has. Raises ValueGone, BlobMissing."""
-        while held.id in self._pulling:
+    async def _copy(self, held: Held, *nodes: int) -> None:
+        """Store a value of other agents. nodes: some that have it. Raises ValueGone, BlobMissing."""
+        async with self._only_writer(held.id):
+            if held.id not in self.local.held:
+                await self.local.put(held, self._range(held, 0, held.size, [*nodes]))
+            elif held.kind is Kind.UPLOAD:
+                await self.local.renew(held)
+
+    @asynccontextmanager
+    async def _only_writer(self, value_id: str) -> AsyncIterator[None]:
+        """Wait until nothing else writes a value's file here, and keep it so during the block."""
+        while value_id in self._pulling:
             await asyncio.shield(self._changed.next())
-        if held.id in self.local.held:
-            return
-        self._pulling.add(held.id)
+        self._pulling.add(value_id)
         try:
-            await self.local.put(held, self._range(held, 0, held.size, [node]))
+            yield
         finally:
-            self._pulling.discard(held.id)
+            self._pulling.discard(value_id)
             self._changed.notify()
 
     # -- reading -------------------------------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ from agent.jobspec.errors import Code, Problem, SecretsNeeded, SpecError
 from agent.jobspec.guarded_secrets import guarded
 from agent.jobspec.instances import condition_of
 from agent.jobspec.render.approval import question_text
-from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
+from agent.jobspec.render.compile import IN_CONTAINER, Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.conditions import is_met
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request
@@ -211,6 +211,7 @@ class Renderer:
         masked: bool = False,
         outputs: Mapping[str, InstanceOutputs] | None = None,
         masked_copy: Compiled | None = None,
+        job_dir: str = IN_CONTAINER,
     ) -> Compiled:
         """Render one instance of a run.
 
@@ -219,6 +220,7 @@ class Renderer:
             masked: replace each secret with `***`.
             outputs: outputs of the other instances (`task_outputs.outputs_of_run`). None: read them from `run` now.
             masked_copy: the masked instance, if it has been rendered.
+            job_dir: the attempt's $JOB_DIR.
 
         Raises:
             SpecError: a text cannot be rendered, even without the secrets. No problem quotes a secret.
@@ -226,14 +228,14 @@ class Renderer:
             SecretError, BlobError
         """
         outputs = task_outputs.outputs_of_run(run) if outputs is None else outputs
-        masked_copy = masked_copy or self._compile(run, name, Masked(frozenset(sealed)), outputs)
+        masked_copy = masked_copy or self._compile(run, name, Masked(frozenset(sealed)), outputs, job_dir)
         if masked:
             return masked_copy
         if not masked_copy.reads_secrets:
             return with_secrets_apart(masked_copy, masked_copy)
         opened = self.opened(sealed)
         try:
-            compiled = self._compile(run, name, opened, outputs)
+            compiled = self._compile(run, name, opened, outputs, job_dir)
             values = guarded(opened.read, compiled.environment)
             return replace(with_secrets_apart(compiled, masked_copy), secret_values=values)
         except SpecError as error:
@@ -267,7 +269,12 @@ class Renderer:
         return list(sought(guarded(opened.read, compiled.environment), compiled.secrets))
 
     def _compile(
-        self, run: Run, name: str, secrets: Mapping[str, str], outputs: Mapping[str, InstanceOutputs]
+        self,
+        run: Run,
+        name: str,
+        secrets: Mapping[str, str],
+        outputs: Mapping[str, InstanceOutputs],
+        job_dir: str = IN_CONTAINER,
     ) -> Compiled:
         bundle = self.bundle(run.bundle)
         instance = run.instance(name)
@@ -281,6 +288,7 @@ class Renderer:
             assets={path: self.blobs.get(digest) for path, digest in bundle.assets.items()},
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
             item=instance.plan.item or None,
+            job_dir=job_dir,
         )
         files = {**compiled.files, **_decision_files(instance)}
         if instance.left is not None:

@@ -34,6 +34,7 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope as NamespaceScope
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.queries import CANDIDATES_MAX, Queries
+from agent.service.submit.earlier_params import with_earlier_params
 from agent.service.submit.gates import run_gates, upstreams_of
 from agent.service.submit.overrides import audited, require_user
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
@@ -112,7 +113,8 @@ class Pipelines:
         table = self._context.replica.table
         members = families.members(table.rows, project, job) if table.is_test(project) else []  # a test runs all keys
         requested = [(project, name) for name in members or [job]]
-        self._catalog.job(*requested[0])
+        blob = await self._catalog.job_blob(self._catalog.job(*requested[0]))
+        request, on_reuse = await with_earlier_params(self._context, self._queries, project, blob.job, request, caller)
         check_request(request)
         if request.check_dependencies:
             text = "check_dependencies is not available for pipelines, whose runs wait for each other"
@@ -156,8 +158,9 @@ class Pipelines:
         refuse_large(command, "run a smaller part of the pipeline")
         assets = {digest for run in prepared for digest in run.bundle.blobs}
         await context.store([bundles.encode(run.bundle) for run in prepared], also=assets)
+        await self._runs.uploads.claim(own, ids[requested[0]])
         applied = await context.propose(command)
-        notes = dict.fromkeys(note for run in prepared for note in run.notes)
+        notes = dict.fromkeys((*on_reuse, *(note for run in prepared for note in run.notes)))
         accepted = await self._accepted(applied.run_id, caller)
         duplicate = applied.code == "duplicate" and accepted.id != pipeline
         return AcceptedPipeline(applied.index, accepted, duplicate, tuple(notes))

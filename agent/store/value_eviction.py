@@ -49,6 +49,8 @@ class Needs:
 
     _runs: set[str] = field(default_factory=set)
     _ticks: set[tuple[str, str, str, int]] = field(default_factory=set)
+    _uploads: set[str] = field(default_factory=set)
+    _all_uploads_of: set[tuple[str, str]] = field(default_factory=set)
 
     def add(self, run: Run) -> None:
         """Add an unfinished run."""
@@ -57,8 +59,17 @@ class Needs:
             self._runs.add(plan.run_id)
             self._ticks.update((plan.project, run.namespace, plan.job, tick_ms) for tick_ms in plan.ticks_ms)
 
+    def add_uploads(self, run: Run, ids: Iterable[str] | None) -> None:
+        """Add the uploads that an unfinished run names. None: they are not known."""
+        if ids is None:
+            self._all_uploads_of.add((run.project, run.namespace))
+        else:
+            self._uploads.update(ids)
+
     def __call__(self, held: Held) -> bool:
         """Return whether a value is needed."""
+        if held.kind is Kind.UPLOAD:
+            return held.id in self._uploads or held.scope in self._all_uploads_of
         if held.kind is not Kind.RESULT:
             return False
         return held.run in self._runs or (held.project, held.namespace, held.job, held.tick_ms) in self._ticks
@@ -100,6 +111,17 @@ def evicted_artifacts(artifacts: Iterable[Held], amount: int, weight: Callable[[
     return found
 
 
+def _evicted_uploads(values: Iterable[Held], size: int, is_needed: Callable[[Held], bool], new: Held) -> list[Held]:
+    """Return the oldest uploads of finished runs in a new upload's namespace. They would else block it for weeks."""
+    found = []
+    for held in sorted(values, key=lambda held: held.at_ms):
+        is_used_up = held.kind is Kind.UPLOAD and not held.is_unclaimed and not is_needed(held)
+        if size > 0 and is_used_up and held.scope == new.scope:
+            found.append(held)
+            size -= held.size
+    return found
+
+
 def evicted(
     values: Iterable[Held],
     size: int,
@@ -111,12 +133,12 @@ def evicted(
 
     They give way by rank. New artifacts compete with the stored ones, so `new` itself can be in the result.
 
-    new: the value for which the room is. An unclaimed upload displaces nothing.
+    new: the value for which the room is. An unclaimed upload displaces only its namespace's old uploads.
     wanted: the result of `demands`.
     """
     highest = Rank.ORDINARY if new is None else rank_of(new)
-    if highest is Rank.UNCLAIMED:
-        return []
+    if new is not None and highest is Rank.UNCLAIMED:
+        return _evicted_uploads(values, size, is_needed, new)
     ranked = defaultdict[Rank, list[Held]](list)
     for held in values:
         ranked[rank_of(held)].append(held)

@@ -106,6 +106,12 @@ class ValueStore:
             self._is_folder_durable = True
         write_whole(self._folder / f"{held.id}.json", msgspec.json.encode(held).decode(), replace=True)
 
+    def rename(self, old_id: str, held: Held) -> None:
+        """Give a complete value another ID, which no value has."""
+        (self._folder / f"{old_id}.json").unlink()
+        (self._folder / old_id).replace(self._folder / held.id)
+        self.complete(held)
+
     def _sync(self, path: Path) -> None:
         with closing_fd(os.open(path, os.O_RDONLY)) as fd:
             self._fsync(fd)

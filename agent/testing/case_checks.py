@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from agent.client.uploads import problem_of
 from agent.jobspec import state
 from agent.jobspec.bundle import Place, approvals_of, names_of, with_upper_case
 from agent.jobspec.errors import PluginError, Problem, SpecError
@@ -12,7 +13,8 @@ from agent.jobspec.given import INPUT
 from agent.jobspec.partitions import family_of
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, closest, nearest, shorten
 from agent.project.checks.offline_checks import names_of_config
-from agent.testing.case import HTTP, Address, Case, World, address_of
+from agent.testing.case import HTTP, Address, Case, World, address_of, in_folder
+from agent.testing.case_uploads import files_of, local_values
 from agent.testing.job_index import IndexedJob, JobIndex
 
 
@@ -44,7 +46,11 @@ class CaseChecks:
     def _values(self, case: Case, job: IndexedJob) -> Iterator[Problem]:
         values = case.with_
         declared = job.spec.params
-        _made, wrong = params.values(declared, values.params, names_option=False)
+        _made, wrong = params.values(declared, {**values.params, **local_values(self._index, case)}, names_option=False)
+        for name, path in files_of(self._index, case).items():
+            is_written_by_test = in_folder(values.params[name], "") != values.params[name]
+            if not is_written_by_test and (problem := problem_of(path)):
+                wrong[name] = f"{values.params[name]}, relative to the test file, {problem}"
         for name, message in wrong.items():
             yield case.problem(f"with.params.{name}", message)
         try:

@@ -30,6 +30,7 @@ from agent.jobspec.yaml_document import MappingNode, Node, Sequence
 from agent.project.checks.offline_checks import bundle_of
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
+from agent.testing.case_uploads import local_values
 from agent.testing.comparison import written
 from agent.testing.job_index import IndexedJob, JobIndex
 from agent.testing.members import names_to_run
@@ -46,7 +47,7 @@ def bundle_for(index: JobIndex, case: Case, folder: str) -> Bundle:
     """
     job = index.job(case.job)
     given = {name: in_folder(text, folder) for name, text in case.with_.params.items()}
-    values, _wrong = params.values(job.spec.params, given)
+    values, _wrong = params.values(job.spec.params, {**given, **local_values(index, case, folder)})
     changes = {name: in_folder(text, folder) for name, text in case.with_.config.items()}
     spec = with_config(index.with_ticks(job.spec), changes)
     if spec.state:

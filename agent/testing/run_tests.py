@@ -11,6 +11,7 @@ from threading import Event
 from typing import Any, Final
 
 from agent.client.client import Client, Refused
+from agent.client.errors import UnreadableFile
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.yaml_document import Node, Scalar, Sequence
 from agent.project.environments import EnvironmentVariable
@@ -70,7 +71,7 @@ def run_case(engine: Engine, index: JobIndex, case: Case) -> Outcome:
                 found = replace(found, notes=(*found.notes, f"kept: project {sandbox.name}, folder {sandbox.folder}"))
     except SpecError as error:
         found = Outcome(case, State.ERROR, reason=errors_of(error))
-    except (NotPossible, PluginError, ValueError, OverflowError) as error:
+    except (NotPossible, UnreadableFile, PluginError, ValueError, OverflowError) as error:
         found = Outcome(case, State.ERROR, reason=str(error))
     except Refused as error:
         if error.status in NOT_ALLOWED:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.client.client import Client, Refused
+from agent.client.uploads import FileBody, problem_of
 from agent.errors import PrimeError
 from agent.jobspec.bundle import approvals_of
 from agent.jobspec.given import INPUT
@@ -22,6 +23,7 @@ from agent.project.folder import Folder
 from agent.project.requests import job_body, project_body, send_jobs
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.testing.case import FILE, HTTP, Address, Case, Given, Result, Scope, World, in_folder, with_texts
+from agent.testing.case_uploads import files_of
 from agent.testing.job_index import IndexedJob, JobIndex
 from agent.testing.members import names_to_run
 
@@ -174,7 +176,7 @@ class Sandbox:
         values = self._case.with_
         body: dict[str, Any] = {
             "scheduled_at": self._case.at.isoformat(),
-            "params": {name: self._text(text) for name, text in values.params.items()},
+            "params": {name: self._text(text) for name, text in values.params.items()} | self._upload(job),
             "config": {name: self._text(text) for name, text in {**values.config, **config}.items()},
             "given": {str(address): self._request(one) for address, one in given.items()},
             **keys,
@@ -183,6 +185,15 @@ class Sandbox:
             ["projects", self.name, "jobs", job, kind], body, key=str(uuid.uuid4())
         )
         return answer
+
+    def _upload(self, job: str) -> dict[str, Any]:
+        """Upload the test's files, and return them as params. Raises NotPossible if one cannot be read."""
+        params = {}
+        for name, path in files_of(self._index, self._case, self.folder).items():
+            if problem := problem_of(path):
+                raise NotPossible(f"with.params.{name}: {path} {problem}")
+            params[name] = self.client.upload(["projects", self.name, "jobs", job, "uploads"], FileBody(path))
+        return params
 
     def _request(self, given: Given) -> object:
         """Return the results of an instance or a dependency in the form of the API."""

@@ -46,7 +46,7 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     """A value in the stores of the agents.
 
     Attributes:
-        id: random, so that no other value has its file.
+        id: random, so that no other value has its file. That of an upload is a hash of its scope, name and content.
         run, tick_ms: the run that has produced it, and its scheduled time.
         at_ms: when it was stored.
         pieces: the CRC-32C of each piece, or its SHA-256 if the cluster had an agent of 0.24.0 or older.
@@ -68,6 +68,11 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     kind: Kind = Kind.RESULT
     name: str = ""
     failed: bool = False
+
+    @property
+    def scope(self) -> tuple[str, str]:
+        """Its project and namespace."""
+        return self.project, self.namespace
 
     @property
     def is_unclaimed(self) -> bool:

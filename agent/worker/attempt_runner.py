@@ -52,7 +52,7 @@ from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.start.confinement import user_refusal
 from agent.worker.start.inputs import HistoryBehind, InputFiles
 from agent.worker.start.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
-from agent.worker.start.value_delivery import deliver
+from agent.worker.start.value_delivery import deliver, deliver_uploads
 from agent.worker.start.wanted import NoInput
 from agent.worker.workspaces import WorkspaceLost, Workspaces
 from executors.base import AttemptSpec, Backlogged, Executor, Outcome
@@ -415,7 +415,19 @@ class AttemptRunner:
         if inputs is not None and inputs.sources:
             folder = AttemptFolder(prepared[0].directory)
             await deliver(inputs.sources, folder, self._reporter.blobs, self._reporter.values)
+        await self._deliver_uploads(attempt, run, AttemptFolder(prepared[0].directory))
         return await self._kept.give(attempt, run, prepared[0]), prepared[1]
+
+    async def _deliver_uploads(self, attempt: LocalAttempt, run: Run, folder: AttemptFolder) -> None:
+        """Copy the files of a run's params. Raises ValueGone for a task; a hook may have to report that failure."""
+        files = await self._preparer.uploads(attempt, run)
+        gone = await deliver_uploads(files, folder, self._reporter.values) if files else []
+        instance = run.instance(attempt.instance)
+        assert instance is not None
+        if gone and instance.plan.kind is InstanceKind.TASK:
+            again = f"prime job run {run.job} --params-from {run.id} --upload NAME=FILE"
+            raise ValueGone(f"{'; '.join(gone)}; start a new run with `{again}`")
+        attempt.warnings += tuple(f"warning: {text}" for text in gone)
 
     # -- end ---------------------------------------------------------------------------------------------------------
 

@@ -106,6 +106,9 @@ class Preparing:
         """See Preparer: there are none."""
         return {}
 
+    async def uploads(self, *_arguments: object) -> dict[str, object]:
+        return {}
+
     async def inputs(self, *_arguments: object) -> None:
         """See Preparer."""
 

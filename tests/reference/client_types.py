@@ -159,6 +159,8 @@ def _signatures(path: str, method: str, operation: Schema) -> Iterator[tuple[str
     """Yield each method of the client that can call a route, with the rest of its signature."""
     query, body = f"**query: Unpack[{_query_name(operation)}]", "body: None = None"
     if request := operation.get("requestBody"):
+        if "application/json" not in request["content"]:  # a file, which the client's own `upload` sends
+            return
         kind = _type(request["content"]["application/json"]["schema"], sent=True)
         body = f"body: {kind}" if request["required"] else f"body: {kind} | None = None"
     arguments = {"post": f"{body}, *, key: str = ..., read_s: float | None = ...", "put": body}.get(method, query)

@@ -47,7 +47,9 @@ class RunBody(Request, frozen=True):
     """A request for a run of an applied job.
 
     - `scheduled_at`: the time that the run stands for. Default: now.
-    - `params`: values of the job's parameters.
+    - `params`: values of the job's parameters. That of a file param is the response of `uploadFile`.
+    - `params_from`: an earlier run of the job, which supplies the params and files that `params` lacks. With it, a
+      null in `params` selects the param's default.
     - `config`: values that override the task's config.
     - `check_dependencies`: whether the run waits for the dependencies of its job.
     - `reason`: why, for the audit log of the run.
@@ -63,6 +65,7 @@ class RunBody(Request, frozen=True):
     check_dependencies: bool = False
     reason: Words = ""
     given: dict[str, list[GivenBody] | Literal["real", "met", "fails"]] = {}
+    params_from: Annotated[str, msgspec.Meta(min_length=1, max_length=100)] | None = None
 
 
 class WindowBody(Request, frozen=True):

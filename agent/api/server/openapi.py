@@ -91,6 +91,9 @@ def _operation(route: Route) -> dict[str, Any]:
         operation["responses"]["206"] = {"description": "the requested range", "content": content}
     if route.any_body:
         operation["requestBody"] = {"required": True, "content": {"application/json": {"schema": {}}}}
+    if route.binary_body:
+        content = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
+        operation["requestBody"] = {"required": True, "content": content}
     if route.body is not None:
         operation["requestBody"] = {
             "required": not route.body_optional,

@@ -89,6 +89,7 @@ class Route:
         idempotency_key: whether requests can have the header Idempotency-Key.
         ranges: whether requests can ask for a part of the response with the header Range.
         any_body: the body is any JSON value, and the handler reads its bytes.
+        binary_body: the body is a file, and the handler reads it in pieces.
         query_of_write: the parameters that a request with a body can have. They are only checked.
     """
 
@@ -109,6 +110,7 @@ class Route:
     idempotency_key: bool = False
     ranges: bool = False
     any_body: bool = False
+    binary_body: bool = False
     query_of_write: type[Request] = NoQuery
 
     def __post_init__(self) -> None:

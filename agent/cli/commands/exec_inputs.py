@@ -63,12 +63,16 @@ class SourceRun:
     def params(self, *, but: tuple[str, ...]) -> list[str]:
         """Return its params as texts of --param: those that the job still has, and that the user has not given."""
         from agent.jobspec.files.params import as_given
+        from agent.jobspec.jobspec import ParamType
 
         declared = local_job.find(self.detail["run"]["job"])[2].params
         values = self.detail["params"]
         own = param_texts(but)
         if values is None and declared.keys() - own.keys():
             fail(f"the params for run {self.id} are not available; pass each one with --param", REFUSED)
+        for name in sorted(declared.keys() & (values or {}).keys() - own.keys()):
+            if declared[name].type is ParamType.FILE:
+                fail(f"run {self.id} used an upload, which stays on the cluster; pass --upload {name}=FILE", USAGE)
         given = {name: as_given(declared[name], one) for name, one in (values or {}).items() if name in declared}
         texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in given.items()}
         return [f"{name}={text}" for name, text in texts.items() if name not in own]

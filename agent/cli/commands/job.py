@@ -22,6 +22,7 @@ from agent.cli.commands.days import (
 )
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
 from agent.cli.commands.local_job import checked, find, instance_of, local_run
+from agent.cli.commands.named_run import stripped
 from agent.cli.commands.submission import (
     applied_names,
     applied_params,
@@ -34,6 +35,7 @@ from agent.cli.commands.submission import (
     selection_of,
     submit_once,
 )
+from agent.cli.commands.uploads import refuse_with_spec, upload_option, uploaded
 from agent.cli.common import (
     REFUSED,
     RUN_FAILED,
@@ -61,7 +63,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import applied_jobs, folder_jobs
 from agent.cli.families import member_option
-from agent.cli.lazy import LazyGroup
+from agent.cli.lazy import LazyGroup, SectionedCommand
 from agent.cli.option_types import TIME, TIME_OR_EMPTY, Day, Time, moment, now, read_moment
 from agent.cli.project.environment import (
     applying_options,
@@ -115,12 +117,22 @@ def _online_or_local(command: F) -> F:
     return cast("F", wrapped)
 
 
+_RUN_OPTIONS: Final = {
+    "Inputs": ("--param", "--upload", "--params-from", "--partition"),
+    "Following the run": ("--wait", "--follow", "--format"),
+    "Time and data window": ("--day", "--at", "--from", "--to"),
+    "Other jobs": ("--upstream", "--downstream", "--pipeline", "--depth", "--check-dependencies"),
+    "Overrides": ("--config", "--asset", "--select", "--full-refresh"),
+    "Running without applying": ("--local", "--state", "--file", "--namespace"),
+}
+
+
 @click.group(cls=LazyGroup, lazy=_IMPORTED_ON_USE)
 def job() -> None:
     """Check, apply and run jobs."""
 
 
-@job.command()
+@job.command(cls=SectionedCommand, sections=_RUN_OPTIONS)
 @click.argument("name", required=False, shell_complete=applied_jobs)
 @member_option("name")
 @day_option
@@ -137,6 +149,8 @@ def job() -> None:
 @data_options
 @config_option
 @param_option
+@upload_option
+@click.option("--params-from", callback=stripped, help="Reuse the params and files of an earlier run.", metavar="RUN")
 @click.option(
     "-f",
     "--file",
@@ -171,6 +185,8 @@ def run(
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
+    upload: tuple[str, ...],
+    params_from: str | None,
     file: Path | None,
     namespace: str | None,
     upstream: bool,  # noqa: FBT001  click gives flags so
@@ -191,11 +207,7 @@ def run(
     from agent.cli.project.project_settings import settings_of
     from agent.cli.project.unapplied import note_difference, wait_for_dev
 
-    if name is not None and file is None and Path(name).suffix in SPECS and Path(name).is_file():
-        file = Path(name)
-        name = None
-    if (name is None) == (file is None):
-        fail("expected either the name of a job or a spec with --file", USAGE)
+    name, file = _name_or_spec(name, file)
     refuse_with_day(day and (at or since))
     body: Any = {} if at is None else {"scheduled_at": moment(at)}
     scope = pipelines.scope_of(upstream=upstream, downstream=downstream, pipeline=pipeline)
@@ -217,6 +229,7 @@ def run(
 
         if scope is not None or check_dependencies:
             fail("--file runs only that spec; to include upstream or downstream jobs, apply it first", USAGE)
+        refuse_with_spec(upload, params_from)
         adhoc, project = _adhoc(client, file, project)
         timing = partial(_adhoc_timing, client, project, adhoc)
         body |= data_of(since, until, asset, lambda: [zone_of(timing()).key])
@@ -239,6 +252,8 @@ def run(
     body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}
     body |= {"scheduled_at": applied_time(client, job_url[1], name, None, day)} if day else {}
     body |= {"check_dependencies": True} if check_dependencies else {}
+    body |= {"params_from": params_from} if params_from else {}
+    body["params"] |= uploaded(client, job_url[1], name, upload, body["params"])  # last, after the other checks
     if scope is None:
         started = submit_once(lambda key: client.post((*job_url, "runs"), body, key=key), request_id)
         note_data([started["run"]] if "window" in body else [])
@@ -247,6 +262,15 @@ def run(
     body |= {"scope": scope, **({"depth": depth} if depth is not None else {})}
     accepted = submit_once(lambda key: client.post((*job_url, "pipelines"), body, key=key), request_id)
     pipelines.after_submit(client, accepted["pipeline"], wait=wait, follow=follow)
+
+
+def _name_or_spec(name: str | None, file: Path | None) -> tuple[str | None, Path | None]:
+    """Return what to run: a job's name or a spec file, which may be given in place of the name."""
+    if name is not None and file is None and Path(name).suffix in SPECS and Path(name).is_file():
+        return None, Path(name)
+    if (name is None) == (file is None):
+        fail("expected either the name of a job or a spec with --file", USAGE)
+    return name, file
 
 
 def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follow: bool) -> None:
@@ -615,6 +639,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
 @data_options
 @config_option
 @param_option
+@upload_option
 @environment_option
 @python_option
 @format_option
@@ -628,6 +653,7 @@ def compile_(
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
+    upload: tuple[str, ...],
 ) -> None:
     """Render a job's variables and files for a scheduled time. Secrets appear as ***. No agent is required.
 
@@ -639,7 +665,7 @@ def compile_(
     from agent.jobspec.template_lookups import MASK, Masked
     from agent.project.checks import offline_checks
 
-    folder, job, bundle = local_run(name, since, until, asset, config, param)
+    folder, job, bundle = local_run(name, since, until, asset, config, param, upload)
     has_at = click.get_current_context().get_parameter_source("at") is click.core.ParameterSource.COMMANDLINE
     if not has_at and day is None and bundle.interval is None:
         fail("expected --day DAY, --at TIME, or a data window with --from and --to", USAGE)

@@ -18,9 +18,10 @@ import click
 from agent.cli.commands.days import day_option, local_data, local_time
 from agent.cli.commands.exec_inputs import SourceRun, as_file
 from agent.cli.commands.job_state import show_new_state, starting_from
-from agent.cli.commands.local_job import checked, instance_of, local_run
+from agent.cli.commands.local_job import checked, instance_of, local_files, local_run
 from agent.cli.commands.named_run import stripped
 from agent.cli.commands.submission import config_option, data_options, param_option
+from agent.cli.commands.uploads import upload_option
 from agent.cli.common import (
     RUN_FAILED,
     USAGE,
@@ -89,6 +90,7 @@ NOT_GIVEN: Final = "`job exec` runs one instance; pass earlier instances' output
 @data_options
 @config_option
 @param_option
+@upload_option
 @environment_option
 @agent_options
 @click.option("--yes", is_flag=True, help="Skip confirmation when using an environment that has a host.")
@@ -111,6 +113,7 @@ def exec_(
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
+    upload: tuple[str, ...],
     yes: bool,
 ) -> None:
     """Run a job's task locally in the foreground, for debugging. This writes real data.
@@ -119,7 +122,7 @@ def exec_(
     COMMAND, such as a shell, to run it instead of the task. Exits with the task's exit code. Only --from-run needs an
     agent.
     """
-    from agent.cli.project.foreground import Execution, execute
+    from agent.cli.project.foreground import Execution, closed_folder, execute, job_dir
     from agent.jobspec.bundle import spec_of
     from agent.jobspec.python_calls import step_kind
     from agent.jobspec.render.template_context import rfc3339
@@ -134,9 +137,9 @@ def exec_(
         name = source.detail["run"]["job"]  # the member, if the job is partitioned
         if source.interval is not None and not (since or until):
             since, until = source.interval.start, source.interval.end
-        param = (*source.params(but=param), *param)
+        param = (*source.params(but=(*param, *upload)), *param)
         instance, item = source.chosen(instance, item)
-    folder, job, bundle = local_run(name, since, until, asset, config, param, keeps_imports=True)
+    folder, job, bundle = local_run(name, since, until, asset, config, param, upload, keeps_imports=True)
     bundle = starting_from(bundle, source.state() if source is not None else {}, state)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)
@@ -157,7 +160,10 @@ def exec_(
     else:
         earlier |= source.outputs(bundle, instance)
         label, value = source.item(bundle, instance, item)
-    compiled = checked(folder, lambda: _render(folder, job, bundle, instance, moment, environment, earlier, value))
+    scratch = click.get_current_context().with_resource(closed_folder())
+    place = job_dir(scratch, in_container=_executor(bundle, instance, environment) == "docker")
+    render = partial(_render, folder, job, bundle, instance, moment, environment, earlier, value, place)
+    compiled = checked(folder, render)
     if source is None:
         compiled = _with_steps(bundle, _with_inputs(bundle, compiled, inputs, moment), earlier)
     files, sent = source.inputs(bundle, instance, label) if source is not None else ({}, [])
@@ -185,10 +191,11 @@ def exec_(
         in_container=in_container,
         root=folder.root,
         values=sent,
+        uploads=local_files(bundle.job, upload),
         command=command,
     )
     with client_errors():
-        code, written = checked(folder, lambda: execute(execution))
+        code, written = checked(folder, lambda: execute(execution, scratch))
     if written.note:
         formatting.note(plain(f"note: {written.note}"))
     if written.data is not None:
@@ -243,14 +250,22 @@ def _left_out(bundle: Bundle) -> Iterator[str]:
     yield from ("retries", "limits and alerts")
 
 
-def _in_container(bundle: Bundle, instance: str, environment: Environment | None) -> bool:
-    """Return whether an instance runs in its image. Print a note if it runs with another executor than its own."""
+def _executor(bundle: Bundle, instance: str, environment: Environment | None) -> str:
+    """Return the executor with which an instance runs here."""
     from agent.cli.project.foreground import PROCESS, has_docker
     from agent.jobspec.bundle import executor_of, spec_of
 
     own = executor_of(bundle, spec_of(bundle.job, instance))
     wanted = (environment.executor if environment is not None else "") or own
-    used = "docker" if wanted in ("docker", "kubernetes") and has_docker() else PROCESS
+    return "docker" if wanted in ("docker", "kubernetes") and has_docker() else PROCESS
+
+
+def _in_container(bundle: Bundle, instance: str, environment: Environment | None) -> bool:
+    """Return whether an instance runs in its image. Print a note if it runs with another executor than its own."""
+    from agent.jobspec.bundle import executor_of, spec_of
+
+    own = executor_of(bundle, spec_of(bundle.job, instance))
+    used = _executor(bundle, instance, environment)
     if used != own:
         how = "in Docker" if used == "docker" else "as a local process, without an image"
         formatting.note(plain(f"note: its executor is {own}, but here it runs {how}"))
@@ -416,6 +431,7 @@ def _render(
     environment: Environment | None,
     outputs: Mapping[str, TaskOutputs],
     item: str | None,
+    job_dir: str,
 ) -> Compiled:
     """Render an instance with the environment's secrets, as an agent does with its own. Raises SpecError."""
 
@@ -431,7 +447,14 @@ def _render(
     values = {name: one if isinstance(one, str) else os.environ.get(one.name) for name, one in named.items()}
     secrets = with_upper_case({name: value for name, value in values.items() if value is not None})
     render = partial(
-        compile_instance, bundle, instance, scheduled_at=at, started_at=at, assets=job.file.assets, outputs=outputs
+        compile_instance,
+        bundle,
+        instance,
+        scheduled_at=at,
+        started_at=at,
+        assets=job.file.assets,
+        outputs=outputs,
+        job_dir=job_dir,
     )
     try:
         with placed_problems(job):

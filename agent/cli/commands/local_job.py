@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.cli.commands.submission import assets_of, config_of, interval_of, local_params
+from agent.cli.commands.uploads import files_of
 from agent.cli.common import RUN_FAILED, USAGE, count, exit_on, fail, in_environment, listed, open_folder, show_problems
 from agent.cli.option_types import Time
 
@@ -26,12 +27,14 @@ def local_run(
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
+    upload: tuple[str, ...] = (),
     *,
     keeps_imports: bool = False,
 ) -> tuple[Folder, FolderJob, Bundle]:
     """Return a job of the current folder, and the bundle that `job run` would make of it with these options."""
-    from agent.jobspec.files import params
+    from agent.jobspec.files import file_params, params
     from agent.jobspec.intervals import on_clock_of_window, zone_of
+    from agent.jobspec.jobspec import ParamType
     from agent.project.checks import offline_checks
 
     folder, job, spec = find(name, keeps_imports=keeps_imports, allows_watcher=True)
@@ -44,13 +47,23 @@ def local_run(
         return checked(folder, lambda: offline_checks.bundle_of(folder, job, spec))
 
     interval = interval_of(since, until, lambda: [zone_of(with_defaults()).key])
-    values, invalid = params.values(spec.params, local_params(param, spec, with_defaults))
+    given = local_params(param, spec, with_defaults)
+    files = local_files(spec, upload, given)
+    for parameter in given.keys() & {key for key, one in spec.params.items() if one.type is ParamType.FILE}:
+        fail(f"params.{parameter}: expected a file; use --upload {parameter}=FILE", USAGE)
+    given |= {parameter: file_params.local_value(path.name, path.stat().st_size) for parameter, path in files.items()}
+    values, invalid = params.values(spec.params, given)
     if invalid:
         fail("; ".join(f"params.{parameter}: {message}" for parameter, message in invalid.items()), USAGE)
     bundle = checked(folder, lambda: offline_checks.bundle_of(folder, job, spec, values))
     if interval is not None:
         bundle = replace(bundle, interval=on_clock_of_window(bundle, interval))
     return folder, job, bundle
+
+
+def local_files(spec: JobSpec, upload: tuple[str, ...], given: Collection[str] = ()) -> dict[str, Path]:
+    """Return the files that --upload names for a job of the folder. given: the params that --param sets."""
+    return files_of(upload, {name: param.type for name, param in spec.params.items()}, given)
 
 
 def instance_of(folder: Folder, bundle: Bundle, name: str | None) -> str:

@@ -43,6 +43,7 @@ NEED_A_CLUSTER: Final = {
     "file": ("--file", "put the spec in a namespace folder, and pass the job's name"),
     "namespace": ("--namespace", "omit it, because the job's folder determines its namespace"),
     "request_id": ("--request-id", "omit it, because a local run cannot see earlier runs"),
+    "params_from": ("--params-from", "use --param and --upload, because a local run cannot see earlier runs"),
     "check_dependencies": ("--check-dependencies", "use --upstream to run the dependencies first"),
 }
 """The flag and a hint for each option of `job run` that makes no sense in a local run."""

@@ -12,8 +12,8 @@ import tempfile
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Final
@@ -25,6 +25,7 @@ from agent.config.task_environment import for_development, passed, shared_python
 from agent.errors import ConfigError
 from agent.jobspec.bundle import Bundle, SensorSpec, spec_of
 from agent.jobspec.errors import PluginError
+from agent.jobspec.files.file_params import files_in, path_of
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.declared_tables import is_written_by
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
@@ -62,6 +63,7 @@ class Execution:
         instance: the name of `compiled`, or that of one of its items.
         archives: the packed entries of the job's `files`.
         values: the files of `in/.values/` that its inputs name, each in pieces.
+        uploads: the local file for each file param.
         command: what runs in its place; () = the instance itself.
         root: the project's folder, which gets the folders of `airflow.keep`; None = no task runs.
     """
@@ -74,18 +76,27 @@ class Execution:
     in_container: bool
     root: Path | None = None
     values: Sequence[Iterable[bytes]] = ()
+    uploads: Mapping[str, Path] = field(default_factory=dict)
     command: Sequence[str] = ()
 
 
-def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
-    """Run an instance with this program's input and output. Return its exit code and outputs. Raises PluginError."""
+def job_dir(scratch: Path, *, in_container: bool) -> str:
+    """Return the $JOB_DIR of an instance that `execute` runs in a folder."""
+    return DATA_DIRECTORY if in_container else str(scratch / "job")
+
+
+def execute(execution: Execution, scratch: Path | None = None) -> tuple[int, CollectedOutputs]:
+    """Run an instance with this program's input and output. Return its exit code and outputs. Raises PluginError.
+
+    scratch: a `closed_folder`, if the instance was rendered with its `job_dir`.
+    """
     compiled = execution.compiled
     config = {**compiled.environment, **compiled.secrets}
     executor = "docker" if execution.in_container else PROCESS
     knows_command = any(COMMAND.encode() in program for program in compiled.programs.values())
     start = launch(execution.bundle, compiled.instance, config, executor, compiled.secrets)
     mounts = mounts_of(execution.bundle, compiled.instance, executor, _local_volumes()) if execution.root else ()
-    with _closed_folder() as root:
+    with closed_folder() if scratch is None else nullcontext(scratch) as root:
         folder = AttemptFolder(root / "job")
         folder.fill(compiled, is_local=not execution.in_container)
         for entry, archive in execution.archives.items():
@@ -93,6 +104,9 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
         for number, pieces in enumerate(execution.values):
             with folder.new_value(number) as file:
                 file.writelines(pieces)
+        for name, value in files_in(execution.bundle.job.params, execution.bundle.params).items():
+            with execution.uploads[name].open("rb") as source, folder.new_upload(path_of(name, value)) as copy:
+                shutil.copyfileobj(source, copy)
         variables = _variables(execution, config, folder.directory)
         if keep := _kept_folder(execution, execution.root) if execution.root and KEEP in config else None:
             place = KEEP_DIRECTORY if execution.in_container else str(keep)
@@ -117,7 +131,7 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
 
 
 @contextmanager
-def _closed_folder() -> Iterator[Path]:
+def closed_folder() -> Iterator[Path]:
     """Yield a folder that only this user can enter, and remove it afterwards: it holds secrets."""
     with tempfile.TemporaryDirectory(prefix="prime-exec-", ignore_cleanup_errors=True) as name:
         yield Path(name).resolve()

@@ -54,18 +54,23 @@ class Progress:
             yield item
             self.done += 1
 
+    def _is_trivial(self) -> bool:
+        return self._counts and (self._total or self.done) < THINGS_MIN
+
+    def _count(self) -> str:
+        return f"{self.done} of {self._total}" if self._total else str(self.done)
+
     def _show(self) -> None:
         began_s = time.monotonic()
         stream = sys.stderr
         terminal = stream if isinstance(stream, Guarded) and _can_erase(stream) else None
         if self._ended.wait(LOG_S if terminal is None else QUIET_S):
             return
-        if self._counts and (self._total or self.done) < THINGS_MIN:
+        if self._is_trivial():
             return
         with suppress(OSError):  # the command reports lost output when it prints its result
             while True:
-                total = f" of {self._total}" if self._total else ""
-                done = f"{self.done}{total}, " if self._counts else ""
+                done = f"{self._count()}, " if self._counts else ""
                 line = f"{self._what}: {done}{time.monotonic() - began_s:.0f} s"
                 stream.write(f"{line}\n" if terminal is None else line[: shutil.get_terminal_size().columns - 1])
                 stream.flush()
@@ -75,6 +80,20 @@ class Progress:
                 if has_ended:
                     stream.flush()
                     return
+
+
+class ByteProgress(Progress):
+    """The progress of a transfer, whose total is in bytes."""
+
+    def set(self, done: int) -> None:
+        """Record how many bytes were transferred."""
+        self.done = done
+
+    def _is_trivial(self) -> bool:
+        return False
+
+    def _count(self) -> str:
+        return f"{self.done / 2**20:.1f} of {self._total / 2**20:.1f} MiB"
 
 
 class TickProgress:

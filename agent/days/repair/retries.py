@@ -216,6 +216,7 @@ class Retries:
             kept = await earlier.kept_by_clear(run, bundle, new_run.instances, cleared)
         kept_code = await earlier.kept_code(run, new_run, bundle, kept)
         await context.store([bundles.encode(bundle)], also=bundle.blobs)
+        await self._runs.uploads.claim(bundle, new_run.run_id)
         now_ms = context.now_ms()  # storing may have taken a while
         return c.RepeatRun(
             time_ms=now_ms,

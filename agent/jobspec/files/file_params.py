@@ -13,7 +13,6 @@ from agent.jobspec.jobspec import ParamSpec, ParamType
 from prime._contract import PARAMS_FOLDER
 
 NAME_MAX: Final = 100
-NO_UPLOAD: Final = "0" * 32  # the ID of a local file that stands in for an upload
 _EXTENSION_MAX: Final = 20
 _UNSAFE: Final = re.compile(r"[^A-Za-z0-9._-]|^[.-]")
 
@@ -46,6 +45,11 @@ def read(given: object) -> dict[str, Any]:
         value = msgspec.json.decode(given) if isinstance(given, str) else given
         return msgspec.convert(value, FileValue).plain()
     raise ValueError('expected a file; use `prime job run --upload NAME=FILE`, prime.File(PATH) or {"upload": ID}')
+
+
+def local_value(name: str, size: int) -> dict[str, Any]:
+    """Return the value for a local file, in a command that needs no agent and so uploads nothing."""
+    return FileValue("0" * 32, name, size).plain()
 
 
 def files_in(declared: Mapping[str, ParamSpec], values: Mapping[str, object]) -> dict[str, FileValue]:

@@ -10,11 +10,11 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from prime._contract import CACHE, COPY_FOLDER, PLUGIN_FOLDER, VALUES_FOLDER
+from prime._contract import CACHE, COPY_FOLDER, PARAMS_FOLDER, PLUGIN_FOLDER, VALUES_FOLDER
 
 from . import environment
 
-_LEFT_OUT: Final = (".env", ".secret", PLUGIN_FOLDER, VALUES_FOLDER)
+_LEFT_OUT: Final = (".env", ".secret", PARAMS_FOLDER, PLUGIN_FOLDER, VALUES_FOLDER)
 _READERS: Final = {  # the packages that take a `.env` in or above the folder of the code for the user's, by module
     "dotenv": "python-dotenv",
     "decouple": "python-decouple",

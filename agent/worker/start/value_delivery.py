@@ -6,11 +6,12 @@ import asyncio
 import errno
 import os
 import shutil
-from collections.abc import AsyncIterable, Sequence
+from collections.abc import AsyncIterable, Mapping, Sequence
 from typing import IO
 
 from agent.cluster.local_values import RESERVE_BYTES
 from agent.cluster.value_replication import Values
+from agent.jobspec.files.file_params import FileValue, path_of
 from agent.store.blobs import BlobStore
 from agent.store.errors import ValueGone
 from agent.util.value_file import BYTES_MAX, gone_value, header_of, span_of
@@ -38,6 +39,22 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
                 by_code = (header := header_of(blob)) is not None and header.by_code
                 ticks = {"of_tick": source.of_tick, "for_tick": source.for_tick}
                 file.write(gone_value(str(error), source.run, by_code=by_code, **ticks))
+
+
+async def deliver_uploads(files: Mapping[str, FileValue], folder: AttemptFolder, values: Values) -> list[str]:
+    """Copy the files of a run's params, and return a message for each that is gone. Raises OSError, BlobMissing."""
+    await _need_room(sum(file.size for file in files.values()), folder, values)
+    gone = []
+    for name, file in files.items():
+        path = path_of(name, file)
+        try:
+            held = await values.find(file.upload)
+            with await asyncio.to_thread(folder.new_upload, path) as copy:
+                await _write(values.read(held, 0, held.size), copy)
+        except ValueGone as error:
+            await asyncio.to_thread((folder.directory / "in" / path).unlink, missing_ok=True)
+            gone.append(f"params.{name}: the upload {file.name} is gone: {error}")
+    return gone
 
 
 def _deliver_if_small(source: Source, number: int, folder: AttemptFolder, blobs: BlobStore) -> bytes | None:

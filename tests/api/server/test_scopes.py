@@ -85,6 +85,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "setJobState": {"value": {}, "version": 0, "reason": "why"},
         "setPool": {"slots": 1},
         "createTest": {"project": project},
+        "uploadFile": {"name": "a.csv"},
         "runValue": {"instance": "shell"},
         "runInputs": {"instance": "shell"},
         "searchLogs": {"q": "error"},

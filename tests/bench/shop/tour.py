@@ -24,6 +24,7 @@ LEFT_OUT: Final = {
     "moveKeep": "needs a DAG that has kept files, and changes one row",
     "transfer": "needs a second agent, and reads no job or run",
     "resumeCluster": "needs a restored cluster; it changes every schedule and run, about as `acceptClock` does",
+    "uploadFile": "needs a file param; tests/e2e/stories/test_uploads.py checks that a large one causes no election",
     "submitEvent": "needs the secret of a webhook; it reads one job, and does less than `submitRun`",
     **dict.fromkeys(
         ("runInputs", "runValue", "runResult"), "needs the run of a Python function, and reads only that run"

@@ -1,0 +1,40 @@
+"""The check of a request's params, and its refusal."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from dataclasses import replace
+from typing import Final
+
+from agent.errors import Refusal
+from agent.jobspec.errors import Code, Problem
+from agent.jobspec.files import params
+from agent.jobspec.files.params import Value
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.python_calls import has_argument
+
+NOT_A_PARAM: Final = (
+    "to make this argument a param, add typed_params=True to the job, and annotate it as str, int, float, bool, date, "
+    "datetime, a Literal or Enum, a list of one of these, or prime.File"
+)
+
+
+def checked_params(job: JobSpec, given: Mapping[str, object]) -> dict[str, Value]:
+    """Return the values of all the job's parameters. Raises Refusal("params_invalid") with all errors."""
+    values, errors = params.values(job.params, given)
+    for name in errors.keys() - job.params.keys():
+        if has_argument(job, {"param": "any"}, name):
+            errors[name] += f"; {NOT_A_PARAM}"
+    if errors:
+        raise invalid_params(errors, omitted=errors.keys() - given.keys())
+    return values
+
+
+def invalid_params(errors: Mapping[str, str], omitted: Container[str] = ()) -> Refusal:
+    """Return the refusal for some messages by param. omitted: the required params that the request lacks."""
+    problems = []
+    for name, message in errors.items():
+        problem = Problem("", 0, 0, f"params.{name}", message)
+        problems.append(replace(problem, code=Code.NO_PARAM, name=name) if name in omitted else problem)
+    text = "; ".join(f"{problem.key}: {problem.message}" for problem in problems)
+    return Refusal("params_invalid", text, 422, problems=problems)

@@ -1,0 +1,152 @@
+"""`typed_params=True` and file params, from a jobs file to what its functions receive."""
+
+from __future__ import annotations
+
+import json
+from datetime import date, datetime
+from enum import Enum
+
+import pytest
+
+import prime as package
+from tests.cli.functions import client, folder, ok
+from tests.cli.terminal import prime
+from tests.plugins.attempts import write
+
+__all__ = ["client", "folder"]
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
+
+TYPED = """\
+from __future__ import annotations
+import enum
+from datetime import date, datetime
+from typing import Literal, Optional
+import prime
+
+class Mode(enum.Enum):
+    FAST = "fast"
+    FULL = "full"
+
+def count(year: int | None, modes: list[Mode] = [Mode.FAST]):
+    return repr((year, modes))
+
+@prime.job(typed_params=True, steps=[count], timezone="Asia/Tokyo")
+def census(
+    count,
+    days: list[date],
+    since: datetime = datetime(2026, 1, 1),
+    mode: Mode = Mode.FULL,
+    size: Optional[Literal["s", "m"]] = None,
+    shares: list[float] | None = None,
+):
+    return [count, [day.day for day in days], since.isoformat(), mode.name, size, repr(shares)]
+
+@prime.job(typed_params=True, partitions=[7])
+def store(partition: int):
+    return partition + 1
+
+@prime.job
+def untyped(year: int | None = None): ...
+"""
+FILES = """\
+import prime
+
+@prime.job(typed_params=True)
+def load(sheet: prime.File, extra: prime.File | None = None):
+    return {"name": sheet.path.name, "text": sheet.path.read_text(), "extra": extra and extra.path.read_text()}
+
+@prime.job(api=True)
+def parent():
+    open("made.csv", "w").write("from a task")
+    client = prime.Client()
+    return client.result(client.run("load", params={"sheet": prime.File("made.csv")}))
+
+SCRIPT = "cd /; echo {{ .params.sheet.name }} has $(cat {{ .params.sheet.path }})"
+prime.spec("shell", params={"sheet": {"type": "file"}}, task={"name": "shell", "config": {"SCRIPT": SCRIPT}})
+"""
+TESTS = """\
+tests:
+  - name: it reads a file beside the test
+    job: shell
+    with: {params: {sheet: data/rows.csv}}
+    given: {/shell: real}
+    expect: {/shell: {output: {has: rows.csv has beside}}}
+  - name: it reads a file that the test writes
+    job: shell
+    with: {files: {own.csv: written}, params: {sheet: "{{ .test.dir }}/own.csv"}}
+    given: {/shell: real}
+    expect: {/shell: {output: {has: own.csv has written}}}
+"""
+
+
+class Mode(Enum):
+    FAST = "fast"
+
+
+def started(ask, *words):
+    return ok(ask, "job", "run", *words, "-o", "json").json()["run"]["id"]
+
+
+def test_each_annotation_declares_a_param_and_receives_its_type(ask, folder, client):
+    write(folder, {"jobs/jobs.py": TYPED})
+    assert "warning" not in ok(ask, "job", "apply").err
+    usual = started(ask, "census", "--param", "days=2026-03-01", "--param", "days=2026-03-02")
+    given = {"days": [date(2026, 3, 5)], "since": datetime.fromisoformat("2026-03-01 09:30"), "year": 2020}
+    chosen = client.run("census", params={**given, "mode": Mode.FAST, "modes": [], "size": "s", "shares": [1]})
+    key = client.run("store", partition=7)
+    assert client.result(usual) == [
+        "(None, [<Mode.FAST: 'fast'>])",
+        [1, 2],
+        "2026-01-01T00:00:00+09:00",
+        "FULL",
+        None,
+        "None",
+    ]
+    assert client.result(chosen) == ["(2020, [])", [5], "2026-03-01T09:30:00+09:00", "FAST", "s", "[1.0]"]
+    assert client.result(key) == 8
+    assert ask("job", "run", "census", "--param", "days=", "--param", "mode=FAST").code == 4
+    assert "typed_params=True" in ask("job", "run", "untyped", "--param", "year=2020").err
+
+
+@pytest.mark.parametrize(
+    ("keys", "argument"),
+    [
+        ("", "sheet: prime.File"),
+        ("typed_params=True", "sheets: list[prime.File]"),
+        ("typed_params=True, partitions=['1_2']", "partition: int"),
+        ("typed_params=True, cron='@daily', start='2026-01-01'", "sheet: prime.File"),
+        ("typed_params='yes'", ""),
+    ],
+)
+def test_a_param_that_no_run_could_receive_is_rejected(folder, keys, argument):
+    write(folder, {"jobs/jobs.py": f"import prime\n@prime.job({keys})\ndef load({argument}): ...\n"})
+    assert len(prime("job", "validate", "-o", "json", folder=folder).json()["errors"]) == 1
+
+
+def test_a_file_arrives_from_the_cli_the_client_a_task_and_an_earlier_run(ask, folder, client):
+    write(folder, {"jobs/jobs.py": FILES, "Q1 März.csv": "first", "fixed.csv": "second"})
+    ok(ask, "job", "apply")
+    first = started(ask, "load", "--upload", "sheet=Q1 März.csv")
+    again = started(ask, "load", "--params-from", first, "--upload", "extra=fixed.csv")
+    fixed = client.run("load", params_from=again, params={"sheet": package.File(folder / "fixed.csv")})
+    assert [[*client.result(run).values()] for run in (first, again, fixed, client.run("parent"))] == [
+        ["Q1_M_rz.csv", "first", None],
+        ["Q1_M_rz.csv", "first", "second"],
+        ["fixed.csv", "second", "second"],
+        ["made.csv", "from a task", None],
+    ]
+    assert "fixed.csv has second" in ok(ask, "job", "run", "shell", "--upload", "sheet=fixed.csv", "--follow").out
+    for wrong in ("sheet=absent.csv", "sheet=jobs", "shet=fixed.csv", "fixed.csv"):
+        assert ask("job", "run", "load", "--upload", wrong).code == 2
+    assert ask("job", "run", "load", "--param", "sheet=@fixed.csv").code == 4
+
+
+def test_a_file_arrives_without_a_cluster(folder, capfd):
+    write(folder, {"jobs/jobs.py": FILES, "a.csv": "local", "tests/data/rows.csv": "beside", "tests/load.test.yaml": TESTS})
+    assert "a.csv has local" in ok(prime, "job", "run", "shell", "--local", "--upload=sheet=a.csv", folder=folder).out
+    ok(prime, "job", "exec", "shell", "--upload", "sheet=a.csv", folder=folder)
+    assert "a.csv has local" in capfd.readouterr().out
+    assert json.dumps("local") in ok(prime, "job", "exec", "load", "--upload", "sheet=a.csv", folder=folder).out
+    assert "2 passed" in ok(prime, "test", folder=folder).out
+    (folder / "tests/data/rows.csv").unlink()
+    assert "with.params.sheet" in prime("job", "validate", folder=folder).err
