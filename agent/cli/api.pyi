@@ -886,6 +886,7 @@ class JobRunBody(TypedDict):
     check_dependencies: NotRequired[bool]
     reason: NotRequired[str]
     given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
+    params_from: NotRequired[str | None]
     window: NotRequired[WindowBody | None]
     assets: NotRequired[Mapping[str, str]]
     select: NotRequired[Sequence[str]]
@@ -1396,6 +1397,7 @@ class PipelineBody(TypedDict):
     check_dependencies: NotRequired[bool]
     reason: NotRequired[str]
     given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
+    params_from: NotRequired[str | None]
     scope: NotRequired[Literal["downstream", "pipeline", "upstream"]]
     depth: NotRequired[int | None]
 
@@ -1956,6 +1958,7 @@ class RunBody(TypedDict):
     check_dependencies: NotRequired[bool]
     reason: NotRequired[str]
     given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
+    params_from: NotRequired[str | None]
 
 class RunChangeView(TypedDict, closed=True):
     id: str
@@ -2445,6 +2448,11 @@ class UnusedStateView(TypedDict, closed=True):
     job: str
     keys: list[str]
     note: str
+
+class UploadAnswer(TypedDict, closed=True):
+    upload: str
+    name: str
+    size: int
 
 class UsageView(TypedDict, closed=True):
     cpu_ms: int

@@ -21,6 +21,7 @@ EXAMPLES: Final = {
         "prime job run load --follow",
         "prime job run load --day 2026-01-04 --wait",
         "prime job run load --config TABLE=test --param country=de",
+        "prime job run load --upload sheet=a.csv # with a file",
         "prime job run load --downstream         # and all jobs that depend on it",
         "prime job run load --local              # without a cluster",
         "prime job run load.yaml                 # without applying it",

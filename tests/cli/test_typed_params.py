@@ -65,14 +65,17 @@ SCRIPT = "cd /; echo {{ .params.sheet.name }} has $(cat {{ .params.sheet.path }}
 prime.spec("shell", params={"sheet": {"type": "file"}}, task={"name": "shell", "config": {"SCRIPT": SCRIPT}})
 """
 TESTS = """\
+version: 1
 tests:
   - name: it reads a file beside the test
     job: shell
+    at: 2026-03-01T02:00:00Z
     with: {params: {sheet: data/rows.csv}}
     given: {/shell: real}
     expect: {/shell: {output: {has: rows.csv has beside}}}
   - name: it reads a file that the test writes
     job: shell
+    at: 2026-03-01T02:00:00Z
     with: {files: {own.csv: written}, params: {sheet: "{{ .test.dir }}/own.csv"}}
     given: {/shell: real}
     expect: {/shell: {output: {has: own.csv has written}}}

@@ -202,7 +202,7 @@ def test_values_that_cannot_work_are_refused_by_name(values: dict[str, Any], key
 
 MONITOR = {"enabled": True, "prometheusNamespace": "watch"}
 NGINX_LIMITS = {
-    "nginx.ingress.kubernetes.io/proxy-body-size": "96m",
+    "nginx.ingress.kubernetes.io/proxy-body-size": "256m",
     "nginx.ingress.kubernetes.io/proxy-read-timeout": "120",
 }
 

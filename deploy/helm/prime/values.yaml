@@ -85,7 +85,7 @@ ingress:
   enabled: false
   host: ""  # required; notifications link to it
   className: ""
-  annotations: {}  # these override the chart's own for ingress-nginx, which allow bodies of 96m and waits of 120 s
+  annotations: {}  # these override the chart's own for ingress-nginx, which allow bodies of 256m and waits of 120 s
   tlsSecret: ""  # a Secret with the certificate; empty if the controller has its own
   controllerNamespace: ""  # required with the network policy, which admits its pods
 

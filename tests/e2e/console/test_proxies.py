@@ -158,8 +158,8 @@ def test_large_jobs_pass_and_a_lower_limit_is_reported_as_the_proxys(guarded: Ag
             client = Client([url], token=guarded.token, ca=str(tmp_path / "agent.pem"))
             client.post(["projects", "p", "namespaces", "large", "jobs"], {"specs": specs})
 
-    with pytest.raises(Refused, match="client_max_body_size 96m") as refused:
-        apply({"client_max_body_size 96m;": ""})
+    with pytest.raises(Refused, match="client_max_body_size 256m") as refused:
+        apply({"client_max_body_size 256m;": ""})
     assert refused.value.status == 413
     apply({})
     assert len(guarded.client().get(["jobs"], namespace="large")["jobs"]) == 4

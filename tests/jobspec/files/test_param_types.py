@@ -164,6 +164,6 @@ def test_a_function_gets_the_type_of_each_value_that_json_cannot_express():
 
 @pytest.mark.parametrize(("programs", "keys"), [({}, ["params"]), ({"lib/prime/_typed.py": "0"}, [])])
 def test_an_old_copy_of_the_python_plugin_cannot_pass_the_new_types(programs, keys):
-    plugins = {"shell": replace(SHELL, origin="python", programs=programs)}
+    plugins = {"shell": replace(SHELL, programs={"programs/python_start.py": "0", **programs})}
     problems = check_job(function_job({"since": TIME}, since={"param": "datetime"}), plugins, "job.yaml")
     assert [problem.key for problem in problems if problem.severity == "error"] == keys

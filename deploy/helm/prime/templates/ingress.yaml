@@ -6,7 +6,7 @@ metadata:
   name: {{ $.Release.Name }}
   namespace: {{ $.Release.Namespace }}
   {{- /* The requirements of docs/access.md#proxies. Other controllers ignore these annotations. */}}
-  {{- $annotations := dict "nginx.ingress.kubernetes.io/proxy-body-size" "96m" "nginx.ingress.kubernetes.io/proxy-read-timeout" "120" }}
+  {{- $annotations := dict "nginx.ingress.kubernetes.io/proxy-body-size" "256m" "nginx.ingress.kubernetes.io/proxy-read-timeout" "120" }}
   {{- if include "prime.tls" $ }}
   {{- $_ := set $annotations "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS" }}
   {{- end }}
