@@ -145,7 +145,10 @@ def test_a_file_arrives_from_the_cli_the_client_a_task_and_an_earlier_run(ask, f
 
 
 def test_a_file_arrives_without_a_cluster(folder, capfd):
-    write(folder, {"jobs/jobs.py": FILES, "a.csv": "local", "tests/data/rows.csv": "beside", "tests/load.test.yaml": TESTS})
+    write(
+        folder,
+        {"jobs/jobs.py": FILES, "a.csv": "local", "tests/data/rows.csv": "beside", "tests/load.test.yaml": TESTS},
+    )
     assert "a.csv has local" in ok(prime, "job", "run", "shell", "--local", "--upload=sheet=a.csv", folder=folder).out
     ok(prime, "job", "exec", "shell", "--upload", "sheet=a.csv", folder=folder)
     assert "a.csv has local" in capfd.readouterr().out

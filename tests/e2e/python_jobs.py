@@ -68,6 +68,14 @@ def first():
 @prime.job(needs=first, **KEYS)
 def second(first):
     print("got", first)
+
+
+@prime.job(typed_params=True, env={{"SHEET": "{{{{ .params.sheet.path }}}}"}}, **KEYS)
+def uploaded(sheet: prime.File):
+    import os
+
+    assert sheet.path.samefile(os.environ["SHEET"])
+    print("rows:", sheet.path.read_text().count("a,b"))
 """
 FRAME_IMAGE: Final = "prime-test-pandas:1"
 FRAMES: Final = """\
@@ -138,6 +146,10 @@ def check_run(agent: AgentProcess, root: Path, executor: str) -> None:
         ran = prime("--host", agent.url, *words, folder=root, env={"PRIME_TOKEN": agent.token or None})
         assert ran.code == 0, ran
     assert FUNCTION_PRINTED in ran.out
+    write(root, {"rows.csv": "a,b\n" * 300_000})  # more than a pod's Secret holds
+    upload = ("--host", agent.url, "job", "run", "uploaded", "--upload", "sheet=rows.csv", "--follow")
+    ran = prime(*upload, folder=root, env={"PRIME_TOKEN": agent.token or None})
+    assert "rows: 300000" in printed(ran.out), ran
 
 
 def check_frames(agent: AgentProcess, root: Path, executor: str) -> None:
