@@ -66,6 +66,8 @@ days-search: setup ## search random scenarios for falsely green data, false alar
 	.venv/bin/python -m tests.days.search --budget $${BUDGET:-10m} --first-seed $${FIRST:-0} $(if $(COUNT),--count $(COUNT)) $(ARGS)
 days-mutants: setup ## remove each known data tracking fix in turn, and check that the search notices: FIRST=0
 	.venv/bin/python -m tests.days.search --bug all --first-seed $${FIRST:-0} $(ARGS)
+watchers: setup ## simulate watchers under faults, and look for lost or doubled events: FIRST=0 COUNT=500 ARGS="--bug all"
+	.venv/bin/python -m tests.chaos.watchers --first-seed $${FIRST:-0} --count $${COUNT:-500} $(ARGS)
 warehouse: setup ## simulate weeks of a project that uses every feature: BUDGET=60m JOBS=2 FIRST=0
 	.venv/bin/python -m tests.days.warehouse --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0}
 warehouse-mutants: setup ## remove each known fix in turn, and check that the warehouse simulation notices: FIRST=1000

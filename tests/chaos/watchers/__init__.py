@@ -1,0 +1,1 @@
+"""Watchers, their sources and their faults, from a seed (docs/design/verification.md#watchers)."""
