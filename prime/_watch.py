@@ -78,6 +78,7 @@ class Watcher:
     may acknowledge an event that has no run.
 
     Attributes:
+        epoch: a text that changes when a user sets or resets the state.
         note: what the source wants users to know, such as that nothing has matched yet.
         warning: about the last event that repeated a key with a different body.
     """
@@ -88,7 +89,7 @@ class Watcher:
         self.warning = ""
         self.silent_s_max = SILENT_S
         self._blocked_s_max = BLOCKED_S
-        self._epoch = ""
+        self.epoch = ""
         self._events: Iterator[object] = iter(())
         self._state: Json = {}
         self._saved = ""  # the state as JSON
@@ -126,7 +127,7 @@ class Watcher:
             return End(Outcome.FAILED, f"the watcher's code has been silent for {_shown(self.silent_s_max)}; {cure}")
         if self._stop is not None and now_s >= self._stop.latest_s:
             return End(Outcome.STOPPED, self._stop.why)
-        if self._epoch:
+        if self.epoch:
             self._plan_stop(self._check(before_call=False)["stop"])
         return None
 
@@ -140,7 +141,7 @@ class Watcher:
         self._expires_s = self.outside.monotonic() + answer["lifetime_s"]
         self.silent_s_max = answer["patience_s"] or SILENT_S
         self._blocked_s_max = answer["patience_s"] or BLOCKED_S
-        self._epoch = answer["epoch"]
+        self.epoch = answer["epoch"]
         return float(answer["every_s"])
 
     def _check(self, *, before_call: bool) -> Json:
@@ -152,7 +153,7 @@ class Watcher:
             "blocked_s": max(0.0, now_s - since_s),
             "note": (self.warning or self.note)[:_TEXT_MAX],
         }
-        body = {"epoch": self._epoch, "report": report, "asks_room": before_call}
+        body = {"epoch": self.epoch, "report": report, "asks_room": before_call}
         return dict(self.outside.request("watch/check", body))
 
     def _obey(self, answer: Json) -> None:
@@ -181,7 +182,7 @@ class Watcher:
     def _commit(self, event: Event) -> None:
         """Return once an event has its run."""
         text, invalid = body_of(event)
-        body = {"epoch": self._epoch, "key": event.key, "body": text, "invalid": invalid}
+        body = {"epoch": self.epoch, "key": event.key, "body": text, "invalid": invalid}
         pause_s = _FIRST_RETRY_S
         while not (answer := self.outside.request("watch/event", body))["run"]:
             self._obey(answer)
@@ -220,7 +221,7 @@ class Watcher:
         except (TypeError, ValueError) as error:
             raise Fail(f"the watcher's state is not JSON: {error}") from None
         if text != self._saved:
-            body = {"epoch": self._epoch, "version": self._version, "value": json.loads(text)}
+            body = {"epoch": self.epoch, "version": self._version, "value": json.loads(text)}
             answer = self.outside.request("watch/state", body)
             self._obey(answer)
             self._saved = text

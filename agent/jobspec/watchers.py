@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET
 
+from agent.jobspec.file_patterns import is_remote, packages_for
 from agent.jobspec.jobspec import (
     EVENT,
     HEADERS,
@@ -31,12 +32,16 @@ from prime._contract import CALL, IMPORTS, SECRET, STORE, TASK_MODULE, VALUES, W
 
 SUFFIX: Final = "--watch"
 START_WITHIN_S: Final = 600.0
-_RETRY: Final = RetrySpec(count=5, delay_s=10.0, exponential_backoff=True)  # about five minutes in all
+_RETRY: Final = RetrySpec(count=5, delay_s=6.0, exponential_backoff=True)  # three to six minutes, with the jitter
 _ALERTS: Final = ("failure", "problem")
 _MODULE: Final = "prime._watch_task"
 _OF_ONE_CALL: Final = (CALL, VALUES, STORE, IMPORTS)
+_OF_STORES: Final = ("AWS_", "AZURE_", "GOOGLE_", "FSSPEC_", "UV_", "PIP_")  # prefixes of config keys
+_OF_PYTHON: Final = ("IMAGE", "INSTALL", "PYTHON")
 # A template that only a run of the job itself can render.
-_OF_ONE_RUN: Final = re.compile(rf"\{{\{{[^{{}}]*\.(params\b.*\b({EVENT}|{HEADERS})|state|item|tasks|inputs)\b")
+_OF_ONE_RUN: Final = re.compile(
+    rf"\{{\{{[^{{}}]*(?<![\w)])\.(params\b.*\b({EVENT}|{HEADERS})|state|item|tasks|inputs)\b"
+)
 
 
 def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
@@ -76,7 +81,7 @@ def rejecting_spec(job: JobSpec, reason: str) -> JobSpec:
 def reads_remote(job: JobSpec) -> bool:
     """Return whether a job's watcher can read anything but this machine's files."""
     trigger = job.trigger.watcher if job.trigger else None
-    return isinstance(trigger, WatchTriggerSpec) or (trigger is not None and "://" in trigger.pattern)
+    return isinstance(trigger, WatchTriggerSpec) or (trigger is not None and is_remote(trigger.pattern))
 
 
 def secrets_of(trigger: WatchTriggerSpec) -> dict[str, str]:
@@ -99,8 +104,23 @@ def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -
         described |= {"function": trigger.function, "state": [one for one in trigger.arguments if one not in secrets]}
     sources = {"prime_watch": {"value": described}, **{name: {"secret": secret} for name, secret in secrets.items()}}
     task = _function_task(job, "watch", sources)
+    if isinstance(trigger, FilesTriggerSpec):
+        return _for_listing(task, job, trigger.pattern)
     rendered = {SECRET + name: f"{{{{ toJson .secret.{secret} }}}}" for name, secret in secrets.items()}
     return replace(task, config=task.config | rendered)
+
+
+def _for_listing(task: TaskSpec, job: JobSpec, pattern: str) -> TaskSpec:
+    """Return a watcher's task with the settings of its store, whatever the job's own task is.
+
+    A driver gets an environment of its own, because its versions could conflict with the job's packages.
+    """
+    own = job.steps[-1] if job.steps else job.task
+    prefixes = (*_OF_STORES, *_OF_PYTHON) if own.name == task.name else _OF_STORES
+    config = _for_any_run({key: text for key, text in own.config.items() if key.startswith(prefixes)}) | task.config
+    if packages := packages_for(pattern):
+        config = {key: text for key, text in config.items() if key != "REQUIREMENTS"} | {"PACKAGES": " ".join(packages)}
+    return replace(task, config=config)
 
 
 def _function_task(job: JobSpec, function: str, sources: Mapping[str, object]) -> TaskSpec:

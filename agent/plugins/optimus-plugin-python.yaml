@@ -20,10 +20,13 @@ programs:
   - lib/prime/_contract.py
   - lib/prime/_data_report.py
   - lib/prime/_encoding.py
+  - lib/prime/_file_events.py
+  - lib/prime/_file_listing.py
   - lib/prime/_files.py
   - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py
+  - lib/prime/_seen_files.py
   - lib/prime/_state.py
   - lib/prime/_stop.py
   - lib/prime/_tables.py

@@ -1,7 +1,9 @@
-"""An S3 server on loopback (moto), as a process of its own, for tests of the archive."""
+"""An S3 server on loopback (moto or SeaweedFS), as a process of its own."""
 
 from __future__ import annotations
 
+import os
+import socket
 import subprocess
 import sys
 import time
@@ -12,6 +14,9 @@ from pathlib import Path
 
 import fsspec
 import urllib3
+
+from tests.e2e.ports import free_ports
+from tests.framework.waiting import until
 
 START_S = 60.0
 
@@ -77,10 +82,41 @@ class S3:
         )
 
 
+class SeaweedFS(S3):
+    """A server that stores its objects, from the program `weed` on the PATH."""
+
+    def start(self) -> None:
+        """See S3."""
+        folder = self.log.with_suffix(".data")
+        folder.mkdir()
+        names = ("master.port", "volume.port", "filer.port")
+        names += tuple(f"{name}.grpc" for name in (*names, "s3.port"))
+        ports = [f"-{name}={port}" for name, port in zip(names, free_ports(len(names)), strict=True)]
+        options = ("-s3", f"-s3.port={self.port}", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=64", *ports)
+        command = ["weed", "server", f"-ip={self.host}", f"-dir={folder}", "-master.telemetry=false", *options]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                command, stdout=log, stderr=log, cwd=folder, env=os.environ | self.environment
+            )
+
+        def is_listening() -> bool:
+            with socket.socket() as probe:
+                return probe.connect_ex((self.host, self.port)) == 0
+
+        until(is_listening, "SeaweedFS starts", START_S)
+        self.files().call_s3("create_bucket", Bucket=self.bucket)
+
+    def stop(self) -> None:
+        """See S3. It would wait for its clients for ten seconds."""
+        if self.process is not None:
+            self.process.kill()
+        super().stop()
+
+
 @contextmanager
-def s3(port: int, root: Path) -> Iterator[S3]:
+def s3(port: int, root: Path, kind: type[S3] = S3) -> Iterator[S3]:
     """A server that runs, until the block ends."""
-    server = S3(port, root / "s3.log")
+    server = kind(port, root / "s3.log")
     try:
         server.start()
         yield server

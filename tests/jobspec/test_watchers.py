@@ -60,6 +60,8 @@ def test_a_trigger_declares_the_event_and_survives_a_dump(trigger: object) -> No
         ({"watch": {**WATCH, "ordered": True, "backlog": 2}}, {}, "trigger.watch.backlog"),
         ({"watch": {**WATCH, "ordered": True}, "webhook": {"secret": "HOOK"}}, {}, "trigger.webhook"),
         ({"watch": {**WATCH, "arguments": {"at": "state"}}}, {}, "trigger.watch.state"),
+        ({"files": "drop/*.csv"}, {}, "trigger.files"),
+        ({"files": {"pattern": "https://drop/*.csv"}}, {}, "trigger.files.pattern"),
         ({"watch": WATCH}, {"task": {"name": "shell"}}, "trigger.watch"),
         ({"watch": WATCH}, {"schedule": {"interval": "@daily", "start_date": "2026-01-01"}}, "trigger.watch"),
         ({"watch": WATCH}, {"dependencies": [{"job": "other"}]}, "trigger.watch"),
@@ -112,6 +114,18 @@ def test_a_watcher_runs_where_its_job_does_but_reserves_and_repeats_nothing_of_i
 def test_a_job_with_another_task_gets_a_python_watcher() -> None:
     watcher = watcher_of({"files": "/drop"}, task={"name": "shell", "config": {"SCRIPT": "true"}})
     assert (watcher.task.name, "SCRIPT" in watcher.task.config) == ("python", False)
+
+
+@pytest.mark.parametrize(
+    ("name", "more", "inherited"),
+    [("sql", {}, set()), ("python", {}, {"PYTHON"}), ("python", {VALUES: "{}"}, {"PYTHON", "REGION"})],
+)
+def test_a_bucket_is_listed_with_its_own_driver_and_the_job_s_credentials(
+    name: str, more: dict, inherited: set
+) -> None:
+    config = {"AWS_REGION": "{{ .proj.state }}", "REGION": "eu", "REQUIREMENTS": "r.txt", "PYTHON": "3.12", **more}
+    found = watcher_of({"files": "s3://drop/*"}, task={"name": name, "config": config}).task.config
+    assert (found["PACKAGES"], found.keys() & config.keys() - {VALUES}) == ("fsspec s3fs", {"AWS_REGION", *inherited})
 
 
 def test_only_local_files_are_safe_to_read_in_development() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from agent.jobspec.file_patterns import pattern_problem
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.files.schedule_dates import read_date
 from agent.jobspec.files.state import read_state
@@ -25,16 +26,24 @@ _PATTERN_EXPECTED: Final = "a folder or a pattern, such as s3://bucket/sales/*.c
 def read_files_trigger(trigger: Reader) -> FilesTriggerSpec:
     """Read `files`, which is a pattern or a mapping."""
     if isinstance(trigger.find("files"), Scalar):
-        return FilesTriggerSpec(pattern=trigger.required("files", _PATTERN_EXPECTED))
+        return FilesTriggerSpec(pattern=_pattern(trigger, "files"))
     reader = trigger.child("files")
     files = FilesTriggerSpec(
-        pattern=reader.required("pattern", _PATTERN_EXPECTED),
+        pattern=_pattern(reader, "pattern"),
         settle_s=reader.duration("settle", None, allow_zero=True),
         since=read_date(reader, "since", "UTC"),
         **_shared_keys(reader),
     )
     reader.close()
     return files
+
+
+def _pattern(reader: Reader, key: str) -> str:
+    pattern = reader.required(key, _PATTERN_EXPECTED)
+    if pattern and (problem := pattern_problem(pattern)):
+        reader.problem(key, problem)
+        return ""
+    return pattern
 
 
 def read_watch_trigger(trigger: Reader) -> WatchTriggerSpec:

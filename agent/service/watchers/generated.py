@@ -124,3 +124,7 @@ def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Seque
             yield f"{job.name} does not read {source} until you run {enable}"
         else:
             yield f"{job.name} starts reading {source} as soon as it is applied"
+        if job.trigger and job.trigger.files:
+            since = job.trigger.files.since
+            which = f" if they were modified since {since} UTC" if since else "; set `since` to skip the older ones"
+            yield f"{job.name} also runs for existing files{which}"

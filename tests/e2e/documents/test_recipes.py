@@ -63,22 +63,13 @@ def test_each_file_of_a_bucket_is_loaded_once_and_a_bad_one_not_by_half(reader: 
         bucket.mkdir("partner-drop")
         bucket.pipe({"partner-drop/sales/a b.csv": b"product,cents\r\ntea,350\r\n", "partner-drop/sales/x.txt": b"x"})
         bucket.pipe("partner-drop/sales/b.csv", 'product,cents\n"café, large",420\ntea,350\n'.encode())
-        export(reader, **server.environment)
-        # A schedule that has ended, so that only the test starts runs.
-        ended = 'schedule={"interval": "*/5 * * * *", "start_date": "2020-01-01", "end_date": "2020-01-02"}'
-        recipe = chapter(document("docs/recipes/files.md"), "In S3")
-        follow(recipe.replace('cron="*/5 * * * *", start="2026-01-01"', ended), reader)
-        loaded = [("café, large", 420), ("tea", 350), ("tea", 350)]
-        assert rows(database, "SELECT product, cents FROM sales") == loaded
-
         bucket.pipe("partner-drop/sales/bad.csv", b"product,cents\nmate,1\nmate,much\n")
-        bucket.pipe("partner-drop/sales/c.csv", b"product,cents\nwater,90\n")
-        assert reader.run("prime job run sales --wait")[0] == 1
-        assert rows(database, "SELECT product, cents FROM sales") == [*loaded, ("water", 90)]
-        bucket.rm("partner-drop/sales/bad.csv")
-        bucket.pipe("partner-drop/sales/c.csv", b"product,cents\nwater,95\n")
-        assert reader.run("prime job run sales --wait")[0] == 0
-        assert rows(database, "SELECT product, cents FROM sales") == [*loaded, ("water", 95)]
+        export(reader, **server.environment)
+        follow(chapter(document("docs/recipes/files.md"), "In S3"), reader)
+        until(lambda: "much" in reader.run("prime problems")[1], "the bad file is a problem")
+        loaded = [("café, large", 420), ("tea", 350), ("tea", 350)]
+        until(lambda: rows(database, "SELECT product, cents FROM sales") == loaded, "the other files are loaded")
+        reader.run("prime job delete sales; prime run cancel sales--watch")
 
 
 def test_frames_pass_between_jobs(empty: Shell) -> None:
@@ -113,14 +104,15 @@ def on_request(page: str) -> str:
 @pytest.mark.walk
 def test_files_are_loaded_whatever_their_names_and_times(reader: Shell, database: str, tmp_path) -> None:
     inbox = tmp_path / "inbox"
-    follow(chapter(on_request("docs/recipes/files.md"), "In a folder").replace("/tmp/inbox", str(inbox)), reader)
+    follow(chapter(document("docs/recipes/files.md"), "In a folder").replace("/tmp/inbox", str(inbox)), reader)
     (inbox / "a ü.csv").write_bytes(b"\xef\xbb\xbfproduct,cents\r\nmate,5\r\n")
     os.utime(inbox / "a ü.csv", (0, 0))
     (inbox / "bad.csv").write_text("product,cents\nmilk,1\nmilk,much\n")
-    assert reader.run("prime job run prices --wait")[0] == 1
-    (inbox / "bad.csv").unlink()
-    assert reader.run("prime job run prices --wait")[0] == 0
-    assert rows(database, "SELECT product, cents FROM prices") == [("mate", 5), ("tea", 380)]
+    (inbox / "drinks.csv").write_text("product,cents\ntea,380\n")
+    until(lambda: "much" in reader.run("prime problems")[1], "the bad file is a problem")
+    loaded = [("mate", 5), ("tea", 380)]
+    until(lambda: rows(database, "SELECT product, cents FROM prices") == loaded, "the other files are loaded")
+    reader.run("prime job delete prices; prime run cancel prices--watch")
 
 
 @pytest.mark.walk

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import subprocess
-from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
-from tests.e2e.cluster import Cluster, Member, cluster
+from tests.e2e.cluster import cluster
 from tests.e2e.ports import free_ports
+from tests.e2e.watchers.kills import FAULTS, check_one_run_each, inject
 from tests.e2e.watchers.shop import Shop
 from tests.framework.effort import effort
 from tests.framework.packages import need
@@ -22,7 +20,6 @@ from tests.plugins.real_packages import CACHE
 
 pytestmark = [pytest.mark.failover, pytest.mark.timeout(1800)]
 
-FAULTS: Final = effort(short=("watcher", "both"), long=("watcher", "agent", "watcher", "leader", "both") * 2)
 BATCH: Final = effort(short=6, long=50)  # messages for each fault
 PACKAGES: Final = '# /// script\n# dependencies = ["redis>=5"]\n# ///\n'
 # The watcher pauses at a `hold` message, after its run is committed and before it is acknowledged.
@@ -71,30 +68,6 @@ def redis(tmp_path: Path) -> Iterator[Redis]:
             server.terminate()
 
 
-def attempt_of(shop: Shop) -> tuple[str, Any]:
-    run = shop.agent.run(shop.watchers()["ship"]["run"])
-    return run["id"], run["instances"][0]["attempts"][-1]
-
-
-def inject(fault: str, three: Cluster, shop: Shop, pid: int) -> Member | None:
-    """Kill the watcher's process or an agent, and return that agent."""
-    run_id, attempt = attempt_of(shop)
-    (home,) = (one for one in three.up if one.id == attempt["agent"])
-    if fault == "watcher":
-        os.kill(pid, signal.SIGKILL)
-        until(lambda: attempt_of(shop)[1] != attempt, "the attempt ends")
-        if attempt["number"] > 1 or not effort(short=False, long=True):
-            shop("run", "cancel", run_id)  # the next run starts sooner than a retry
-        return None
-    victim = three.others(home)[0] if fault == "leader" else home
-    three.transfer(three.others(home)[0] if fault == "agent" else victim, through=home)
-    shop.agent = three.others(victim)[0]
-    victim.kill()
-    if victim is home:
-        until(lambda: attempt_of(shop)[1]["agent"] != home.id, "the watcher moves", 120)
-    return victim
-
-
 def test_p2_each_message_gets_exactly_one_run(redis: Redis, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PRIME_PYTHON_CACHE", str(CACHE))
     with cluster(tmp_path, short_leases=True) as three:
@@ -115,14 +88,8 @@ def test_p2_each_message_gets_exactly_one_run(redis: Redis, tmp_path: Path, monk
                 three.wait_ready()
 
         total = len(FAULTS) * BATCH
-        until(lambda: len({number for number, _run in shop.written("ship")}) == total, "each message is shipped", 300)
+        runs = check_one_run_each(shop, range(total))
         until(lambda: redis("XPENDING", "orders", "prime").split()[0] == "0", "each message is acknowledged")
-        runs = shop.wait_runs("ship", "success", total)
-        run_ids = defaultdict(set)
-        for number, run_id in shop.written("ship"):
-            run_ids[number].add(run_id)
-        assert {number: len(ids) for number, ids in run_ids.items()} == dict.fromkeys(range(total), 1)
-        assert set().union(*run_ids.values()) == {run["id"] for run in runs} == {run["id"] for run in shop.runs("ship")}
         redelivered = len(shop.written("read")) - total
         assert redelivered >= len(FAULTS) - FAULTS.count("leader")
         print(f"{total} messages, {len(runs)} runs, {redelivered} redeliveries")  # noqa: T201

@@ -1,0 +1,113 @@
+"""Which versions of files become events, and what a watcher remembers of them."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from prime import _file_events
+from prime._file_events import FileEvents
+from prime._file_listing import File
+from tests.plugins.shelves import Shelf, watcher_with
+
+HOUR_S = 3600
+MARCH_S = 1_772_323_200  # 2026-03-01
+
+
+class Inbox:
+    """Files and a clock that the test sets."""
+
+    def __init__(self, pattern: str = "s3://drop/*", **options) -> None:
+        self.now_s, self.files, self.shelf = float(MARCH_S), dict[str, File](), Shelf()
+        self._pattern, self._options = pattern, options
+        self.restart()
+
+    def restart(self, epoch: str = "first") -> None:
+        self.watcher = watcher_with(self.shelf, epoch)
+        outside = {"listing": lambda _pattern: self.files.values(), "now_s": lambda: self.now_s}
+        self.source = FileEvents(self.watcher, self._pattern, **self._options, **outside)
+
+    def put(self, path: str, tag: str = "a", age_s: float = 0) -> None:
+        self.files[path] = File(path, 1, self.now_s - age_s, tag, self.now_s - age_s)
+
+    def check(self, after_s: float = 1) -> list[str]:
+        self.now_s += after_s
+        return [event.body["path"] for event in self.source.check() if event is not None]
+
+
+def test_each_version_is_one_event_oldest_first_also_after_a_restart() -> None:
+    inbox = Inbox()
+    assert (inbox.check(), inbox.watcher.note) == ([], "nothing has matched s3://drop/* yet")
+    inbox.put("a")
+    inbox.put("b", age_s=10**8)
+    assert (inbox.check(), inbox.watcher.note) == (["b", "a"], "")
+    inbox.restart()
+    assert (inbox.check(), inbox.shelf.writes) == ([], 2)
+    for tag in "ba":
+        inbox.put("a", tag)
+        assert inbox.check() == ["a"]
+    inbox.restart("after a reset")
+    assert inbox.check() == ["b", "a"]
+
+
+def test_a_version_is_remembered_only_after_its_yield_has_returned() -> None:
+    inbox = Inbox()
+    inbox.put("a")
+    in_hand = next(inbox.source.check())
+    inbox.restart()
+    assert next(inbox.source.check()) == in_hand
+
+
+def test_a_version_is_forgotten_after_a_day_of_absence_across_restarts() -> None:
+    inbox = Inbox()
+    inbox.put("a")
+    inbox.check()
+    files = inbox.files
+    for absent_hours, expected in ((24, []), (24, []), (25, ["a"])):
+        inbox.files = {}
+        inbox.check()
+        inbox.restart()
+        inbox.check(absent_hours * HOUR_S)
+        assert bool(inbox.shelf.rows) != bool(expected)
+        inbox.files = files
+        assert inbox.check() == expected
+
+
+def test_a_file_in_a_folder_waits_until_it_has_settled_whatever_its_clock_says() -> None:
+    inbox = Inbox("/inbox")
+    inbox.put("old", age_s=60)
+    inbox.put("growing")
+    inbox.put("from the future", age_s=-HOUR_S)
+    assert inbox.check() == ["old"]
+    assert "2 files" in inbox.watcher.note
+    assert inbox.check(30) == []
+    inbox.put("growing", "b")
+    assert (inbox.check(30), inbox.check(30)) == (["from the future"], ["growing"])
+
+
+def test_since_leaves_out_older_files() -> None:
+    inbox = Inbox(since="2026-03-01")
+    inbox.put("february", age_s=1)
+    inbox.put("march")
+    assert inbox.check() == ["march"]
+
+
+def test_p12_too_many_files_start_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_file_events, "FILES_MAX", 1)
+    inbox = Inbox()
+    inbox.put("a")
+    inbox.put("b")
+    with pytest.raises(ValueError, match="more than 1 files"):
+        next(inbox.source.check())
+
+
+def test_a_name_that_is_not_text_fails_the_check_after_the_other_files(tmp_path: Path) -> None:
+    for name in (os.fsdecode(b"a\xff"), "b"):
+        (tmp_path / name).write_text("xy")
+        os.utime(tmp_path / name, (MARCH_S, MARCH_S))
+    events = FileEvents(watcher_with(Shelf()), str(tmp_path), settle_s=0).check()
+    assert next(events).body == {"path": f"{tmp_path}/b", "size": 2, "modified": "2026-03-01T00:00:00Z"}
+    with pytest.raises(ValueError, match="UTF-8"):
+        list(events)
