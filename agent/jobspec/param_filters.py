@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from agent.jobspec.file_params import safe_name
 from agent.jobspec.files import params
-from agent.jobspec.files.file_params import safe_name
 from agent.jobspec.files.params import Value
 from agent.jobspec.jobspec import ParamSpec, ParamType
 from agent.jobspec.yaml_document import shorten

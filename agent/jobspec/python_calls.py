@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from agent.jobspec.files import file_params
+from agent.jobspec import file_params
 from agent.jobspec.jobspec import JobSpec, ParamSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
 from agent.jobspec.partitions import rendered_key, split_member
 from prime._contract import (

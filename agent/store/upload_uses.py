@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.files.file_params import files_in
+from agent.jobspec.file_params import files_in
 from agent.runtable.rows.model import Run
 from agent.store.errors import BlobError
 from agent.store.value_eviction import Needs

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.jobspec.files.file_params import local_value
+from agent.jobspec.file_params import local_value
 from agent.jobspec.jobspec import ParamType
 from agent.testing.case import Case, in_folder
 from agent.testing.job_index import JobIndex

@@ -32,7 +32,8 @@ def local_run(
     keeps_imports: bool = False,
 ) -> tuple[Folder, FolderJob, Bundle]:
     """Return a job of the current folder, and the bundle that `job run` would make of it with these options."""
-    from agent.jobspec.files import file_params, params
+    from agent.jobspec import file_params
+    from agent.jobspec.files import params
     from agent.jobspec.intervals import on_clock_of_window, zone_of
     from agent.jobspec.jobspec import ParamType
     from agent.project.checks import offline_checks

@@ -25,7 +25,7 @@ from agent.config.task_environment import for_development, passed, shared_python
 from agent.errors import ConfigError
 from agent.jobspec.bundle import Bundle, SensorSpec, spec_of
 from agent.jobspec.errors import PluginError
-from agent.jobspec.files.file_params import files_in, path_of
+from agent.jobspec.file_params import files_in, path_of
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.declared_tables import is_written_by
 from agent.jobspec.render.launch import Launch, attempt_environment, launch

@@ -12,7 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
-from agent.jobspec.files import file_params, param_pattern
+from agent.jobspec import file_params
+from agent.jobspec.files import param_pattern
 from agent.jobspec.jobspec import ParamSpec, ParamType
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.yaml_document import nearest, shorten

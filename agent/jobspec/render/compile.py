@@ -20,7 +20,7 @@ from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Place, Precedence, SensorSpec, place_of, plan, spec_of
 from agent.jobspec.environment import Variable, environment_of, written_config
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
-from agent.jobspec.files.file_params import with_paths
+from agent.jobspec.file_params import with_paths
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
 from agent.jobspec.intervals import interval_of, rule_at

@@ -17,7 +17,7 @@ import msgspec
 from agent.cluster.value_replication import Values
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.files.file_params import FileValue, files_in, safe_name
+from agent.jobspec.file_params import FileValue, files_in, safe_name
 from agent.jobspec.files.params import Value
 from agent.jobspec.jobspec import JobSpec, ParamType
 from agent.service.context import Context

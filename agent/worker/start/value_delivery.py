@@ -11,7 +11,7 @@ from typing import IO
 
 from agent.cluster.local_values import RESERVE_BYTES
 from agent.cluster.value_replication import Values
-from agent.jobspec.files.file_params import FileValue, path_of
+from agent.jobspec.file_params import FileValue, path_of
 from agent.store.blobs import BlobStore
 from agent.store.errors import ValueGone
 from agent.util.value_file import BYTES_MAX, gone_value, header_of, span_of

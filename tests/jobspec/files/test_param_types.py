@@ -8,9 +8,10 @@ from datetime import UTC, datetime
 
 import pytest
 
+from agent.jobspec import file_params
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.checks.job_checks import check_job
-from agent.jobspec.files import file_params, params
+from agent.jobspec.files import params
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.python_calls import call_file, has_argument
