@@ -51,6 +51,7 @@ from tests.executors.contract import (
 )
 from tests.executors.kubernetes_api import IMAGE, SETTINGS, Cluster
 from tests.executors.pods.rules import RIGHTS
+from tests.framework.effort import effort
 from tests.framework.kubernetes_cluster import NoCluster, RunningCluster, load, real_cluster, without_cluster
 from tests.framework.waiting import async_until, until
 from tests.project.trees import lib
@@ -477,7 +478,8 @@ def test_python_runs_with_its_files_and_packages_as_a_restricted_pod(
     options = ("--executors", "kubernetes", "--pull", "never", "--kubernetes-pod-template", str(TEMPLATE), *where)
     agent = start_agent("a", *options, KUBECONFIG=str(cluster.kubeconfig))
     python_jobs.check_run(agent, tmp_path / "project", "kubernetes")
-    check_watcher(agent, tmp_path, "kubernetes")
+    if effort(short=False, long=True):
+        check_watcher(agent, tmp_path, "kubernetes")
 
 
 @pytest.mark.system
