@@ -7,6 +7,7 @@ import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
+from pathlib import PurePath
 from typing import Any, Final
 
 import prime
@@ -340,7 +341,17 @@ def watch_keys(written: object) -> Spec:
         raise TypeError(f"trigger.watch: expected a function that yields prime.Event, got {type(function).__name__}")
     if not is_json(keys.get("state")):
         raise TypeError("trigger.watch.state: expected a dict of JSON values; write dates as strings")
-    for key in ("every", "patience"):
-        if type(keys.get(key)) in (int, float):
-            keys[key] = f"{keys[key]}s"
-    return {**keys, "function": importable(function), "arguments": watch_arguments(function)}
+    return {**_in_seconds(keys), "function": importable(function), "arguments": watch_arguments(function)}
+
+
+def files_keys(written: object) -> object:
+    """Return `trigger.files` for a pattern, which can be a path, or for a dict with a pattern."""
+    if isinstance(written, Mapping):
+        return {key: files_keys(value) for key, value in _in_seconds(written).items()}
+    return str(written) if isinstance(written, PurePath) else written
+
+
+def _in_seconds(keys: Mapping[str, Any]) -> Spec:
+    """Return a watcher's keys, with a unit for each duration that is a number."""
+    numbers = (key for key in ("every", "patience", "settle") if type(keys.get(key)) in (int, float))
+    return {**keys, **{key: f"{keys[key]}s" for key in numbers}}

@@ -52,7 +52,8 @@ class FileEvents:
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
         for version, file in sorted(new.items(), key=lambda one: (one[1].modified_s, one[1].path)):
             if _is_utf8(file.path):
-                yield Event(version.hex(), _body(file))
+                name = file.path.rpartition("/")[2]  # for people who read the log
+                yield Event(f"{name[-80:]}@{version.hex()}", _body(file))
                 self._seen.add(version)
                 yield None  # a planned stop need not wait for the other files
         if unreadable:

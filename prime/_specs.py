@@ -21,6 +21,7 @@ from prime._calls import (
     Upstreams,
     approval_of,
     constant_items,
+    files_keys,
     layers,
     listed,
     merge,
@@ -73,6 +74,8 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
             raise ValueError("trigger.watch: only supported for @prime.job functions")
         trigger["watch"] = watch_keys(trigger["watch"])
         calls.modules = [*dict.fromkeys([*calls.modules, trigger["watch"]["function"].partition(":")[0]])]
+    if isinstance(trigger, dict) and "files" in trigger:
+        trigger["files"] = files_keys(trigger["files"])
     if calls is not None and isinstance(spec.get("hooks"), list | tuple):
         spec["hooks"] = [_with_condition(hook, calls) for hook in spec["hooks"]]
     _depend(spec, upstreams, calls.tick_inputs if calls is not None else ())

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from prime import _file_events
+from prime._calls import files_keys
 from prime._file_events import FileEvents
 from prime._file_listing import File
 from tests.plugins.shelves import Shelf, watcher_with
@@ -85,6 +86,12 @@ def test_a_file_in_a_folder_waits_until_it_has_settled_whatever_its_clock_says()
     assert inbox.check(30) == []
     inbox.put("growing", "b")
     assert (inbox.check(30), inbox.check(30)) == (["from the future"], ["growing"])
+
+
+def test_python_jobs_can_use_paths_and_seconds() -> None:
+    keys = {"pattern": Path("/inbox"), "every": 5, "settle": 0.5, "backlog": 2}
+    assert files_keys(keys) == {"pattern": "/inbox", "every": "5s", "settle": "0.5s", "backlog": 2}
+    assert files_keys(Path("/inbox")) == "/inbox"
 
 
 def test_since_leaves_out_older_files() -> None:

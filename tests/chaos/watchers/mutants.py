@@ -60,7 +60,7 @@ def _closes_the_generator(watcher: Any, load: Callable[[], Call]) -> End:
 def _remembers_before_the_run(files: FileEvents) -> Iterator[Event | None]:
     for event in _CHECK_FILES(files):
         if event is not None:
-            files._seen.add(bytes.fromhex(event.key))
+            files._seen.add(bytes.fromhex(event.key.rpartition("@")[2]))
         yield event
 
 
@@ -72,9 +72,9 @@ def _ignores_silence(watcher: Watcher) -> End | None:
 MUTANTS: Final = {
     "2-yield-returns-early": Mutant((Watcher, "_commit", _commits_one_late), oracle.EARLY_ACKNOWLEDGEMENT, 0),
     "2-no-deduplication": Mutant((Watcher, "_commit", _with_a_key_per_delivery), oracle.DOUBLED, 0),
-    "3-state-saved-early": Mutant((Watcher, "_consume", _saves_before_committing), oracle.LOST, 0),
+    "3-state-saved-early": Mutant((Watcher, "_consume", _saves_before_committing), oracle.LOST, 2),
     "4-no-backlog": Mutant((room, "why_full", lambda *_arguments: ""), oracle.BACKLOG, 0),
-    "8-generator-closed": Mutant((Watcher, "run", _closes_the_generator), oracle.EARLY_ACKNOWLEDGEMENT, 0),
-    "file-remembered-early": Mutant((FileEvents, "check", _remembers_before_the_run), oracle.LOST, 0),
-    "silence-ignored": Mutant((Watcher, "supervise", _ignores_silence), oracle.FALSE_GREEN, 0),
+    "8-generator-closed": Mutant((Watcher, "run", _closes_the_generator), oracle.EARLY_ACKNOWLEDGEMENT, 17),
+    "file-remembered-early": Mutant((FileEvents, "check", _remembers_before_the_run), oracle.LOST, 3),
+    "silence-ignored": Mutant((Watcher, "supervise", _ignores_silence), oracle.FALSE_GREEN, 21),
 }
