@@ -24,6 +24,8 @@ CONNECTION: Final = "AIRFLOW_CONN_"
 BASE64: Final = "base64:"  # in `airflow.secret_files`, before the name of a secret that encodes its file
 EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
 SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
+ALIAS: Final = "AssetAlias:"  # before the name of an alias in a condition; the scheme of a URI is lowercase
+PARTITION_KEY: Final = "partition_key"  # a param of partitioned DAGs
 TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook
 QUEUED_AT: Final = "DagRunQueuedAtDeadline"
@@ -71,6 +73,8 @@ class TaskDescription(TypedDict):
     loop: str  # this and the next two are written only for the tasks of loops
     iteration: int
     copy_of: str
+    inlets: Sequence[str]  # the URIs and aliases whose past events it can read; written only if it has any
+    histories: Sequence[str]  # likewise, those whose past events it can add to
 
 
 class LoopDescription(TypedDict):
@@ -122,6 +126,7 @@ class DagDescription(Layout):
     loops: Mapping[str, LoopDescription]  # by their groups; this and the later keys are written only if they are set
     deadlines: Sequence[DeadlineTerms]
     hold_future_runs: bool
+    partitioned: str  # where the keys of its runs come from: `cron`, `runtime` or `assets`; "" = they have none
 
 
 class FormParam(TypedDict):
@@ -186,11 +191,12 @@ def default_choice(question: TaskQuestion) -> tuple[list[str], dict[str, Any]]:
 def described(written: dict[str, Any]) -> DagDescription:
     """Return the JSON of DAG_FILE with the keys that an earlier release did not write. New keys need a default."""
     later: dict[str, Any] = {"outlets": [], "backoff": None, "operator": None, "past_below": False, "aliases": []}
-    later |= {"loop": "", "iteration": 0, "copy_of": ""}
+    later |= {"loop": "", "iteration": 0, "copy_of": "", "inlets": [], "histories": []}
     tasks = {name: {**later, **one} for name, one in written["tasks"].items()}
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": [], **LAYOUT_DEFAULTS}
     features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "hold_future_runs": False}
+    features["partitioned"] = ""
     return cast(DagDescription, {"consumers": started, **features, **layout, **written, "tasks": tasks})
 
 
@@ -215,6 +221,11 @@ def job_name(dag_id: str) -> str:
 def deadline_job(job: str) -> str:
     """Return the name of the job that calls the callbacks for the missed deadlines of a DAG's job."""
     return job_name(f"{job}--deadline")
+
+
+def partitions_job(dag_id: str) -> str:
+    """Return the name of the job that starts a DAG for each complete partition of its assets."""
+    return job_name(f"{job_name(dag_id)}--partitions")
 
 
 def iteration_id(task_id: str, index: int) -> str:

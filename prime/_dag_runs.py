@@ -36,6 +36,7 @@ class Identity(NamedTuple):
     triggered_by: str
     dates: Dates
     infers: bool = False
+    partition_key: str | None = None  # if it was passed; only tasks derive one from a tick
 
 
 def time_of(value: datetime | str) -> datetime:
@@ -74,7 +75,9 @@ def identity(
     if run_id.startswith(tuple(f"{one}__" for one in ON_ASSETS)):
         kind = run_id.partition("__")[0]
         trigger = "asset"
-    return Identity(run_id, kind, trigger, dates, is_manual and not (given or interval))
+    return Identity(
+        run_id, kind, trigger, dates, is_manual and not (given or interval), params.get("partition_key") or None
+    )
 
 
 def run_state(state: str) -> str:

@@ -37,6 +37,7 @@ class Kind(StrEnum):
     DAG_SETS = "sets"  # starts the DAGs for which a task completes `A & B`
     DAG_CALLBACKS = "callbacks"
     DAG_DEADLINE = "deadline"  # the only step of the generated job that calls the callback of a missed deadline
+    DAG_PARTITIONS = "partitions"  # the only step of the generated job that starts a DAG for its partitions
     DAG_IMPORT = "import"  # the only task of a one-off run that reads the DAG files for an apply
 
 

@@ -30,6 +30,9 @@ programs:
   - programs/airflow/mount_tree.py
   - programs/airflow/mounts.py
   - programs/airflow/names.py
+  - programs/airflow/partition_keys.py
+  - programs/airflow/past_events.py
+  - programs/airflow/pending_sets.py
   - programs/airflow/reader.py
   - programs/airflow/record.py
   - programs/airflow/responses.py
@@ -37,6 +40,7 @@ programs:
   - programs/airflow/runs.py
   - programs/airflow/secret_files.py
   - programs/airflow/shared_home.py
+  - programs/airflow/shelves.py
   - programs/airflow/stand_in.py
   - programs/airflow/start.py
   - programs/airflow/task_process.py

@@ -61,7 +61,7 @@ class TriggerBody(Request, frozen=True):
     data_interval_end: Moment | None = None
     conf: dict[str, Any] | None = None
     note: Words | None = None
-    partition_key: None = None
+    partition_key: Annotated[str, msgspec.Meta(max_length=250, pattern=r"\S")] | None = None
 
 
 class OneQuery(ReadQuery, frozen=True):

@@ -121,6 +121,7 @@ async def _trigger(request: web.Request, sent: inputs.TriggerBody) -> Item:
         interval=Interval(in_utc(start), in_utc(end)) if start and end else None,
         conf=sent.conf or {},
         note=sent.note or "",
+        partition_key=sent.partition_key,
         needs_date=_version(request) == 1,
     )
     run = await context_of(request).service.dag_runs.trigger(dag, asked, caller(request))

@@ -22,7 +22,7 @@ from agent.util.timestamps import moment
 from prime._dag_runs import AWAITS_INPUT, ON_ASSETS, Dates, run_state
 
 _NULL_IN_DAGS: Final = ("allowed_run_types", "bundle_name", "bundle_version", "last_expired", "last_parse_duration")
-_NULL_IN_RUNS: Final = ("bundle_version", "last_scheduling_decision", "partition_date", "partition_key")
+_NULL_IN_RUNS: Final = ("bundle_version", "last_scheduling_decision", "partition_date")
 _NULL_IN_TASKS: Final = (
     "dag_version",
     "executor",
@@ -60,7 +60,7 @@ def dag(one: Dag, *, is_paused: bool) -> Item:
         "schedule_interval": _schedule_interval(one.row.interval),
         "timetable_summary": one.row.interval or None,
         "timetable_description": one.row.interval or None,
-        "timetable_partitioned": False,
+        "timetable_partitioned": one.partitioned in ("cron", "assets"),
         "timetable_periodic": one.row.interval not in {"", "@once"},
         "is_backfillable": one.row.interval not in {"", "@once"},
     }
@@ -94,6 +94,7 @@ def dag_run(one: Dag, run: DagRun, version: int) -> Item:
         "run_type": ON_ASSETS[version == 1] if identity.run_type in ON_ASSETS else identity.run_type,
         "triggered_by": identity.triggered_by,
         "external_trigger": identity.run_type == "manual",
+        "partition_key": identity.partition_key,
         **dict.fromkeys(_NULL_IN_RUNS),
         "dag_versions": [],
         "prime_run_id": summary.run_id,

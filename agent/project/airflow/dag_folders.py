@@ -13,7 +13,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
 from agent.project.airflow import findings, loops
-from agent.project.airflow.consumers import Consumer, consumers_of
+from agent.project.airflow.consumers import Consumer, consumers_of, histories_of, updated_by
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
 from agent.project.airflow.imports import DagImport, Imported
@@ -109,10 +109,10 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
     accepted = [loops.unrolled(dag) for dag in facts.dags if not any(findings.refusals(dag))]
-    producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers = consumers_of(accepted)
-    for dag in (dag for dag in accepted if any(task.aliases for task in dag.tasks.values())):
-        producers |= {asset: dag for one in consumers.values() for asset in one.assets}
+    awaited = {name for one in consumers.values() for name in one.assets}
+    producers = {name: dag for dag in accepted for task in dag.tasks.values() for name in updated_by(task, awaited)}
+    histories = histories_of(accepted) if facts.version.startswith("3.") else None
     for dag in facts.dags:
         dag = findings.as_honoured(dag, source)
         file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
@@ -122,7 +122,7 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
         above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, consumers)))
         errors = list(findings.refusals(dag))
         if not errors:
-            translation = _translation(loops.unrolled(dag), order, facts, above, consumers)
+            translation = _translation(loops.unrolled(dag), order, facts, above, consumers, histories)
             jobs, errors = _jobs(translation, namespace, file, above)
             result.jobs += ((job, above) for job in jobs)
             result.dag_ids |= {job.path: dag.dag_id for job in jobs}
@@ -249,6 +249,7 @@ def _translation(
     facts: Facts,
     above: tuple[tuple[str, str], ...],
     consumers: Mapping[str, Consumer],
+    histories: frozenset[str] | None,
 ) -> Translation:
     """Return a DAG with the executor and the config that its `this.yaml` files give a task."""
     executor, config, _inherited = surroundings_of(order.source, order.sent, above)
@@ -259,6 +260,7 @@ def _translation(
         executor=executor,
         config=config,
         consumers=consumers,
+        histories=histories,
     )
 
 

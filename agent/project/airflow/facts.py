@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path, PurePosixPath
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -32,6 +32,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         backoff: the factor by which the delay grows with each retry.
         past_below: it also waits for the tasks directly after it in the previous run.
         aliases: those among its outlets. Through them it can update any asset.
+        inlet_aliases: those among its inlets.
         reports: it has a callback or a mail address for failures.
         mails: Airflow sends a mail when it fails.
         assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
@@ -65,6 +66,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     past: bool = False
     past_below: bool = False
     aliases: tuple[str, ...] = ()
+    inlet_aliases: tuple[str, ...] = ()
     at_once: int = 0
     reports: bool = False
     mails: bool = False
@@ -118,7 +120,8 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
         is_own: its class is not Airflow's.
         every_s: its timedelta. None: it has none, or a relativedelta.
         size_s: the data interval of a timetable with triggers. None: a relativedelta.
-        condition: if it runs `on_assets`: a URI, or `all` or `any` with further conditions. None: not supported.
+        condition: if it runs `on_assets`: a URI, an alias, or `all` or `any` with conditions. None: not supported.
+        partitioned: as in `DagDescription`. run_offset: of a CronPartitionTimetable.
     """
 
     timetable: str = "NullTimetable"
@@ -130,13 +133,15 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
     size_s: float | None = 0
     on_assets: bool = False
     condition: Any = None
+    partitioned: Literal["", "cron", "runtime", "assets"] = ""
+    run_offset: int = 0
     start: datetime | None = None
     end: datetime | None = None
     catchup: bool = False
 
     @property
     def assets(self) -> tuple[str, ...]:
-        """The URIs in its condition."""
+        """The URIs and aliases in its condition."""
         return tuple(dict.fromkeys(_uris(self.condition)))
 
 

@@ -20,7 +20,6 @@ RETRIES_MAX: Final = 99
 _OTHER_DEADLINE: Final = "a deadline with another reference or interval"
 _LIMIT_IN_LOOP: Final = "max_active_tis_per_dag between a loop's iterations"
 _FAILING_OPERATORS: Final = {
-    "AssetEventSensor": "AssetEventSensor will fail, because prime keeps no past events; schedule the DAG on the asset",
     "_StubOperator": "@task.stub will fail, because prime runs only Python tasks; start the program with BashOperator",
 }
 _CURES: Final = {
@@ -60,7 +59,9 @@ _IN_SOURCE: Final = {
     ),
     r"airflow\.api\.": "seems to use airflow.api, which needs Airflow's database; use TriggerDagRunOperator",
     r"Variable\.keys\(": "lists the Variables, which fails the task; keep the keys in one Variable",
-    r"\binlet_events\b": "reads past asset events, which prime does not keep; use triggering_asset_events",
+}
+_IN_AIRFLOW_2: Final = {
+    r"\binlet_events\b": "reads past asset events, which prime keeps only for Airflow 3; use triggering_dataset_events",
 }
 _IN_AIRFLOW_3: Final = {
     r"session\.query\((Connection|Variable|Pool)\b": (
@@ -156,7 +157,7 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
 
 def hazards(dag: Dag, major: int = 3) -> Iterator[tuple[str, int, str]]:
     """Yield file, line and text for source code that needs more of Airflow than prime has. major: its version."""
-    patterns = _IN_SOURCE if major == 2 else _IN_SOURCE | _IN_AIRFLOW_3
+    patterns = _IN_SOURCE | (_IN_AIRFLOW_2 if major == 2 else _IN_AIRFLOW_3)
     for file, source in dag.sources.items():
         code = re.sub(r"(?m)^[ \t]*#.*", "", source)
         for pattern, text in patterns.items():

@@ -17,22 +17,25 @@ from agent.jobspec.guarded_secrets import SENSITIVE
 from agent.jobspec.python_calls import Kind
 from agent.jobspec.template.reads import paths_read
 from agent.project.airflow import loops, schedules
-from agent.project.airflow.consumers import Consumer
+from agent.project.airflow.consumers import Consumer, inlets_of, updated_by
 from agent.project.airflow.facts import Dag, Task, Timing
 from agent.project.airflow.findings import RETRIES_MAX
 from agent.project.airflow.surroundings import layout_of
 from agent.util.kept_names import KEEP
 from prime._contract import DAG_INDEX, DAG_ROLE, SKIPPED
 from prime._dag_contract import (
+    ALIAS,
     CALLBACKS,
     CONNECTION,
     DAG_FILE,
     EXPAND,
     MISSED,
+    PARTITION_KEY,
     SETS,
     VALUES_FILE,
     VARIABLE,
     deadline_job,
+    partitions_job,
 )
 
 PLUGIN: Final = "airflow"
@@ -43,6 +46,8 @@ _EVENTS: Final = {"type": "json", "default": {}, "description": "the events of a
 _WAITS: Final = [{"exit_code": code, "action": "wait", "delay": f"{seconds}s"} for seconds, code in PAUSES]
 _RETRY: Final = {"count": 0, "rules": [*_WAITS, {"exit_code": EXIT_CODES["failed"], "action": "fail"}]}
 _SETS_RETRY: Final = {"count": 8, "delay": "10s", "exponential_backoff": True}
+_PARTITION: Final = {"default": "", "description": "dag_run.partition_key"}
+_PENDING: Final = {"note": "resetting this state discards the pending partitions"}  # they are in extra state rows
 _INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
 
 
@@ -66,6 +71,7 @@ class Translation:
         major: the version of Airflow.
         executor, config: of all its steps.
         consumers: the DAGs of its namespace that run on assets, by their ids.
+        histories: the assets and aliases whose past events its namespace keeps. None with Airflow 2.
     """
 
     dag: Dag
@@ -74,6 +80,7 @@ class Translation:
     executor: str
     config: Mapping[str, str]
     consumers: Mapping[str, Consumer]
+    histories: frozenset[str] | None = None
 
     def spec(self, namespace: str) -> dict[str, Any]:
         """Return the keys of the job. Raises ValueError as `schedules.keys_of`."""
@@ -112,6 +119,7 @@ class Translation:
                 "dates": {"type": "json", "default": {}, "description": "set by Airflow's REST API"},
                 **_given(data_interval=_INTERVAL if self.major == 2 and dag.schedule.assets else None),
                 **_given(asset_events=_EVENTS if dag.schedule.assets else None),
+                **({PARTITION_KEY: _PARTITION} if dag.schedule.partitioned else {}),
             },
             "behavior": behavior,
             "metadata": {"kubernetes": {"large_outputs": True}},
@@ -138,12 +146,35 @@ class Translation:
                 "behavior": {"retry": _RETRY},
                 "steps": {"callback": {"task": PLUGIN, **self._running(Kind.DAG_DEADLINE.value)}},
             }
+        if dag.schedule.partitioned == "assets":
+            yield {
+                "name": partitions_job(dag.dag_id),
+                "description": f"Starts {dag.dag_id} for each complete partition of its assets.",
+                **common,
+                "params": {"asset_events": _EVENTS},
+                "state": _PENDING,
+                "behavior": {"max_active_runs": 1, "overlap": "queue", "retry": {**_RETRY, **_SETS_RETRY}},
+                "steps": {"match": {"task": PLUGIN, **self._running(Kind.DAG_PARTITIONS.value)}},
+            }
 
     @property
     def _required_release(self) -> str:
         if self.dag.loops or self.source.hold_future_runs:
             return "0.29"
+        if self.dag.schedule.partitioned or any(map(self._is_new_consumer, self._known_consumers)):
+            return "0.29"
         return required_release(self.source)
+
+    def _is_new_consumer(self, dag_id: str) -> bool:
+        """Return whether a DAG is scheduled on partitions or on an alias."""
+        consumer = self.consumers[dag_id]
+        return consumer.partitioned or any(name.startswith(ALIAS) for name in consumer.assets)
+
+    @cached_property
+    def _known_consumers(self) -> list[str]:
+        """The DAGs that its tasks can start, and the DAG itself if its job for partitions needs the condition."""
+        own = [self.dag.dag_id] if self.dag.schedule.partitioned == "assets" else []
+        return sorted({*self._started(*self.dag.tasks.values()), *own})
 
     def assets(self) -> dict[str, bytes]:
         """Return the assets of the job."""
@@ -153,6 +184,7 @@ class Translation:
             loops=msgspec.to_builtins(dag.loops),
             deadlines=msgspec.to_builtins(dag.deadlines),
             hold_future_runs=source.hold_future_runs,
+            partitioned=dag.schedule.partitioned,
         )
         graph = {  # a `DagDescription`, apart from the keys for which `described` has a default
             "dag_id": dag.dag_id,
@@ -166,7 +198,7 @@ class Translation:
             "exit_codes": EXIT_CODES,
             "pauses": PAUSES,
             "sensitive": SENSITIVE,
-            "consumers": {one: msgspec.to_builtins(self.consumers[one]) for one in self._started(*dag.tasks.values())},
+            "consumers": {one: msgspec.to_builtins(self.consumers[one]) for one in self._known_consumers},
             "tasks": {task_id: self._for_attempts(task_id, task) for task_id, task in dag.tasks.items()},
             **later,
         }
@@ -292,6 +324,11 @@ class Translation:
             "outlets": list(dict.fromkeys(task.outlets)),
             "backoff": None if task.backoff in (1, 2) else (task.delay_s, task.backoff, task.max_delay_s),
             **_given(loop=task.loop, iteration=task.iteration, copy_of=task.copy_of),
+            **(
+                {}
+                if self.histories is None
+                else _given(inlets=inlets_of(task), histories=updated_by(task, self.histories))
+            ),
         }
 
 

@@ -16,7 +16,13 @@ _EPOCH: Final = datetime(1970, 1, 2, tzinfo=UTC)
 _EMPTY: Final = {"size": "0h", "truncate_to": "None"}
 _ON_ASSETS: Final = ("AssetTriggeredTimetable", "DatasetTriggeredTimetable")
 _WITH_DATA: Final = ("CronDataIntervalTimetable", "DeltaDataIntervalTimetable")
-_WITH_TRIGGERS: Final = ("CronTriggerTimetable", "MultipleCronTriggerTimetable", "DeltaTriggerTimetable")
+_WITH_TRIGGERS: Final = (
+    "CronTriggerTimetable",
+    "MultipleCronTriggerTimetable",
+    "DeltaTriggerTimetable",
+    "CronPartitionTimetable",
+)
+_PARTITIONED: Final = ("CronPartitionTimetable", "PartitionedAtRuntime", "PartitionedAssetTimetable")
 _ONCE: Final = "OnceTimetable"
 _CONTINUOUS: Final = "ContinuousTimetable"
 _SECOND: Final = timedelta(seconds=1)
@@ -28,10 +34,13 @@ def refusal(timing: Timing) -> str:
     cure = "use cron, a timedelta or assets"
     known = ("NullTimetable", _ONCE, _CONTINUOUS, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS)
     is_known = not timing.is_own and name in known
-    if not is_known and timing.listed is None:
+    if name in _PARTITIONED and not timing.is_own:
+        if not timing.partitioned:
+            return f"the timetable {name} needs Airflow 3.3 and prime 0.29, and cannot be inside another timetable"
+    elif not is_known and timing.listed is None:
         return f"the timetable {name} is not supported; {cure}"
     if timing.on_assets and timing.condition is None:
-        return "an alias, a watcher or an unknown reference in the schedule is not supported; name the assets"
+        return "a watcher or an unknown reference in the schedule is not supported; name the assets"
     if timing.listed is not None:
         why = listed_runs.refusal(timing.listed, is_own=timing.is_own)
         return why and f"the timetable {name} {why}"
@@ -69,7 +78,8 @@ def keys_of(timing: Timing) -> dict[str, Any]:
     dates = {key: _text(at) for key, at in (("start_date", start), ("end_date", end)) if at is not None}
     schedule = {"interval": intervals[0] if len(intervals) == 1 else intervals, "location": zone, **dates}
     sized = {**_EMPTY, "size": f"{int((timing.size_s or 0) // 3600)}h"}
-    return {"schedule": schedule, "window": {"preset": "incremental"} if name in _WITH_DATA else sized}
+    is_incremental = name in _WITH_DATA or timing.run_offset == -1  # its partition is the time since the previous tick
+    return {"schedule": schedule, "window": {"preset": "incremental"} if is_incremental else sized}
 
 
 def catches_up(timing: Timing) -> bool:

@@ -35,6 +35,7 @@ from agent.store.run_records import summary_of
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
+from prime._dag_contract import PARTITION_KEY
 from prime._dag_runs import DATES, ON_ASSETS, Dates, Identity, identity
 
 LISTED_MAX: Final = 2000  # the newest runs of a DAG that one request looks at (P12)
@@ -79,6 +80,7 @@ class Trigger:
     conf: Mapping[str, Any]
     note: str
     needs_date: bool
+    partition_key: str | None = None
 
 
 class DagRuns:
@@ -215,6 +217,9 @@ class DagRuns:
         if DATES not in dag.params:
             text = f"the DAG {dag.id} was applied by an earlier release of prime; run `prime job apply` again"
             raise Refusal("apply_again", text, 400)
+        partition = asked.partition_key
+        if partition is not None and not dag.partitioned:
+            raise Refusal("invalid", f"partition_key: the DAG {dag.id} is not partitioned; omit the key", 400)
         timing = await self._catalog.timing(dag.project, dag.name)
         now = moment(self._context.now_ms()) + timedelta(microseconds=next(self._microseconds))
         _check(asked, now)
@@ -226,17 +231,19 @@ class DagRuns:
             if any(run.identity.dates.logical_date == at for run in others):
                 raise _exists(dag, f"the logical date {at.isoformat()}")
         conf = {"conf": dict(asked.conf)} if asked.conf else {}  # any value is an override
+        keyed = {} if partition is None else {PARTITION_KEY: partition}
+        is_plain_key = RUN_ID.fullmatch(partition or "")  # any other text could become a command, as `conf` can
         request = RunRequest(
             scheduled_at=at.replace(microsecond=0),
             body_hash=new_id(),  # as in Airflow, the same request is refused too
-            params={**conf, "run_id": run_id, DATES: msgspec.to_builtins(dates._asdict())},
+            params={**conf, **keyed, "run_id": run_id, DATES: msgspec.to_builtins(dates._asdict())},
             why=asked.note,
-            checked=("run_id", DATES),
+            checked=("run_id", DATES, *(keyed if is_plain_key else ())),
             pausable=True,
         )
         run = (await self.start(dag, run_id, request, caller)).run
         assert run is not None
-        return DagRun(summary_of(run), Identity(run_id, "manual", "rest_api", dates))
+        return DagRun(summary_of(run), Identity(run_id, "manual", "rest_api", dates, partition_key=partition))
 
     async def start(
         self, dag: Dag, run_id: str, request: RunRequest, caller: Caller, *, resets: bool = False

@@ -26,6 +26,7 @@ class Dag:
         major: the version of Airflow with which it was applied.
         operators: the class of each task.
         params: those of the job.
+        partitioned: as in `DagDescription`.
     """
 
     id: str
@@ -42,6 +43,7 @@ class Dag:
     max_active_tasks: int
     disable_after: int
     limits_tasks: bool
+    partitioned: str
     deadlines: tuple[DeadlineTerms, ...]
 
 
@@ -98,5 +100,6 @@ class Dags:
             max_active_tasks=behavior.max_active_steps or 0,
             disable_after=behavior.disable_after or 0,
             limits_tasks=any(step.max_active for step in blob.job.steps or ()),
+            partitioned=asset["partitioned"],
             deadlines=tuple(asset["deadlines"]),
         )

@@ -48,7 +48,6 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert "set AIRFLOW_CONN_MY_LAKE in your environment" in errors.pop("dags/hook.py:2")
     assert ("SubDagOperator" if version[0] == "2" else "LoopGateOperator") in errors.pop("operator")
     assert errors == {
-        "alias": "an alias, a watcher or an unknown reference in the schedule is not supported; name the assets",
         "large": "has 1001 tasks, but a job is limited to 1,000 steps",
     }
     warnings = "\n".join(one["message"] for one in report["warnings"] if one["key"] == "warned")
@@ -62,9 +61,8 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert (unset["file"], "add zone to variables" in unset["message"]) == ("dags/refused.py", True)
     assert report["airflow"] == {
         "run": ["basics", "continuous", "made", "twice"],
-        "run_with_warnings": ["lonely", "monthly", "paths", "warned"],
+        "run_with_warnings": ["alias", "lonely", "monthly", "paths", "warned"],
         "refused": [
-            "alias",
             "dags/hook.py",
             "dags/missing.py",
             "dags/unset.py",

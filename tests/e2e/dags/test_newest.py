@@ -44,7 +44,7 @@ def test_only_what_prime_ignores_or_cannot_run_gets_a_warning(project: DagProjec
     report = json.loads(project.prime("job", "validate", "-o", "json"))
     assert report["airflow"]["run"] == ["both", "newest"]
     expected = {
-        "ignored": ("batch_asset_events", "sensor: AssetEventSensor", "in_go: @task.stub", "delayed: retry_delay"),
+        "ignored": ("batch_asset_events", "in_go: @task.stub", "delayed: retry_delay"),
         "restricted": ("allowed_run_types",),
     }
     for dag, subjects in expected.items():

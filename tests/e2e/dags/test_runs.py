@@ -459,6 +459,8 @@ def test_an_alias_updates_only_the_assets_that_a_task_adds_to_it(project: DagPro
         (run,) = project.runs(job, 1)
         events = project.agent.client().get(path("runs", run["id"]))["params"]["asset_events"]["events"]
         assert [(one["asset"]["uri"][-1], one["extra"]) for one in events] == [(one, '{"rows": 3}') for one in parts]
+        assert not any("aliases" in one for one in events)
+    assert [run["state"] for run in project.runs("on_alias", 2)] == ["success", "success"]
 
 
 @system

@@ -32,7 +32,8 @@ CLASSIFIED: Final = {
         SUPPORTED: """
             AwaitInputTask ClearAssetStateStoreByName ClearAssetStateStoreByUri ClearTaskStateStore
             CreateHITLDetailPayload DeferTask DeleteAssetStateStoreByName DeleteAssetStateStoreByUri
-            DeleteTaskStateStore DeleteVariable DeleteXCom GetAssetByName GetAssetByUri GetAssetStateStoreByName
+            DeleteTaskStateStore DeleteVariable DeleteXCom GetAssetByName GetAssetByUri GetAssetEventByAsset
+            GetAssetEventByAssetAlias GetAssetStateStoreByName
             GetAssetStateStoreByUri GetAssetsByAlias GetConnection GetDRCount GetDag GetDagRun GetDagRunState
             GetNumberXComs GetPrevSuccessfulDagRun GetPreviousDagRun GetPreviousTI GetTICount GetTaskBreadcrumbs
             GetTaskRescheduleStartDate GetTaskStateStore GetTaskStates GetVariable GetXCom GetXComCount
@@ -40,9 +41,7 @@ CLASSIFIED: Final = {
             SetAssetStateStoreByName SetAssetStateStoreByUri SetExecutionTimeout SetTaskStateStore SetXCom
             SkipDownstreamTasks SucceedTask TaskState TriggerDagRun UpdateDagRunNote ValidateInletsAndOutlets
         """,
-        REJECTED: """
-            GetAssetEventByAsset GetAssetEventByAssetAlias GetHITLDetailResponse GetVariableKeys UpdateHITLDetail
-        """,
+        REJECTED: "GetHITLDetailResponse GetVariableKeys UpdateHITLDetail",
         UNUSED: "MaskSecret SetRenderedFields SetRenderedMapIndex",
     },
     "context field": {
@@ -50,11 +49,10 @@ CLASSIFIED: Final = {
             dag_run dag_run.conf dag_run.consumed_asset_events dag_run.dag_id dag_run.data_interval_end
             dag_run.data_interval_start dag_run.end_date dag_run.logical_date dag_run.run_after dag_run.run_id
             dag_run.run_type dag_run.start_date dag_run.state expanded_ti_count loop max_tries next_kwargs next_method
-            should_retry start_date task_reschedule_count
+            should_retry start_date task_reschedule_count dag_run.partition_date dag_run.partition_key
             first_task_reschedule_start_date
         """,  # without the last one, the task sends GetTaskRescheduleStartDate
         WARNED: "arg_bindings",  # of @task.stub
-        REJECTED: "dag_run.partition_date dag_run.partition_key",
         DOCUMENTED: "dag_run.clear_number dag_run.note dag_run.team_name dag_run.triggering_user_name",
         UNUSED: "connections multi_team variables xcom_keys_to_clear",
     },
@@ -88,18 +86,16 @@ CLASSIFIED: Final = {
             AssetOrTimeSchedule AssetTriggeredTimetable CronDataIntervalTimetable CronTriggerTimetable
             DatasetOrTimeSchedule DatasetTriggeredTimetable DeltaDataIntervalTimetable DeltaTriggerTimetable
             ContinuousTimetable EventsTimetable MultipleCronTriggerTimetable NullTimetable OnceTimetable
+            CronPartitionTimetable PartitionedAssetTimetable PartitionedAtRuntime
         """,
-        REJECTED: """
-            AssetAndTimeSchedule CronPartitionTimetable PartitionedAssetTimetable
-            PartitionedAtRuntime
-        """,
+        REJECTED: "AssetAndTimeSchedule",
     },
     "timetable argument": {
         SUPPORTED: """
             assets cron datasets delta event_dates expression interval presorted restrict_to_events timetable timezone
+            default_partition_mapper key_format partition_mapper_config run_offset
         """,
         WARNED: "batch_asset_events",
-        REJECTED: "default_partition_mapper key_format partition_mapper_config run_offset",
         DOCUMENTED: "run_immediately",
         UNUSED: "description",
     },

@@ -13,9 +13,12 @@ from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any, Final
 
+from prime._dag_contract import ALIAS, partitions_job
+
 from ..reporting import Failure, say, warn
-from . import record
+from . import past_events, record
 from .attempt import Attempt
+from .names import Event, names_of
 from .runs import EVENTS, now, time_of
 
 BYTES_MAX: Final = 96 * 1024  # of the events of a run: its params are one environment variable
@@ -28,47 +31,98 @@ Stamped = tuple[int, Update]
 """An update with the time of the run table at which its task has succeeded, in milliseconds."""
 
 
-def events_of(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """Return the events of a task's success, if a DAG runs on them. reported: by Airflow. Raises Failure."""
-    try:
-        return _events(attempt, reported)
-    except Failure as failure:
-        if attempt.dag["mounts"]:
-            raise
-        events = _events(attempt, [one for one in reported if "source_alias_name" not in one])  # as in 0.23.0
-        attempt.warn(f"the events through aliases start no DAG: {failure}")
-        return events
+def update_of(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> Update:
+    """Return the `events` of a task's success on which a DAG runs, and `all` its events. Raises Failure.
 
-
-def _events(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    reported: by Airflow.
+    """
+    if not attempt.task["consumers"] and not attempt.task["histories"]:
+        return {"events": [], "all": []}
+    direct = [*_of_outlets(attempt, reported)]
+    aliased = [*_through_aliases(attempt, reported)]
     if not attempt.task["consumers"]:
-        return []
-    extras = {one["dest_asset_key"]["uri"]: one["extra"] for one in reported if "source_alias_name" not in one}
+        return {"events": [], "all": direct + aliased}
+    wanted = {name for one in attempt.dag["consumers"].values() for name in one["assets"]}
+    events = direct + [event for event in aliased if wanted & names_of(event)]
+    try:
+        _check(attempt, events)
+    except Failure as failure:
+        if attempt.dag["mounts"] or _are_required(attempt, aliased):
+            raise
+        _check(attempt, events := direct)  # as in 0.23.0
+        attempt.warn(f"the events through aliases start no DAG: {failure}")
+    return {"events": events, "all": direct + aliased}
+
+
+def _are_required(attempt: Attempt, events: Sequence[Event]) -> bool:
+    """Return whether some events concern a DAG that is scheduled on partitions or on an alias."""
+    strict = (one for one in _consumers(attempt) if one.get("partitioned") or _has_alias(one))
+    return any(names_of(event).intersection(one["assets"]) for one in strict for event in events)
+
+
+def _consumers(attempt: Attempt) -> list[dict[str, Any]]:
+    return [attempt.dag["consumers"][dag_id] for dag_id in attempt.task["consumers"]]
+
+
+def _has_alias(consumer: Mapping[str, Any]) -> bool:
+    return any(name.startswith(ALIAS) for name in consumer["assets"])
+
+
+def _of_outlets(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
+    """Yield an event for each outlet. Airflow reports one for each key of `add_partitions`, with the same extra."""
+    direct = [one for one in reported if "source_alias_name" not in one]
+    extras = {one["dest_asset_key"]["uri"]: one["extra"] for one in direct}
     for uri in (uri for uri, extra in extras.items() if extra and uri not in attempt.task["outlets"]):
         found = ", ".join(attempt.task["outlets"])
         warn(f"warning: dropped the `extra` of {uri}, because `prime job apply` found only the outlets {found}")
     defined = {one["uri"]: one for one in attempt.task["assets"]}  # Airflow 2 has only the URI
-    source = [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index]
-    events: list[dict[str, Any]] = []
-    updated = [(defined.get(uri, {"uri": uri}), extras.get(uri) or {}) for uri in attempt.task["outlets"]]
-    for asset, extra in (*updated, *_through_aliases(attempt, reported)):
-        uri = asset["uri"]
-        record.refuse_secrets(f"the extra of the event of {uri}", extra, attempt.hidden)
-        known = {key: asset[key] for key in ("name", "extra") if asset.get(key) not in (None, {}, uri)}
-        text = json.dumps(extra)  # a param would sort its keys, and refuse NaN
-        events.append({"asset": {"uri": uri, **known}, "extra": text, "source": source, "at": now().isoformat()})
-    if (size := _size(events)) > UPDATE_BYTES_MAX:
+    for uri in attempt.task["outlets"]:
+        keys = [key for one in direct if one["dest_asset_key"]["uri"] == uri and (key := one.get("partition_key"))]
+        yield _event(attempt, defined.get(uri, {"uri": uri}), extras.get(uri) or {}, keys)
+
+
+def _through_aliases(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
+    """Yield the events through a task's aliases. Equal ones count once."""
+    found: dict[str, Event] = {}
+    for one in (one for one in reported if one.get("source_alias_name") in attempt.task["aliases"]):
+        asset = {**one["dest_asset_key"], "extra": one.get("dest_asset_extra")}
+        extra = one["extra"] or {}
+        event = found.setdefault(repr((asset, extra)), _event(attempt, asset, extra, ()))
+        event["aliases"] = sorted({*event.get("aliases", ()), one["source_alias_name"]})
+    yield from found.values()
+
+
+def _event(attempt: Attempt, asset: Mapping[str, Any], extra: object, keys: Sequence[str]) -> Event:
+    """Return an event of this task. Without keys of its own, it has that of the run."""
+    uri = asset["uri"]
+    known = {key: asset[key] for key in ("name", "extra") if asset.get(key) not in (None, {}, uri)}
+    own_key, own_date = attempt.record.partition or (None, None)
+    partitions = {key: own_date if key == own_key else None for key in sorted(keys) or filter(None, [own_key])}
+    return {
+        "asset": {"uri": uri, **known},
+        "extra": json.dumps(extra),  # a param would sort its keys, and refuse NaN
+        "source": [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index],
+        "at": now().isoformat(),
+        **({"partitions": partitions} if partitions else {}),
+    }
+
+
+def _check(attempt: Attempt, events: Sequence[Event]) -> None:
+    """Raise Failure unless the events can be passed to other runs. Only partitioned consumers need the keys."""
+    keyed = {name for one in _consumers(attempt) if one.get("partitioned") for name in one["assets"]}
+    needed = [event if keyed & names_of(event) else _without(event, "partitions", "aliases") for event in events]
+    for event in needed:
+        uri = event["asset"]["uri"]
+        record.refuse_secrets(f"the extra of the event of {uri}", json.loads(event["extra"]), attempt.hidden)
+        record.refuse_secrets(f"a partition key of {uri}", [*event.get("partitions", ())], attempt.hidden)
+    if (size := _size(needed)) > UPDATE_BYTES_MAX:
         cure = "store the data elsewhere, and pass its path in extra"
+        cure += ", or divide the partition keys among mapped tasks" if keyed else ""
         raise Failure(f"the events of this task have {size} bytes, and prime passes on {UPDATE_BYTES_MAX}; {cure}")
-    return events
 
 
-def _through_aliases(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> Iterable[tuple[Any, Any]]:
-    """Return asset and extra of the events through a task's aliases on which a DAG runs. Equal ones count once."""
-    wanted = {uri for one in attempt.dag["consumers"].values() for uri in one["assets"]}
-    own = (one for one in reported if one.get("source_alias_name") in attempt.task["aliases"])
-    found = (({**one["dest_asset_key"], "extra": one.get("dest_asset_extra")}, one["extra"] or {}) for one in own)
-    return {repr(pair): pair for pair in found if pair[0]["uri"] in wanted}.values()
+def _without(event: Event, *fields: str) -> Event:
+    return {field: value for field, value in event.items() if field not in fields}
 
 
 def _size(value: object) -> int:
@@ -84,26 +138,79 @@ def publish(attempt: Attempt, update: Update) -> None:
     """
     run = attempt.runs.own
     instance = os.environ["PRIME_INSTANCE"]
+    source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
+    reason = f"{run.dag_id}/{instance} has written an asset"
+    past_events.add(attempt, update.get("all", update["events"]), source)
+    whole = {"events": [*_unpartitioned(attempt, update["events"])], "interval": update["interval"]}
+    varies = bool(attempt.task["aliases"] or attempt.dag["partitioned"])
     counts = {}
     for dag_id in attempt.task["consumers"]:
         consumer = attempt.dag["consumers"][dag_id]
-        is_due = not (attempt.task["aliases"] and _assets_of([update]).isdisjoint(consumer["assets"]))
-        if is_due and attempt.runs.is_paused(dag_id):
-            say(f"DAG {dag_id} is paused, so it ignores this asset update")
-            is_due = False
+        events = [event for event in update["events"] if names_of(event).intersection(consumer["assets"])]
+        if consumer.get("partitioned"):
+            _start_partitions(attempt, dag_id, events, source, reason)
+            continue
+        is_due = not (varies and _assets_of([whole]).isdisjoint(consumer["assets"]))
+        is_due = is_due and not _is_paused(attempt, dag_id)
+        _explain_keys(attempt, dag_id, events, is_due=is_due)
         if consumer["producers"]:
             counts[dag_id] = is_due
         elif is_due:
-            source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
-            _start(attempt, dag_id, [update], source, f"{run.dag_id}/{instance} has written an asset")
+            _start(attempt, dag_id, [whole], source, reason)
     if counts:
-        attempt.record.update = {**update, "counts": counts, **({"varies": True} if attempt.task["aliases"] else {})}
+        attempt.record.update = {**whole, "counts": counts, **({"varies": True} if varies else {})}
+
+
+def _is_paused(attempt: Attempt, dag_id: str) -> bool:
+    if is_paused := attempt.runs.is_paused(dag_id):
+        say(f"DAG {dag_id} is paused, so it ignores this asset update")
+    return is_paused
+
+
+def _unpartitioned(attempt: Attempt, events: Sequence[Event]) -> Iterator[Event]:
+    """Yield the events for DAGs without partitions. Airflow gives them none with keys.
+
+    0.28.0 did so if the producer has no partitions either. That event stands for all its keys, and names a single one.
+    """
+    for event in events:
+        keys = [*event.get("partitions", ())]
+        if not keys:
+            yield event
+        elif not attempt.dag["partitioned"]:
+            has_one_key = len(keys) == 1 and not record.secret_in(keys, attempt.hidden)
+            yield event if has_one_key else _without(event, "partitions")
+
+
+def _explain_keys(attempt: Attempt, dag_id: str, events: Sequence[Event], *, is_due: bool) -> None:
+    """Say what events with partition keys do to a DAG without partitions."""
+    if not (uris := ", ".join(sorted({event["asset"]["uri"] for event in events if "partitions" in event}))):
+        return
+    if attempt.dag["partitioned"]:
+        say(f"DAG {dag_id} is not partitioned, so it ignores the partitions of {uris}")
+    elif is_due:
+        cure = f"schedule {dag_id} with PartitionedAssetTimetable, or this DAG with PartitionedAtRuntime"
+        attempt.warn(f"{dag_id} treats a partition of {uris} as a whole update, but Airflow ignores it; {cure}")
+
+
+def _start_partitions(attempt: Attempt, dag_id: str, events: Sequence[Event], name: str, reason: str) -> None:
+    """Pass the events with keys to the job that starts a partitioned DAG. Raises Failure."""
+    if not events or _is_paused(attempt, dag_id):
+        return
+    keyed = [event for event in events if "partitions" in event]
+    if uris := ", ".join(sorted({event["asset"]["uri"] for event in events if "partitions" not in event})):
+        cure = "call add_partitions, or start the run with a partition_key"
+        attempt.warn(f"the partitioned DAG {dag_id} ignores this update of {uris}, which has no partition key; {cure}")
+    if keyed:
+        body = {"params": {EVENTS: {"events": keyed, "update": name}}, "reason": reason}
+        attempt.runs.start(partitions_job(dag_id), body, name)
 
 
 def _start(attempt: Attempt, dag_id: str, updates: Sequence[Update], name: str, reason: str, **more: int) -> bool:
     """Start a DAG with the events of some updates. Return False if a run has this name already. Raises Failure."""
-    wanted = attempt.dag["consumers"][dag_id]["assets"]
-    events = [event for update in updates for event in update["events"] if event["asset"]["uri"] in wanted]
+    consumer = attempt.dag["consumers"][dag_id]
+    events = [one for update in updates for one in update["events"] if names_of(one).intersection(consumer["assets"])]
+    if not _has_alias(consumer):  # `triggering_asset_events` lists an event once more for each alias, unlike in 0.28.0
+        events = [_without(event, "aliases") for event in events]
     kept = newest_that_fit(events)
     run_id = f"{'dataset' if attempt.dag['major'] == 2 else 'asset'}_triggered__{name}"
     params: dict[str, Any] = {"run_id": run_id}
@@ -133,7 +240,7 @@ def newest_that_fit(events: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def holds(condition: Any, updated: Collection[str]) -> bool:
-    """Return whether a condition holds for the updated assets. It is a URI, or `all` or `any` with conditions."""
+    """Return whether a condition holds for the updated assets. It is a name, or `all` or `any` with conditions."""
     if isinstance(condition, str):
         return condition in updated
     return (all if condition[0] == "all" else any)(holds(part, updated) for part in condition[1:])
@@ -153,7 +260,7 @@ def complete_sets(condition: Any, updates: Iterable[Stamped]) -> Iterator[tuple[
 
 
 def _assets_of(updates: Iterable[Update]) -> set[str]:
-    return {event["asset"]["uri"] for update in updates for event in update["events"]}
+    return {name for update in updates for event in update["events"] for name in names_of(event)}
 
 
 def start_sets(attempt: Attempt) -> int:
@@ -195,7 +302,7 @@ def _start_sets(attempt: Attempt, dag_id: str, after_ms: int, before_ms: int) ->
     span = range(after_ms + 1, before_ms)
     sources = [_updates(attempt, dag_id, producer, task_id, span) for producer, task_id in consumer["producers"]]
     firsts: list[Stamped] = []
-    for source in sources:  # the newest update of a task has all its assets, unless it has an alias
+    for source in sources:  # the newest update of a task has all its assets, unless they vary
         if first := next(source, None):
             firsts += (first, *(source if first[1].get("varies") else ()))
     if not holds(consumer["condition"], updated := _assets_of(update for _, update in firsts)):

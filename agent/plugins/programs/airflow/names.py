@@ -6,8 +6,35 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from prime._dag_contract import ALIAS
+
 SKIP_KEY: Final = "skipmixin_key"  # the XCom key under which Airflow lists skipped tasks
-_ABOVE_ASSETS: Final = ("ti_context", "dag_run", "consumed_asset_events", "asset", "outlet_events", "dest_asset_key")
+_ABOVE_ASSETS: Final = (
+    "ti_context",
+    "dag_run",
+    "consumed_asset_events",
+    "asset_events",
+    "asset",
+    "outlet_events",
+    "dest_asset_key",
+)
+_SOURCE: Final = ("source_dag_id", "source_run_id", "source_task_id", "source_map_index")
+
+Event = dict[str, Any]
+"""The `asset`, its `extra` as JSON, the `source` task instance and the time `at`.
+
+It can also have the `aliases` through which it came, and `partitions`: its keys, each with a date or None.
+"""
+
+
+def names_of(event: Event) -> set[str]:
+    """Return the names in a condition that an event updates: the URI of its asset, and its aliases."""
+    return {event["asset"]["uri"], *(ALIAS + alias for alias in event.get("aliases", ()))}
+
+
+def source_fields(event: Event) -> dict[str, Any]:
+    """Return the source of an event by Airflow's names."""
+    return dict(zip(_SOURCE, event["source"], strict=True))
 
 
 class AssetNames:
@@ -19,15 +46,15 @@ class AssetNames:
 
     def __init__(self, fixed: Mapping[str, str]) -> None:
         """fixed: the stored path for each folder of this process. A folder comes before those that contain it."""
-        self._fixed = fixed
+        self.fixed = fixed
 
     def stored(self, value: Any) -> Any:
         """Return a value of this process as prime stores it."""
-        return _replaced(value, self._fixed)
+        return _replaced(value, self.fixed)
 
     def local(self, value: Any) -> Any:
         """Return a stored value as the code of this process has it."""
-        return _replaced(value, {fixed: own for own, fixed in self._fixed.items()})
+        return _replaced(value, {fixed: own for own, fixed in self.fixed.items()})
 
 
 def _replaced(value: Any, paths: Mapping[str, str]) -> Any:

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from prime._contract import OUTPUTS_BYTES_MAX, OUTPUTS_FILE
 from prime._dag_contract import (
+    ALIAS,
     CONNECTION,
     DAG_FILE,
     FACTS,
@@ -50,6 +51,11 @@ _USES: Final = {
     r"""|{{[^{}]*?\bconn(?:\.get\(|\[)["']([^"']+)""",
 }
 _OR_TIME: Final = ("AssetOrTimeSchedule", "DatasetOrTimeSchedule")
+_PARTITIONED: Final = {
+    "CronPartitionTimetable": "cron",
+    "PartitionedAtRuntime": "runtime",
+    "PartitionedAssetTimetable": "assets",
+}
 _OPTIONS: Final = ("executor", "executor_config", "run_as_user", "sla", "wait_for_past_depends_before_skipping")
 _DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast", QUERY_IN_IMPORT)
 
@@ -219,7 +225,7 @@ def _read_deadline(position: int, alert: Any) -> dict[str, Any]:
 
 def _more_options(dag: Any) -> Iterator[str]:
     yield from (name for name in ("access_control", "allowed_run_types") if getattr(dag, name, None))
-    condition = getattr(dag.timetable, "asset_condition", None)
+    condition = None if _kind(dag.timetable) in _PARTITIONED else getattr(dag.timetable, "asset_condition", None)
     if getattr(dag.timetable, "batch_asset_events", False) and not getattr(condition, "requires_batching", True):
         yield "batch_asset_events"  # `A & B` requires it, and prime combines those events too
 
@@ -282,6 +288,7 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
         "options": options,
         "loop": getattr(_loop_of(task), "group_id", ""),
         "aliases": [one.name for one in task.outlets or () if _kind(one).endswith("Alias")],
+        "inlet_aliases": [one.name for one in task.inlets or () if _kind(one).endswith("Alias")],
     }
 
 
@@ -352,14 +359,20 @@ def _read_schedule(dag: Any, dates: Mapping[str, Any], defined: Mapping[str, Any
     zone = field(parts[0], "timezone") or dag.timezone
     delta = field(table, "delta")
     size = field(parts[0], "interval")
-    on_assets = "Triggered" in _kind(whole) or table is not whole
+    partitioned = _PARTITIONED.get(_kind(whole), "")
+    on_assets = "Triggered" in _kind(whole) or table is not whole or partitioned == "assets"
     start, end = dates.values()
     is_own = not all(type(one).__module__.startswith("airflow.") for one in (whole, table))
     is_own = is_own or type(table).__module__.startswith("airflow.example_dags.")
     is_irregular = is_own or _kind(table) == "EventsTimetable" or "relativedelta" in (_kind(delta), _kind(size))
     by_time = not re.search("Triggered|Continuous|Partition", " ".join(one.__name__ for one in type(table).__mro__))
+    if not by_time and is_own and getattr(whole, "partitioned_at_runtime", False):  # its tasks choose the keys
+        by_time = True
+        partitioned = "runtime"
     return {
         "timetable": _kind(table),
+        "partitioned": "" if home.installed_version().startswith("3.2.") else partitioned,  # its mappers differ
+        "run_offset": field(table, "run_offset") or 0 if partitioned == "cron" else 0,
         "is_own": is_own,
         "listed": timetables.listed(table, start, end, catchup=dag.catchup) if is_irregular and by_time else None,
         "crons": [str(cron) for part in parts if (cron := field(part, "expression"))],
@@ -375,10 +388,12 @@ def _read_schedule(dag: Any, dates: Mapping[str, Any], defined: Mapping[str, Any
 
 
 def _condition(given: Any, defined: Mapping[str, Any]) -> Any:
-    """Return a URI, or `all` or `any` with the conditions below it. None stands for a part that prime cannot follow."""
+    """Return a name, or `all` or `any` with the conditions below it. None stands for a part that is not supported."""
+    if "Alias" in _kind(given):
+        return ALIAS + given.name
     if _uri(asset := _resolved(given, defined)):
         return None if getattr(asset, "watchers", None) else asset.uri
-    objects = () if "Alias" in _kind(given) else getattr(given, "objects", ())
+    objects = getattr(given, "objects", ())
     if not (parts := [_condition(part, defined) for part in objects]) or None in parts:
         return None
     return ["all" if _kind(given).endswith("All") else "any", *parts]

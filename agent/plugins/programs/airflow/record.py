@@ -38,6 +38,7 @@ class Record:
         store: Airflow's task state store.
         update: after a success, what it has done to assets of which a DAG needs a set (`assets.py`).
         continues: it is the gate of a loop, and has asked for another iteration.
+        partition: the key and the date of its run, if its DAG is partitioned. Both can be None.
     """
 
     xcom: dict[str, Any] = field(default_factory=dict)
@@ -53,6 +54,7 @@ class Record:
     store: dict[str, Any] = field(default_factory=dict)
     update: dict[str, Any] = field(default_factory=dict)
     continues: bool = False
+    partition: list[str | None] = field(default_factory=list)
 
     def next_try(self) -> Record:
         """Return the record with which the next try begins."""
@@ -66,7 +68,9 @@ class Record:
 
     def result(self) -> Record:
         """Return the part that other tasks read."""
-        return Record(self.xcom, self.lengths, self.skips, update=self.update, continues=self.continues)
+        return Record(
+            self.xcom, self.lengths, self.skips, update=self.update, continues=self.continues, partition=self.partition
+        )
 
 
 def decode(outputs: Mapping[str, Any], secrets: Mapping[str, str]) -> Record:

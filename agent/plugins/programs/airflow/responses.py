@@ -10,11 +10,11 @@ from itertools import chain
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from prime._dag_contract import TaskQuestion, iteration_id, step_name
+from prime._dag_contract import PARTITION_KEY, TaskQuestion, iteration_id, step_name
 from prime._dag_runs import DATES
 
 from ..reporting import Failure, say, warn
-from . import assets, human_input, loops, record
+from . import assets, human_input, loops, past_events, record
 from .attempt import RETRY, WAITING, Attempt
 from .home import installed_version
 from .names import SKIP_KEY
@@ -26,7 +26,6 @@ AHEAD_MAX: Final = timedelta(minutes=1)  # a run that is triggered for less than
 _ENDED: Final = ("success", "failed", "skipped", "upstream_failed")
 _WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret")
 _CURES: Final = {
-    "AssetEvent": "it keeps no past events, so read triggering_asset_events",
     "VariableKeys": "keep the keys in one Variable",
     "HITL": "read the decision from the event of execute_complete",
 }
@@ -61,7 +60,7 @@ class Responder:
         grace_s: how long it gets to stop after its execution_timeout, and again after SIGTERM.
         resumed: whether the trigger of a deferred task has ended.
         question: what it waits for a person to answer.
-        events: those of its outlets, after a success.
+        update: the events of its outlets, after a success.
         interval: the start and the end of its data interval, which Airflow 2 gives to the DAGs that it starts.
         cause: the last line for the log, if the task has failed.
         refusal: what prime could not do. The task fails then, even if its code has caught the error.
@@ -78,7 +77,7 @@ class Responder:
         self.state = self.cause = self.refusal = ""
         self.began = self.resumed = False
         self.grace_s = 0.0
-        self.events: list[dict[str, Any]] = []
+        self.update: assets.Update = {"events": []}
         self.interval: list[str] = []
 
     def respond(self, message: Message) -> Message | None:
@@ -106,6 +105,9 @@ class Responder:
             )
             warn(f"warning: {self._attempt.warning}")
 
+    def note_partition(self, message: Message) -> None:
+        self._record.partition = [message["key"], message["date"]]
+
     def failed(self, message: Message) -> None:
         self.cause = message["cause"]
 
@@ -119,7 +121,7 @@ class Responder:
         if self.state == "success":
             self._record.continues = not (message.get("loop_decision") or {"stop": True})["stop"]
             with suppress(Failure), self._required():  # the process ends anyway
-                self.events = assets.events_of(self._attempt, message.get("outlet_events") or ())
+                self.update = assets.update_of(self._attempt, message.get("outlet_events") or ())
 
     def reschedule(self, message: Message) -> None:
         self._record.not_before = time_of(message["reschedule_date"]).isoformat()
@@ -320,6 +322,10 @@ class Responder:
             self._attempt.save(RETRY)  # the next try needs it most if this process is killed
         return {"type": "OKResponse", "ok": True}
 
+    def past_events(self, message: Message) -> Message:
+        with self._required():  # a sensor must not take the error for "no events yet"
+            return {"type": "AssetEventsResult", "asset_events": past_events.read(self._attempt, message)}
+
     # -- the state of assets -------------------------------------------------------------------------------------------
 
     def get_asset_state(self, message: Message) -> Message:
@@ -388,7 +394,7 @@ class Responder:
         body = {"params": params, "scheduled_at": at.isoformat(), "reason": f"started by {sender}"}
         resets = bool(message.get("reset_dag_run"))
         key = f"{message['run_id']} {sender}" if resets else message["run_id"]
-        if not self._runs.start(message["dag_id"], body, key, resets=resets):
+        if not self._start_partition(message, body, key, resets=resets):
             return error("DAGRUN_ALREADY_EXISTS", message["run_id"])
         if not is_held and (due := max(at, run_after)) > now() + AHEAD_MAX:
             self._attempt.warn(
@@ -398,6 +404,19 @@ class Responder:
         if self._runs.is_paused(message["dag_id"]):
             warn(f"the DAG {message['dag_id']} is paused, so its run stays queued until `prime job enable`")
         return {"type": "OKResponse", "ok": True}
+
+    def _start_partition(self, message: Message, body: Message, key: str, *, resets: bool) -> bool:
+        """Start a run with the message's partition key, as `Runs.start`. 0.28.0 dropped that key for any DAG."""
+        dag_id = message["dag_id"]
+        if (partition := message.get("partition_key")) is not None:
+            keyed = {**body, "params": {**body["params"], PARTITION_KEY: partition}}
+            try:
+                return self._runs.start(dag_id, keyed, key, resets=resets)
+            except Failure as failure:
+                if f"params.{PARTITION_KEY}" not in str(failure):
+                    raise
+            self._attempt.warn(f"the DAG {dag_id} is not partitioned, so its run gets no partition_key")
+        return self._runs.start(dag_id, body, key, resets=resets)
 
     def _named_run(self, message: Message) -> Run:
         if (run := self._runs.with_id(message["dag_id"], message["run_id"])) is None:
@@ -520,6 +539,7 @@ class Responder:
 _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "Began": Responder.begin,
     "Failed": Responder.failed,
+    "Partition": Responder.note_partition,
     "IsStopped": Responder.is_stopped,
     "Resumed": Responder.resume,
     "StillDeferred": Responder.still_deferred,
@@ -551,6 +571,7 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     },
     "TriggerDagRun": Responder.trigger,
     **dict.fromkeys(("GetAssetByName", "GetAssetByUri"), Responder.asset),
+    **dict.fromkeys(("GetAssetEventByAsset", "GetAssetEventByAssetAlias"), Responder.past_events),
     "GetDag": Responder.dag,
     "GetDagRun": Responder.run,
     "GetDagRunState": Responder.run_state,
@@ -558,7 +579,7 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "GetPrevSuccessfulDagRun": Responder.previous_success,
     "GetPreviousTI": Responder.previous_instance,
     "GetTaskBreadcrumbs": Responder.breadcrumbs,
-    "GetAssetsByAlias": lambda _self, _message: {"type": "AssetsByAliasResult", "assets": []},  # an alias has no events
+    "GetAssetsByAlias": lambda _self, _message: {"type": "AssetsByAliasResult", "assets": []},  # for asset state
     "UpdateDagRunNote": lambda _self, message: say(f"run note (recorded only in this log): {message.get('note')}"),
     "GetDRCount": Responder.count_runs,
     "GetTICount": Responder.count_instances,

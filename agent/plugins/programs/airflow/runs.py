@@ -14,10 +14,11 @@ from urllib.parse import urlencode
 
 from prime import _dag_runs as view
 from prime._contract import PARAMS_JSON
-from prime._dag_contract import CALLBACKS, EARLIER_FILE, EXPAND, SETS, job_name, step_name
+from prime._dag_contract import CALLBACKS, EARLIER_FILE, EXPAND, PARTITION_KEY, SETS, job_name, step_name
 from prime._dag_runs import time_of as time_of
 
 from ..reporting import Failure, job_folder, warn
+from .names import source_fields
 from .record import Record, decode
 
 EVENTS: Final = "asset_events"  # the param
@@ -130,8 +131,18 @@ class Run:
             "start_date": run["started_at"] or now().isoformat(),
             "end_date": run["finished_at"],
             "consumed_asset_events": [*map(_consumed, self.param(EVENTS).get("events", ()))],
-            "partition_key": None,
+            **self._partition(),
         }
+
+    def _partition(self) -> dict[str, str | None]:
+        """Return its partition. Only Airflow derives that from a tick, so each task leaves it in its record."""
+        if PARTITION_KEY not in (self.detail["params"] or {}) or self is self._runs.own:  # see `partition_keys.py`
+            return {"partition_key": None}
+        instances = (one for items in self._instances.values() for one in items.values())
+        records = (decode(self._outputs(one), self._runs.secrets) for one in instances)
+        if known := next((one.partition for one in records if one.partition), None):
+            return dict(zip(("partition_key", "partition_date"), known, strict=True))
+        return {"partition_key": self.param(PARTITION_KEY) or None}
 
     def param(self, name: str) -> Any:
         """Return a param; an empty map if the run has no value for it."""
@@ -226,10 +237,12 @@ class Run:
 
 def _consumed(event: Mapping[str, Any]) -> dict[str, Any]:
     """Return an event of the param as Airflow has it."""
-    source = zip(("source_dag_id", "source_run_id", "source_task_id", "source_map_index"), event["source"], strict=True)
     asset = {"name": event["asset"]["uri"], "extra": {}, **event["asset"]}
-    own = {"asset": asset, "extra": json.loads(event["extra"]), "timestamp": event["at"], "source_aliases": []}
-    return {**own, **dict(source)}
+    own = {"asset": asset, "extra": json.loads(event["extra"]), "timestamp": event["at"]}
+    own["source_aliases"] = [{"name": name} for name in event.get("aliases", ())]
+    if "partitions" in event:  # Airflow 3.2 rejects the field
+        (own["partition_key"],) = event["partitions"]
+    return {**own, **source_fields(event)}
 
 
 def _state_of(instance: Mapping[str, Any]) -> str | None:

@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from prime._contract import CACHE, STOPPED, WRONG_CONFIG
 
 from ..reporting import Failure, job_folder, warn
-from . import assets, changes, deadlines, home, human_input, loops, mounts, rules
+from . import assets, changes, deadlines, home, human_input, loops, mounts, partition_keys, pending_sets, rules
 from .attempt import RETRY, WAITING, Attempt
 from .responses import Responder, error
 from .runs import EVENTS, now, time_of
@@ -86,6 +86,8 @@ class StandIn:
             return self._call_back(callbacks=attempt.begin_callbacks())
         if attempt.role == "deadline":
             return self._call_back(deadline=deadlines.order_of(attempt))
+        if attempt.role == "partitions":
+            return self._match_partitions()
         if not record.deferral:
             record.since = now().isoformat()
             record.xcom = {}
@@ -126,6 +128,13 @@ class StandIn:
         self._lost_files(may_fail=False)
         if (cause := responder.refusal or responder.cause) or code:
             raise Failure(cause or f"the callbacks of the DAG have ended with exit code {code}")
+        return 0
+
+    def _match_partitions(self) -> int:
+        """Let the DAG's mappers process an update in place of a task. Raises Failure."""
+        responder, code = self._supervise(pending_sets=pending_sets.order_of(self._attempt, self._assets))
+        if (cause := responder.refusal or responder.cause) or code:
+            raise Failure(cause or f"the import of the DAG ended with exit code {code}", max(code, 1))
         return 0
 
     def _run_task(self) -> tuple[Responder, int]:
@@ -191,7 +200,7 @@ class StandIn:
             warn(responder.cause or "the task has failed")  # `prime problems` shows the last line
         if state == "success" and attempt.runs.has_agent:
             try:
-                assets.publish(attempt, {"events": responder.events, "interval": responder.interval})
+                assets.publish(attempt, {**responder.update, "interval": responder.interval})
             except Failure as failure:
                 failure.report()
                 return attempt.end("failed")  # a retry would repeat the work
@@ -207,6 +216,7 @@ class StandIn:
         infers = attempt.runs.own.is_between_ticks and not attempt.runs.own.param("data_interval")
         ours, theirs = socket.socketpair()
         own = {**order, "major": attempt.dag["major"], "stdin": terminal, "infers_interval": infers}
+        own["partition"] = partition_keys.request_of(attempt)
         with theirs:
             self._child = self._start_child(self._write_order(own), self._variables, theirs.fileno(), terminal)
         os.close(terminal)

@@ -84,7 +84,7 @@ def without_airflow(attempt: Attempt) -> int | None:
     kept.check_mark(attempt.dag)
     if attempt.role in ("expand", "sets"):
         return (_expand if attempt.role == "expand" else assets.start_sets)(attempt)
-    if not attempt.runs.has_agent:
+    if not attempt.runs.has_agent or attempt.role == "partitions":
         return None
     if attempt.role == "deadline":
         return deadlines.without_callback(attempt)

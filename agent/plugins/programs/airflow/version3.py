@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from prime._dag_runs import time_of
 
-from . import deadlines, deferral, home, importing, variables
+from ..reporting import Failure
+from . import deadlines, deferral, home, importing, partition_keys, pending_sets, variables
 from .task_process import (
     BOOKKEEPING,
     Start,
@@ -79,6 +80,10 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         _ask("Began", tasks=instance.task.dag.task_ids, grace_s=grace_s)
         if order["infers_interval"]:
             _infer_interval(instance.task.dag, context)
+        if order["partition"]:
+            _set_partition(instance.task.dag, context, order)
+        if update := order.get("pending_sets"):
+            sys.exit(_match_partitions(instance.task.dag, update))
         if end := order.get("callbacks"):
             with runner.set_current_context(context):
                 _ask("Failed", cause=call_back(instance.task.dag, context, **end))
@@ -156,6 +161,31 @@ def _infer_interval(dag: Any, context: Any) -> None:
     found = of_scheduler(dag.timetable).infer_manual_data_interval(run_after=pendulum.instance(run.run_after))
     run.data_interval_start = context["data_interval_start"] = found.start
     run.data_interval_end = context["data_interval_end"] = found.end
+
+
+def _set_partition(dag: Any, context: Any, order: Mapping[str, Any]) -> None:
+    """Give a run its partition. An invalid key fails the task, but not the callbacks that report this."""
+    try:
+        key, date = partition_keys.partition_of(of_scheduler(dag.timetable), order["partition"])
+    except Exception as error:  # a mapper can be the project's code
+        if order.get("callbacks") or order.get("failure"):
+            return
+        _ask("Failed", cause=f"the run has an invalid partition_key: {error}; start a run with another key")
+        sys.exit(1)
+    run = context["dag_run"]
+    run.partition_key = context["partition_key"] = key
+    run.partition_date = context["partition_date"] = date
+    _ask("Partition", key=key, date=date and time_of(date).isoformat())
+
+
+def _match_partitions(dag: Any, update: Mapping[str, Any]) -> int:
+    """Do the work of `DAG--partitions`, and return the exit code."""
+    try:
+        pending_sets.Matcher(dag.dag_id, of_scheduler(dag.timetable), update).run()
+    except Failure as failure:
+        _ask("Failed", cause=str(failure))
+        return failure.code
+    return 0
 
 
 def _resume(instance: Any, deferred: Mapping[str, Any], event: dict[str, Any] | None) -> None:

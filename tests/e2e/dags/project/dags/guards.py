@@ -28,9 +28,10 @@ with DAG("in_order", schedule=None, catchup=False):
 
 with DAG("by_alias", schedule=None):
 
-    @task(outlets=[Alias("parts")])
+    @task(outlets=[Alias("parts"), Alias("pieces")])
     def writes(outlet_events=None, dag_run=None):
-        outlet_events[Alias("parts")].add(Asset(f"s3://parts/{dag_run.conf['part']}"), extra={"rows": 3})
+        for alias in (Alias("parts"), Alias("pieces")):
+            outlet_events[alias].add(Asset(f"s3://parts/{dag_run.conf['part']}"), extra={"rows": 3})
 
     writes()
 
@@ -62,6 +63,7 @@ with DAG("tolerated", schedule=None):
 for name, schedule in {
     "on_a": [Asset("s3://parts/a")],
     "on_both": Asset("s3://parts/a") & Asset("s3://parts/b"),
+    "on_alias": Asset("s3://parts/c") | Alias("pieces"),
 }.items():
     with DAG(name, schedule=schedule, start_date=datetime(2026, 1, 1)):
         empty("reads")
