@@ -19,6 +19,7 @@ from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 
+SETTLE_S = 180  # Airflow is installed by then
 WEEK = [f"2026-03-0{day}" for day in range(2, 9)]
 
 
@@ -43,7 +44,7 @@ def settled(project: DagProject, *jobs: str) -> list[dict[str, Any]]:
         runs = project.agent.client().get(path("runs"), job=job)["runs"]
         return [runs[::-1]] if all(run["finished_at"] for run in runs) else []
 
-    return [until(lambda job=job: finished(job), job, PATIENCE_S)[0] for job in jobs][-1]
+    return [until(lambda job=job: finished(job), job, SETTLE_S)[0] for job in jobs][-1]
 
 
 def read_by(project: DagProject, dag: str) -> list[Any]:

@@ -240,7 +240,7 @@ def _consumed(event: Mapping[str, Any]) -> dict[str, Any]:
     asset = {"name": event["asset"]["uri"], "extra": {}, **event["asset"]}
     own = {"asset": asset, "extra": json.loads(event["extra"]), "timestamp": event["at"]}
     own["source_aliases"] = [{"name": name} for name in event.get("aliases", ())]
-    if "partitions" in event:  # Airflow 3.2 rejects the field
+    if len(event.get("partitions", ())) == 1:  # Airflow 3.2 rejects the field. Only `DAG--partitions` gets several
         (own["partition_key"],) = event["partitions"]
     return {**own, **source_fields(event)}
 

@@ -43,10 +43,10 @@ def consumer(dag_id, schedule):
     with DAG(dag_id, schedule=schedule):
 
         @task
-        def read(dag_run=None):
+        def read(dag_run=None, triggering_asset_events=None):
             mark(dag_id, [*partition(dag_run), sorted(str(one.partition_key) for one in dag_run.consumed_asset_events)])
             if dag_id == "each_night":
-                mark("sources", partition(dag_run.consumed_asset_events[0].source_dag_run))
+                mark("sources", partition(triggering_asset_events[NIGHTS][0].source_dag_run))
 
         read()
 
