@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from datetime import date, datetime
 from enum import Enum
 
@@ -142,6 +143,11 @@ def test_a_file_arrives_from_the_cli_the_client_a_task_and_an_earlier_run(ask, f
     for wrong in ("sheet=absent.csv", "sheet=jobs", "shet=fixed.csv", "fixed.csv"):
         assert ask("job", "run", "load", "--upload", wrong).code == 2
     assert ask("job", "run", "load", "--param", "sheet=@fixed.csv").code == 4
+
+
+def test_the_help_of_job_run_starts_with_the_inputs():
+    text = ok(prime, "job", "run", "--help").out
+    assert re.findall(r"^  (--[a-z-]+)", text, re.MULTILINE)[:3] == ["--param", "--upload", "--params-from"]
 
 
 def test_a_file_arrives_without_a_cluster(folder, capfd):

@@ -119,7 +119,7 @@ def _online_or_local(command: F) -> F:
 
 _RUN_OPTIONS: Final = {
     "Inputs": ("--param", "--upload", "--params-from", "--partition"),
-    "Following the run": ("--wait", "--follow", "--format"),
+    "Following the run": ("--wait", "--follow", "--output"),
     "Time and data window": ("--day", "--at", "--from", "--to"),
     "Other jobs": ("--upstream", "--downstream", "--pipeline", "--depth", "--check-dependencies"),
     "Overrides": ("--config", "--asset", "--select", "--full-refresh"),

@@ -122,7 +122,13 @@ def _result(
         return None
     if value is None and _reads_optional_param(bundle, text):
         return False
-    return _as_boolean(value)
+    return bool(value) if _is_file_or_list(bundle, value) else _as_boolean(value)
+
+
+def _is_file_or_list(bundle: Bundle, value: object) -> bool:
+    """Return whether a value is that of a file or list param, which is true unless it is empty."""
+    names = (name for name, param in bundle.job.params.items() if param.multiple or param.type is ParamType.FILE)
+    return isinstance(value, dict | list) and value in map(params_context(bundle).get, names)
 
 
 def _reads_optional_param(bundle: Bundle, text: str) -> bool:

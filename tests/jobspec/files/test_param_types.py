@@ -16,6 +16,7 @@ from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.python_calls import call_file, has_argument
 from agent.jobspec.render.compile import compile_instance
+from agent.jobspec.render.conditions import is_met
 from prime._contract import ANNOTATED, CALL, VALUES, call_text
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -144,6 +145,22 @@ def test_templates_read_the_absolute_path_of_a_file():
     bundle = Bundle(job=job, project="p", namespace="n", plugins=used_plugins(job, {}), params=values)
     compiled = compile_instance(bundle, "shell", scheduled_at=NOW, started_at=NOW, secrets={}, assets={}, job_dir="/a")
     assert compiled.environment["AT"] == "/a/in/.prime-params/sheet/a_b.csv a_b.csv"
+
+
+@pytest.mark.parametrize(
+    ("declared", "values", "expected"),
+    [
+        (FILE, {"x": file_params.local_value("a.csv", 0)}, True),
+        (FILE, {}, False),
+        (REGIONS, {"x": ["eu"]}, True),
+        (REGIONS, {"x": []}, False),
+    ],
+)
+def test_a_file_or_a_list_can_be_a_condition(declared, values, expected):
+    hook = {"name": "shell", "config": {"SCRIPT": "true"}, "when": "{{ .params.x }}"}
+    job = parsed({"x": {**declared, "required": False}}, hooks=[hook]).job
+    bundle = Bundle(job=job, project="p", namespace="n", plugins=used_plugins(job, {}), params=values)
+    assert is_met(bundle, "shell-hook", scheduled_at=NOW, started_at=NOW, outputs={}) is expected
 
 
 def function_job(declared, **sources):
