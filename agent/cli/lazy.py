@@ -69,7 +69,8 @@ class SectionedCommand(Command):
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write each group of options under its heading."""
-        records = ((option, option.get_help_record(ctx)) for option in self.get_params(ctx))
+        options = (option for option in self.get_params(ctx) if isinstance(option, click.Option))
+        records = ((option, option.get_help_record(ctx)) for option in options)
         rows = {max(option.opts, key=len): record for option, record in records if record is not None}
         groups = {heading: [rows.pop(flag) for flag in flags] for heading, flags in self.sections.items()}
         for heading, group in (*groups.items(), ("Other options", [*rows.values()])):
