@@ -44,7 +44,7 @@ def notice(kind: EventKind, example: str, error: str = ERROR) -> Notice:
     entry = yaml.load(textwrap.dedent(example), Loader=yaml.BaseLoader)["webhook"][0]
     rule = NotificationTarget(on="problem", place="p", webhook=EndpointSpec(**entry["endpoints"][0]))
     day = DataDays("2026-03-01", date(2026, 3, 1), date(2026, 3, 1))
-    cause = Cause(error, data=day, tables=("a",), table_count=1, batch=Batch(2, day))
+    cause = Cause(error, data=day, tables=("a",), table_count=1, batch=Batch(2, day), run_name="acme")
     return Notice(event, rule, NotificationAddress("http://h", {}), LINK, cause)
 
 

@@ -39,6 +39,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     },
     "workdir": "it is a workspace that starts with the job's files, and the tasks here read no files",
     "volumes": _ENGINE,
+    "run_name": "no task or rule reads it",
     **{f"{owner}artifacts": "no task or rule reads them" for owner in ("", "task.", "hooks[].")},
     "behavior.batch_size": "tests/days/search generates batches",
     "partitions": "tests/days/search generates job families",
