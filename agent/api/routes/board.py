@@ -185,6 +185,8 @@ def _job(row: JobRow, traits: Traits, runs: list[RecentRunView], days: JobWindow
         task=row.job.task,
         labels=dict(traits.labels),
         on_event=traits.on_event,
+        trigger=views.trigger(row.name, row.trigger),
+        watcher_of=row.watcher_of or None,
         dag=row.is_dag,
         paused=views.pause(row.pause),
         state=row.state,

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from agent.api.schemas.schedule_schema import PauseView, ScheduleView
+from agent.api.schemas.schedule_schema import PauseView, ScheduleView, TriggerView
 from agent.api.schemas.schema import GroupedQuery, MetaView, Name, ReadQuery, View
 from agent.days.board.job_board import JobState
 from agent.days.board.job_search import Order, RecentRunView
@@ -60,7 +60,8 @@ class JobStateView(View, frozen=True):
     - `failures`: how many of its last runs have failed in a row, at most 20.
     - `median_seconds`: the usual duration of a successful run, null if there was none lately.
     - `runs`: the 20 with the latest ticks, in that order. They include the last failures.
-    - `on_event`: whether a webhook starts it.
+    - `on_event`: whether a webhook or another trigger starts it. `trigger`, `watcher_of`: as in `JobView`.
+      A watcher is listed only if the request names it. Its failures count for the state of the job that it starts.
     - `dag`: whether it is a DAG of Airflow, which can be paused also without a schedule.
     - `paused`: null unless it is a paused DAG.
     - `family`, `partition`: as in `JobView`. `keys`: only for a family, which has its worst key's state and runs.
@@ -87,6 +88,8 @@ class JobStateView(View, frozen=True):
     family: str | None = None
     partition: str | None = None
     keys: KeyCounts | None = None
+    trigger: TriggerView | None = None
+    watcher_of: str | None = None
 
 
 class JobStatesAnswer(View, frozen=True):

@@ -11,6 +11,7 @@ from typing import IO, TYPE_CHECKING, Any, Final, cast
 
 import click
 
+from agent.cli.commands import triggers
 from agent.cli.commands.days import (
     applied_time,
     day_option,
@@ -342,14 +343,20 @@ def _from_stdin(folder: Folder) -> FolderJob:
 @job.command("list")
 @jobs_argument
 @choice_options
+@click.option("--watchers", is_flag=True, help="Show the jobs' watchers instead, with their last check and event.")
 @project_option
 @list_format_option
 @online
-def list_jobs(client: api.Client, project: str | None, **options: Any) -> None:
+def list_jobs(client: api.Client, project: str | None, *, watchers: bool, **options: Any) -> None:
     """List applied jobs. JOB is a name or a pattern such as 'ingest.*'. Name a partitioned job to list its keys."""
     choice = take_choice(options)
     response = client.get(("projects", project_name(project), "jobs"), **as_query(choice))
-    formatting.output(response, lambda _: _show_jobs(response, choice.get("namespace"), choice.get("jobs", ())))
+    if watchers:
+        found = triggers.watchers_of(client, response["jobs"])
+        formatting.output({"watchers": list(found.values())}, lambda _: triggers.show_watchers(found))
+        return
+    namespace, named = choice.get("namespace"), choice.get("jobs", ())
+    formatting.output(response, lambda _: _show_jobs(client, response, namespace, named))
 
 
 def _state_of(job: api.JobView) -> str | None:
@@ -359,7 +366,11 @@ def _state_of(job: api.JobView) -> str | None:
     return None if state == "none" else state
 
 
-def _show_jobs(response: api.JobsView, namespace: str | None, named: Sequence[str]) -> None:
+def _show_jobs(client: api.Client, response: api.JobsView, namespace: str | None, named: Sequence[str]) -> None:
+    listed = {job["name"] for job in response["jobs"]}
+    jobs = [job for job in response["jobs"] if job.get("watcher_of") not in listed]  # a watcher is part of its job
+    watchers = triggers.watchers_of(client, jobs)
+
     def likeness(job: api.JobView) -> tuple[str, str | None]:
         is_grouped = formatting.groups_families() and job.get("family") not in named
         return (is_grouped and job.get("family")) or job["name"], _state_of(job)
@@ -369,14 +380,16 @@ def _show_jobs(response: api.JobsView, namespace: str | None, named: Sequence[st
             job_groups.label(job["name"], [one.get("partition") for one in (job, *alike)]),
             job["namespace"],
             job["task"],
-            job["interval"] or None,
-            _state_of(job),
+            triggers.schedule_of(job, watchers),
+            triggers.state_of(job, watchers) or _state_of(job),
             job["owner"],
         )
-        for job, *alike in job_groups.grouped(response["jobs"], likeness)
+        for job, *alike in job_groups.grouped(jobs, likeness)
     ]
     formatting.table(["NAME", "NAMESPACE", "TASK", "SCHEDULE", "STATE", "OWNER"], rows)
     show_applied(response)
+    if any(watcher["state"] in ("blocked", "failing") for watcher in watchers.values()):
+        formatting.note("some watchers are blocked or failing; see `prime job list --watchers`")
     if not rows and not response.get("notes"):
         formatting.note("no jobs are applied" + (f" in namespace {namespace!r}" if namespace else ""))
 
@@ -396,10 +409,10 @@ def show(client: api.Client, name: str, ticks: bool, project: str | None) -> Non
     if ticks:
         formatting.output(client.get((*url, "ticks")), show_ticks)
     else:
-        formatting.output(client.get(url), _show_job)
+        formatting.output(client.get(url), lambda response: _show_job(client, response))
 
 
-def _show_job(response: api.JobDetailView) -> None:
+def _show_job(client: api.Client, response: api.JobDetailView) -> None:
     from agent.cli.commands.schedule import next_of, reason_of
 
     click.echo(
@@ -411,6 +424,8 @@ def _show_job(response: api.JobDetailView) -> None:
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
     if pause := response["job"].get("paused"):
         click.echo(f"# the DAG is paused: {reason_of(pause)}; it ignores assets, and requested runs wait")
+    for line in triggers.comments(response["job"], triggers.watchers_of(client, [response["job"]])):
+        click.echo(f"# {formatting.cell(line)}")
     if peak := response.get("peak_memory_bytes"):
         click.echo(f"# memory: recent peak {memory_text(peak)}, request {response['memory_request'] or 'none'}")
     formatting.exact(response["yaml"].rstrip())
@@ -736,6 +751,10 @@ def next_(name: str, after: Time | None, number: int) -> None:
         upstream = spec.schedule.after
         on_request = "has no schedule.interval: it runs only on demand"
         why = f"runs as soon as {upstream} has succeeded" if upstream else on_request
+        if spec.schedule.continuous:
+            why = "is continuous: each run starts when the previous one finishes"
+        elif spec.trigger and (spec.trigger.success or spec.trigger.watcher):
+            why = "has no schedule.interval: its trigger starts it"
         click.echo(f"the job {name} {why}")
     else:
         if sys.stdout.isatty():  # scripts read the times

@@ -475,13 +475,16 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
       "Upstream",
       near
         .filter((edge) => edge.job === job.id)
-        .map((edge) => ({ id: edge.on, note: edge.inferred ? "inferred" : "" })),
+        .map((edge) => ({ id: edge.on, note: noteOf(edge) })),
     ),
     section(
       "Downstream",
       near
         .filter((edge) => edge.on === job.id)
-        .map((edge) => ({ id: edge.job, note: edge.inferred ? "inferred" : "" })),
+        .map((edge) => ({ id: edge.job, note: noteOf(edge) })),
     ),
   );
 }
+
+/** What kind of dependency an edge is, unless it is an ordinary one. @param {{inferred: boolean, trigger?: boolean}} edge */
+const noteOf = (edge) => (edge.trigger ? "on success" : edge.inferred ? "inferred" : "");

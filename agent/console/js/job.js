@@ -53,6 +53,7 @@ import {
   runPath,
   word,
 } from "./states.js";
+import { failingLines, readWatchers, watcherSection } from "./watchers.js";
 import { MANY } from "./steps.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -87,6 +88,8 @@ export default function job(project, name) {
   let state = null;
   let ranges = RANGES;
   let started = false;
+  /** @type {Schemas["WatcherView"] | undefined} */
+  let watcher;
   let allSteps = false;
   const place = own(el("div", { class: "grid" }));
   const code = codeView(() => path);
@@ -113,6 +116,7 @@ export default function job(project, name) {
       if (!row) throw new Problem(404, { detail: `Job ${name} does not exist in project ${project}.` });
       if (!row.family && graph.nodes.some((node) => node.family))
         graph = await getGrouped(`/projects/${part(project)}/graph`, { job: name, depth: 1 });
+      watcher = (await readWatchers([row])).get(`${project}/${name}`);
       [record, problems, state] = await Promise.all([
         row.schedule && getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
         readProblems({ project, job: name }),
@@ -126,6 +130,7 @@ export default function job(project, name) {
         ? [...problemLines(problems), ...eventLines(problems), ...callbackLines(problems), ...staleLines(problems)]
         : [];
       if (problems) lines.push(...outdatedLines(problems));
+      if (problems) lines.unshift(...failingLines(problems));
       const hidden = grid.instances.length - gridLines(grid).size;
       const toggleSteps = () => {
         allSteps = !allSteps;
@@ -158,7 +163,7 @@ export default function job(project, name) {
           ),
         ),
         lines.length > 0 && el("ul", { class: "attention", "aria-label": "Problems" }, lines),
-        trouble(row, grid, Boolean(problems?.problems.length || problems?.failed_event_count)),
+        trouble(row, grid, Boolean(problems?.problems.length || problems?.failed_event_count || problems?.failing_job_count)),
         resultWarnings(grid),
         el(
           "div",
@@ -191,7 +196,8 @@ export default function job(project, name) {
           el(
             "div",
             { class: "stack" },
-            upcoming(row, ticks, !record),
+            watcher && watcherSection(row, watcher),
+            (row.schedule || !row.trigger) && upcoming(row, ticks, !record),
             state && jobState(state),
             around(graph, project, name),
           ),
@@ -211,7 +217,7 @@ export default function job(project, name) {
     concerns: (change) =>
       !change.all_runs ||
       change.what.includes("jobs") ||
-      change.runs.some((one) => one.job === name) ||
+      change.runs.some((one) => one.job === name || one.job === watcher?.watcher) ||
       Boolean(problems && change.what.includes("runs")),
   };
 }
@@ -276,7 +282,7 @@ function trouble(row, grid, told) {
     el(
       "p",
       { class: latest && row.failures ? "soft" : null },
-      el("b", {}, row.paused ? "The DAG is paused" : "The schedule is disabled"),
+      el("b", {}, row.paused ? "The DAG is paused" : `The ${row.schedule ? "schedule" : "job"} is disabled`),
       stop.disabled_by && ` by ${stop.disabled_by}`,
       stop.disabled_at && [" since ", time(stop.disabled_at)],
       stop.message && `: ${stop.message}`,
@@ -710,7 +716,7 @@ export function around(graph, project, name) {
                       ? "not applied"
                       : edge.inferred
                         ? "inferred"
-                        : "",
+                        : edge.trigger && "on success",
                 ),
               );
             })
@@ -854,7 +860,7 @@ const PAUSED = "It ignores asset updates, and runs triggered by tasks or the Air
 export function toggle(row, waiting) {
   const off = switchedOff(row);
   ask({
-    title: `${off ? "Enable" : "Disable"} ${row.dag ? "the DAG" : "the schedule for"} ${row.name}`,
+    title: `${off ? "Enable" : "Disable"} ${row.dag ? "the DAG" : row.schedule ? "the schedule for" : "the job"} ${row.name}`,
     word: off ? "Enable" : "Disable",
     body: !off && reasonField(true, "Visible to everyone who can view the job"),
     effect: () =>
@@ -862,7 +868,9 @@ export function toggle(row, waiting) {
         ? (row.dag ? "Waiting runs will start, and asset updates will trigger the DAG again. " : "") +
           (row.schedule
             ? "The schedule resumes. Unless the job sets catch_up, use a backfill for the runs it missed."
-            : "")
+            : row.trigger
+              ? "Runs will start automatically again."
+              : "")
         : `${row.dag ? `Pauses the DAG. ${PAUSED}` : "No new runs will be scheduled"}. ` +
           `Active runs continue, and manual runs still work.` +
           `${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`,

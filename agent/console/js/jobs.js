@@ -14,12 +14,13 @@ import {
   sheet,
   thead,
 } from "./dom.js";
-import { ZONE, count, listed, now, rough, span, tickTime, time } from "./format.js";
+import { ZONE, clipped, count, listed, now, rough, shortened, span, tickTime, time } from "./format.js";
 import { keySummary } from "./keys.js";
 import { guardedButton, lacks } from "./rights.js";
 import { describeSchedule, hasSwitch, switchedOff, unscheduled } from "./schedule.js";
 import { parameters, remember, session } from "./session.js";
 import { badge, bars, fullyNamed } from "./states.js";
+import { readWatchers, watcherCell } from "./watchers.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["JobStateView"]} Job */
@@ -46,6 +47,8 @@ export default function jobs() {
   let rows = [];
   /** @type {Schemas["JobStatesAnswer"]} */
   let answer;
+  /** @type {Map<string, Schemas["WatcherView"]>} */
+  let watchers = new Map();
   let asked = 0;
   /** The filters that the rows were read with. */
   let filters = "";
@@ -87,6 +90,9 @@ export default function jobs() {
       if (mine !== asked) return;
       for (const job of found.jobs) all.set(`${job.project}/${job.name}`, job);
     } while (found.next_cursor && all.size < most);
+    const watching = await readWatchers([...all.values()]);
+    if (mine !== asked) return;
+    watchers = watching;
     [answer, rows, filters] = [found, [...all.values()], JSON.stringify(given)];
     session.agent = answer.meta.agent;
   }
@@ -94,7 +100,9 @@ export default function jobs() {
     if (!answer?.next_cursor || !at("rows") || JSON.stringify(wanted()) !== filters) return;
     const mine = (asked += 1);
     const found = await getGrouped("/jobs", { ...wanted(), limit: PAGE, cursor: answer.next_cursor });
+    const watching = await readWatchers(found.jobs);
     if (mine !== asked) return;
+    watchers = new Map([...watchers, ...watching]);
     answer = { ...found, counts: answer.counts };
     const known = new Set(rows.map((job) => `${job.project}/${job.name}`));
     rows = [...rows, ...found.jobs.filter((/** @type {Job} */ job) => !known.has(`${job.project}/${job.name}`))];
@@ -187,7 +195,7 @@ export default function jobs() {
               el(
                 "tbody",
                 { id: "rows" },
-                rows.map((job) => row(job, selected)),
+                rows.map((job) => row(job, selected, watchers)),
               ),
             )
           : el(
@@ -261,9 +269,10 @@ function selection(selected) {
   );
 }
 
-/** @param {Job} job @param {Map<string, Job>} selected */
-function row(job, selected) {
+/** @param {Job} job @param {Map<string, Job>} selected @param {Map<string, Schemas["WatcherView"]>} watchers */
+function row(job, selected, watchers) {
   const key = `${job.project}/${job.name}`;
+  const watching = watchers.get(key);
   const several = job.failures > 1 && job.state === "failed";
   /** @param {{target: HTMLInputElement}} event */
   const pick = ({ target }) => {
@@ -293,7 +302,9 @@ function row(job, selected) {
     el(
       "td",
       { class: "plan soft nowrap" },
-      !job.schedule && job.keys?.total !== 0 && unscheduled(job),
+      watching
+        ? el("span", { "data-hint": watching.source }, `Watches ${shortened(watching.source, 32, 20)}`)
+        : !job.schedule && job.keys?.total !== 0 && clipped(unscheduled(job), 40),
       job.schedule &&
         el(
           "span",
@@ -304,7 +315,7 @@ function row(job, selected) {
             el("span", { class: "quiet" }, ` ${job.schedule.location.split("/").at(-1)?.replaceAll("_", " ")}`),
         ),
     ),
-    next(job),
+    watching && !switchedOff(job) ? watcherCell(watching) : next(job),
     el("td", { class: "recent" }, bars(job.runs)),
     el("td", { class: "took right nowrap soft" }, job.median_seconds === null ? "" : span(job.median_seconds)),
   );

@@ -39,6 +39,7 @@ import { guardedButton, lacks } from "./rights.js";
 import { kindOf, ran, splitBar } from "./replay-grid.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, icon, jobName, jobPath, progress, projectMark, runPath } from "./states.js";
+import { failingLines } from "./watchers.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["TroubleView"]} Trouble */
@@ -94,7 +95,7 @@ export default function overview() {
         approvals.read(),
       ]);
       session.failing =
-        (problems?.problem_count ?? 0) + (problems?.failed_event_count ?? 0) + (problems?.failed_callback_count ?? 0) ||
+        (problems?.problem_count ?? 0) + (problems?.failing_job_count ?? 0) + (problems?.failed_event_count ?? 0) + (problems?.failed_callback_count ?? 0) ||
         (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
     },
@@ -186,7 +187,12 @@ function verdict(data, problems, all, more, paused) {
   const rest = Object.entries(LABELS)
     .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
     .map(([state, word]) => `${count(data.counts[state], "job")} ${word}`);
-  const apart = jobs.filter((one) => !problems?.failed_events?.some((event) => event.run === one.run)); // have a list
+  const failing = problems?.failing_jobs ?? [];
+  /** Whether another entry shows a job's failure. @param {Trouble} one */
+  const isListed = (one) =>
+    problems?.failed_events?.some((event) => event.run === one.run) ||
+    failing.some((job) => job.project === one.project && (job.watcher_of ?? job.job) === one.job);
+  const apart = jobs.filter((one) => !isListed(one));
   const shown = apart.length > SHOWN + 2 ? apart.slice(0, SHOWN) : apart;
   const hidden = troubled - lacking - (jobs.length - apart.length) - shown.length;
   const open = problems?.open_ticks
@@ -206,8 +212,8 @@ function verdict(data, problems, all, more, paused) {
       (mendsAll || (problems?.problem_count ?? 0) > 1) &&
         guardedButton(lacks("operator", { project: session.project }), "Repair all", click, { class: "end" }),
     ),
-    shown.length + (problems?.problems.length ?? 0) > 0 &&
-      el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),
+    shown.length + failing.length + (problems?.problems.length ?? 0) > 0 &&
+      el("ul", { class: "attention" }, problems && [problemLines(problems), failingLines(problems)], shown.map(trouble)),
     problems?.deadlocks?.map(({ project, namespace, why, advice }) => {
       const text = `${project}/${namespace}: ${why}; ${advice.join("; ")}.`;
       return el("p", { class: "more", key: `deadlock ${project}/${namespace}` }, withCode(text));

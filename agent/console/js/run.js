@@ -374,7 +374,9 @@ function facts({ run, outlook }, detail, job) {
       "span",
       {},
       run.replay ? el("a", { href: `/ui/replays/${run.replay}` }, originOf(run)) : originOf(run),
-      run.origin === "schedule" ? run.data && [" for ", dated(run.scheduled_at)] : ` by ${run.requested_by}`,
+      run.origin === "schedule"
+        ? run.data && [" for ", dated(run.scheduled_at)]
+        : run.origin !== "continuous" && ` by ${run.requested_by}`,
     ),
     detail.window &&
       detail.window.start !== detail.window.end &&

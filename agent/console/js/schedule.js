@@ -14,8 +14,13 @@ const MACROS = {
 };
 const NUMBER = /^\d{1,2}$/;
 
-/** What starts a job without a schedule. @param {{on_event: boolean}} job */
-export const unscheduled = (job) => (job.on_event ? "On each event" : "On demand");
+/** What starts a job without a schedule. @param {Schemas["JobStateView"]} job */
+export function unscheduled({ trigger, watcher_of, on_event }) {
+  if (watcher_of) return `The watcher of ${watcher_of}`;
+  if (trigger?.continuous) return "Continuous";
+  if (trigger?.success.length) return `When ${trigger.success.join(" or ")} succeeds`;
+  return on_event || trigger ? "On each event" : "On demand";
+}
 
 /** The number of a weekday such as 1 or MON, else -1. @param {string} text */
 const weekday = (text) =>
@@ -48,7 +53,7 @@ export function describeSchedule({ interval }) {
 }
 
 /** Whether `job disable` applies to a job. @param {Schemas["JobStateView"]} job */
-export const hasSwitch = (job) => Boolean(job.schedule || job.dag);
+export const hasSwitch = (job) => Boolean(job.schedule || job.dag || job.trigger);
 
 /** Why a DAG is paused or a schedule is disabled, else null. @param {Schemas["JobStateView"]} job */
-export const switchedOff = (job) => job.paused ?? (job.schedule?.state === "disabled" ? job.schedule : null);
+export const switchedOff = (job) => job.paused ?? job.trigger?.disabled ?? (job.schedule?.state === "disabled" ? job.schedule : null);

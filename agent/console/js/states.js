@@ -45,6 +45,7 @@ export const ORIGINS = {
   test: "Test",
   external: "Imported",
   event: "Event",
+  continuous: "Continuous",
 };
 /** @type {Record<string, string>} */
 export const KINDS = { backfill: "Backfill", repair: "Repair", replay: "Replay" };

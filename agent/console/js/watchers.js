@@ -1,0 +1,95 @@
+// Watchers as part of their jobs, and the watchers and continuous jobs that are failing.
+import { get, part } from "./api.js";
+import { el, problemEntry, titledSection } from "./dom.js";
+import { count, now, rough, time, withCommands } from "./format.js";
+import { withOutput } from "./problems.js";
+import { badge, fullName, fullyNamed, jobPath, runPath } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {Schemas["WatcherView"]} Watcher */
+/** @typedef {Schemas["JobStateView"]} Job */
+
+/** The badge and the word for each state of a watcher. @type {Record<string, [string, string]>} */
+const STATES = {
+  disabled: ["disabled", "Disabled"],
+  starting: ["queued", "Starting"],
+  watching: ["running", "Watching"],
+  blocked: ["late", "Blocked"],
+  failing: ["failed", "Failing"],
+};
+
+/** The watchers of some jobs, by `project/job`. @param {Job[]} jobs @returns {Promise<Map<string, Watcher>>} */
+export async function readWatchers(jobs) {
+  const watched = jobs.filter((job) => job.trigger?.watcher);
+  const only = watched.length === 1 ? watched[0].name : null;
+  const found = new Map();
+  for (const project of new Set(watched.map((job) => job.project)))
+    for (const one of (await get(`/projects/${part(project)}/watchers`, { job: only })).watchers)
+      found.set(`${project}/${one.job}`, one);
+  return found;
+}
+
+/** @param {string} at */
+const ago = (at) => time(at, `${rough(Math.max(0, now() - Date.parse(at)))} ago`);
+
+/** What a watcher is doing, for the list of jobs. @param {Watcher} watcher */
+export function watcherCell(watcher) {
+  const hint = watcher.blocked ?? watcher.note;
+  return el(
+    "td",
+    { class: "next" },
+    watcher.state === "watching" && watcher.last_check_at
+      ? el("span", { class: "quiet" }, "Checked ", ago(watcher.last_check_at))
+      : el("span", { "data-hint": hint }, `Watcher ${watcher.state}`),
+  );
+}
+
+/** The section about its watcher on a job's page. @param {Job} job @param {Watcher} watcher */
+export function watcherSection(job, watcher) {
+  const [look, word] = STATES[watcher.state];
+  /** @param {string} name @param {...import("./dom.js").Child} value */
+  const line = (name, ...value) => el("li", { key: name }, el("span", { class: "soft" }, name), el("span", {}, value));
+  /** @param {string} name @param {import("./dom.js").Child} text */
+  const wide = (name, text) => el("li", { key: name }, el("span", { class: "wide reason" }, text));
+  const history = jobPath({ project: job.project, name: watcher.watcher });
+  return titledSection(
+    { title: "Watcher", titleId: "watcher-title", key: "watcher", extras: el("a", { class: "small quiet", href: history }, "View its runs") },
+    el(
+      "ul",
+      { class: "list" },
+      wide("source", el("code", {}, watcher.source)),
+      line("State", badge(look, word), watcher.run && [" ", el("a", { href: runPath(watcher.run) }, "Log")]),
+      line("Last check", watcher.last_check_at ? ago(watcher.last_check_at) : "Unknown"),
+      line(
+        "Last event",
+        watcher.last_event_at && watcher.last_event_run
+          ? el("a", { href: runPath(watcher.last_event_run) }, ago(watcher.last_event_at))
+          : "None",
+      ),
+      watcher.blocked && wide("blocked", ["Events are waiting, because ", withCommands(watcher.blocked), "."]),
+      watcher.note && wide("note", el("span", { class: "soft" }, withCommands(watcher.note))),
+    ),
+  );
+}
+
+/** The entries of a list of failing jobs. @param {import("./problems.js").Problems} answer */
+export const failingLines = (answer) => (answer.failing_jobs ?? []).map(failingLine);
+
+/** @param {Schemas["FailingJobView"]} one */
+function failingLine(one) {
+  const job = { ...one, name: one.watcher_of ?? one.job };
+  const subject = one.watcher_of ? "Its watcher" : "The job";
+  const what = !one.run ? "cannot start" : one.disabled ? "failed and was disabled" : "is failing";
+  return problemEntry({
+    key: `failing ${one.project}/${one.job}`,
+    badge: badge("failed"),
+    what: [el("p", {}, fullyNamed(job)), el("p", { class: "soft reason" }, `${subject} ${what}: `, withOutput(one))],
+    since: [
+      el("p", {}, one.run ? count(one.failures, "failed run") : "Not started"),
+      el("p", { class: "quiet small" }, "since ", time(one.since)),
+    ],
+    actions:
+      one.run &&
+      el("a", { class: "button", href: runPath(one.run), "aria-label": `Open run of ${fullName(one)}` }, "Open run"),
+  });
+}
