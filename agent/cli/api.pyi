@@ -775,6 +775,7 @@ class GridRunView(TypedDict, closed=True):
     data: DataDays | None
     why_text: str
     warnings: list[str]
+    name: str | None
 
 class HandOverView(TypedDict, closed=True):
     waits: list[str]
@@ -926,6 +927,8 @@ class JobStateView(TypedDict, closed=True):
     family: str | None
     partition: str | None
     keys: KeyCounts | None
+    trigger: TriggerView | None
+    watcher_of: str | None
 
 class JobStatesAnswer(TypedDict, closed=True):
     jobs: list[JobStateView]

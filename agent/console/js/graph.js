@@ -473,15 +473,11 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
     ),
     section(
       "Upstream",
-      near
-        .filter((edge) => edge.job === job.id)
-        .map((edge) => ({ id: edge.on, note: noteOf(edge) })),
+      near.filter((edge) => edge.job === job.id).map((edge) => ({ id: edge.on, note: noteOf(edge) })),
     ),
     section(
       "Downstream",
-      near
-        .filter((edge) => edge.on === job.id)
-        .map((edge) => ({ id: edge.job, note: noteOf(edge) })),
+      near.filter((edge) => edge.on === job.id).map((edge) => ({ id: edge.job, note: noteOf(edge) })),
     ),
   );
 }

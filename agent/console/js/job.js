@@ -163,7 +163,11 @@ export default function job(project, name) {
           ),
         ),
         lines.length > 0 && el("ul", { class: "attention", "aria-label": "Problems" }, lines),
-        trouble(row, grid, Boolean(problems?.problems.length || problems?.failed_event_count || problems?.failing_job_count)),
+        trouble(
+          row,
+          grid,
+          Boolean(problems?.problems.length || problems?.failed_event_count || problems?.failing_job_count),
+        ),
         resultWarnings(grid),
         el(
           "div",

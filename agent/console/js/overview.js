@@ -95,8 +95,10 @@ export default function overview() {
         approvals.read(),
       ]);
       session.failing =
-        (problems?.problem_count ?? 0) + (problems?.failing_job_count ?? 0) + (problems?.failed_event_count ?? 0) + (problems?.failed_callback_count ?? 0) ||
-        (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
+        (problems?.problem_count ?? 0) +
+          (problems?.failing_job_count ?? 0) +
+          (problems?.failed_event_count ?? 0) +
+          (problems?.failed_callback_count ?? 0) || (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
     },
     view() {
@@ -213,7 +215,12 @@ function verdict(data, problems, all, more, paused) {
         guardedButton(lacks("operator", { project: session.project }), "Repair all", click, { class: "end" }),
     ),
     shown.length + failing.length + (problems?.problems.length ?? 0) > 0 &&
-      el("ul", { class: "attention" }, problems && [problemLines(problems), failingLines(problems)], shown.map(trouble)),
+      el(
+        "ul",
+        { class: "attention" },
+        problems && [problemLines(problems), failingLines(problems)],
+        shown.map(trouble),
+      ),
     problems?.deadlocks?.map(({ project, namespace, why, advice }) => {
       const text = `${project}/${namespace}: ${why}; ${advice.join("; ")}.`;
       return el("p", { class: "more", key: `deadlock ${project}/${namespace}` }, withCode(text));

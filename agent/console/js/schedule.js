@@ -56,4 +56,5 @@ export function describeSchedule({ interval }) {
 export const hasSwitch = (job) => Boolean(job.schedule || job.dag || job.trigger);
 
 /** Why a DAG is paused or a schedule is disabled, else null. @param {Schemas["JobStateView"]} job */
-export const switchedOff = (job) => job.paused ?? job.trigger?.disabled ?? (job.schedule?.state === "disabled" ? job.schedule : null);
+export const switchedOff = (job) =>
+  job.paused ?? job.trigger?.disabled ?? (job.schedule?.state === "disabled" ? job.schedule : null);

@@ -53,7 +53,12 @@ export function watcherSection(job, watcher) {
   const wide = (name, text) => el("li", { key: name }, el("span", { class: "wide reason" }, text));
   const history = jobPath({ project: job.project, name: watcher.watcher });
   return titledSection(
-    { title: "Watcher", titleId: "watcher-title", key: "watcher", extras: el("a", { class: "small quiet", href: history }, "View its runs") },
+    {
+      title: "Watcher",
+      titleId: "watcher-title",
+      key: "watcher",
+      extras: el("a", { class: "small quiet", href: history }, "View its runs"),
+    },
     el(
       "ul",
       { class: "list" },
