@@ -68,6 +68,7 @@ async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterA
                 http=agent.http,
                 slots=agent.slots,
                 running=len(replica.table.assigned.get(agent.id, ())),
+                slots_used=replica.table.busy(agent.id),
                 executors=list(agent.executors),
                 labels=agent.labels,
                 workspaces=pinned[agent.id],

@@ -27,6 +27,7 @@ class AgentView(View, frozen=True):
     - `ephemeral`: whether it was started with `--ephemeral`.
     - `memory`: its `task-memory` setting in bytes, null if it has none.
     - `memory_reserved`: the bytes that its process and Docker tasks have requested.
+    - `slots_used`: how many of its `running` attempts hold a slot. Watchers and deferred tasks do not.
     """
 
     id: str
@@ -48,6 +49,7 @@ class AgentView(View, frozen=True):
     ephemeral: bool
     memory: int | None
     memory_reserved: int
+    slots_used: int
 
 
 class ArchivedView(View, frozen=True):

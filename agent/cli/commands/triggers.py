@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from agent.cli.terminal import formatting
+from agent.cli.terminal.formatting import cell
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -58,7 +59,7 @@ def show_watchers(watchers: Watchers) -> None:
 
 def _remark(watcher: api.WatcherView) -> str | None:
     if watcher["state"] == "failing" and watcher["run"]:
-        return f"see `prime run logs {watcher['watcher']}`"
+        return f"see `prime run logs {watcher['watcher']}` or `prime problems`"
     return watcher["blocked"] or watcher["note"]
 
 
@@ -75,9 +76,9 @@ def comments(job: api.JobView, watchers: Watchers) -> Iterator[str]:
     if watcher is None:
         return
     yield f"watcher {watcher['watcher']}: {watcher['state']}" + (f", run {watcher['run']}" if watcher["run"] else "")
-    event = f"{watcher['last_event_at']} (run {watcher['last_event_run']})" if watcher["last_event_at"] else "none"
-    yield f"last check {watcher['last_check_at'] or 'unknown'}, last event {event}"
+    event = watcher["last_event_at"] and f"{cell(watcher['last_event_at'])} (run {watcher['last_event_run']})"
+    yield f"last check {cell(watcher['last_check_at'] or 'unknown')}, last event {event or 'none'}"
     if watcher["blocked"]:
-        yield f"blocked since {watcher['blocked_since']}: {watcher['blocked']}"
+        yield f"blocked since {cell(watcher['blocked_since'])}: {watcher['blocked']}"
     elif remark := _remark(watcher):
         yield remark

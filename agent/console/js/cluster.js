@@ -43,7 +43,7 @@ export default function cluster() {
     view() {
       const away = data.agents.filter((agent) => agent.state !== "alive" && agent.state !== "draining").length;
       const slots = data.agents.reduce((sum, agent) => sum + agent.slots, 0);
-      const taken = data.agents.reduce((sum, agent) => sum + agent.running, 0);
+      const taken = data.agents.reduce((sum, agent) => sum + (agent.slots_used ?? agent.running), 0);
       const hasMemory = data.agents.some((agent) => agent.memory);
       return el(
         "div",
@@ -163,7 +163,7 @@ function row(agent, hasMemory) {
     el("td", {}, badge(look, text)),
     el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)),
     el("td", {}, agent.role),
-    el("td", { class: "nowrap" }, `${agent.running} of ${agent.slots}`),
+    el("td", { class: "nowrap" }, `${agent.slots_used ?? agent.running} of ${agent.slots}`),
     hasMemory && el("td", { class: "nowrap" }, memory(agent)),
     el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"),
     el("td", { class: "spare" }, agent.version),

@@ -482,5 +482,5 @@ function side(job, items, edges, reached, pick, toggle, only, always) {
   );
 }
 
-/** What kind of dependency an edge is, unless it is an ordinary one. @param {{inferred: boolean, trigger?: boolean}} edge */
+/** The kind of an edge, unless it is an ordinary dependency. @param {{inferred: boolean, trigger?: boolean}} edge */
 const noteOf = (edge) => (edge.trigger ? "on success" : edge.inferred ? "inferred" : "");

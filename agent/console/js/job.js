@@ -863,8 +863,9 @@ const PAUSED = "It ignores asset updates, and runs triggered by tasks or the Air
 /** @param {Job} row @param {number} waiting */
 export function toggle(row, waiting) {
   const off = switchedOff(row);
+  const what = row.dag ? "the DAG" : row.schedule ? "the schedule for" : "the job";
   ask({
-    title: `${off ? "Enable" : "Disable"} ${row.dag ? "the DAG" : row.schedule ? "the schedule for" : "the job"} ${row.name}`,
+    title: `${off ? "Enable" : "Disable"} ${what} ${row.name}`,
     word: off ? "Enable" : "Disable",
     body: !off && reasonField(true, "Visible to everyone who can view the job"),
     effect: () =>

@@ -621,7 +621,7 @@ const failures = (data) =>
 /** @param {Schemas["ClusterAnswer"]} cluster @param {Schemas["EventsAnswer"] | null} events */
 function agents(cluster, events) {
   const slots = cluster.agents.reduce((sum, agent) => sum + agent.slots, 0);
-  const taken = cluster.agents.reduce((sum, agent) => sum + agent.running, 0);
+  const taken = cluster.agents.reduce((sum, agent) => sum + (agent.slots_used ?? agent.running), 0);
   const looks = { alive: "success", draining: "disabled", silent: "late", lost: "failed", unknown: "late" };
   return el(
     "section",
@@ -633,7 +633,7 @@ function agents(cluster, events) {
       cluster.agents.map((agent) =>
         el(
           "li",
-          { "data-hint": `${agent.running} of ${agent.slots} slots in use\nversion ${agent.version}` },
+          { "data-hint": `${agent.slots_used ?? agent.running} of ${agent.slots} slots in use\nversion ${agent.version}` },
           icon(looks[/** @type {keyof typeof looks} */ (agent.state)] ?? "late", {
             "aria-hidden": null,
             role: "img",

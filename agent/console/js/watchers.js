@@ -1,7 +1,7 @@
 // Watchers as part of their jobs, and the watchers and continuous jobs that are failing.
 import { get, part } from "./api.js";
 import { el, problemEntry, titledSection } from "./dom.js";
-import { count, now, rough, time, withCommands } from "./format.js";
+import { count, time, withCode, withCommands } from "./format.js";
 import { withOutput } from "./problems.js";
 import { badge, fullName, fullyNamed, jobPath, runPath } from "./states.js";
 
@@ -29,9 +29,6 @@ export async function readWatchers(jobs) {
   return found;
 }
 
-/** @param {string} at */
-const ago = (at) => time(at, `${rough(Math.max(0, now() - Date.parse(at)))} ago`);
-
 /** What a watcher is doing, for the list of jobs. @param {Watcher} watcher */
 export function watcherCell(watcher) {
   const hint = watcher.blocked ?? watcher.note;
@@ -39,8 +36,8 @@ export function watcherCell(watcher) {
     "td",
     { class: "next" },
     watcher.state === "watching" && watcher.last_check_at
-      ? el("span", { class: "quiet" }, "Checked ", ago(watcher.last_check_at))
-      : el("span", { "data-hint": hint }, `Watcher ${watcher.state}`),
+      ? el("span", { class: "quiet" }, "Checked ", time(watcher.last_check_at))
+      : el("span", { "data-hint": hint }, badge(STATES[watcher.state][0], `Watcher ${watcher.state}`)),
   );
 }
 
@@ -63,12 +60,13 @@ export function watcherSection(job, watcher) {
       "ul",
       { class: "list" },
       wide("source", el("code", {}, watcher.source)),
-      line("State", badge(look, word), watcher.run && [" ", el("a", { href: runPath(watcher.run) }, "Log")]),
-      line("Last check", watcher.last_check_at ? ago(watcher.last_check_at) : "Unknown"),
+      line("State", badge(look, word)),
+      watcher.run && line("Log", el("a", { href: runPath(watcher.run) }, "Open run")),
+      line("Last check", watcher.last_check_at ? time(watcher.last_check_at) : "Unknown"),
       line(
         "Last event",
         watcher.last_event_at && watcher.last_event_run
-          ? el("a", { href: runPath(watcher.last_event_run) }, ago(watcher.last_event_at))
+          ? el("a", { href: runPath(watcher.last_event_run) }, time(watcher.last_event_at))
           : "None",
       ),
       watcher.blocked && wide("blocked", ["Events are waiting, because ", withCommands(watcher.blocked), "."]),
@@ -88,7 +86,7 @@ function failingLine(one) {
   return problemEntry({
     key: `failing ${one.project}/${one.job}`,
     badge: badge("failed"),
-    what: [el("p", {}, fullyNamed(job)), el("p", { class: "soft reason" }, `${subject} ${what}: `, withOutput(one))],
+    what: [el("p", {}, fullyNamed(job)), el("p", { class: "soft reason" }, `${subject} ${what}: `, one.watcher_of ? withCode(one.why) : withOutput(one))],
     since: [
       el("p", {}, one.run ? count(one.failures, "failed run") : "Not started"),
       el("p", { class: "quiet small" }, "since ", time(one.since)),

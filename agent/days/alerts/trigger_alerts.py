@@ -49,6 +49,7 @@ class _Failure(Finding):
     place: Place
     named: str
     what: str
+    why: str
     ending: Ending
     command: str = ""
     advice: Sequence[str] = ()
@@ -75,12 +76,13 @@ class _Failures(Source[_Failure]):
         jobs = sorted({finding.named for finding in findings})
         is_single = len(jobs) == 1
         what = first.what if is_single else _OF_SEVERAL[self._kind]
+        has_error = first.why != first.ending.error_line  # for a watcher, the error is the reason
         facts = ProblemFacts(
             key=announcement_key(endpoint, first.cause, first.root, first.oldest_ms),
             kind=self._kind,
-            why=f"{what}: {first.ending.why_text}"[:TEXT_MAX],
-            error=first.ending.output,
-            exception=first.ending.exception,
+            why=f"{what}: {first.why}"[:TEXT_MAX],
+            error=first.ending.output if has_error else "",
+            exception=first.ending.exception if has_error else "",
             since_ms=min(finding.oldest_ms for finding in findings),
             ticks=0,
             jobs=tuple(jobs[:NAMED_MAX]),
@@ -139,7 +141,7 @@ class TriggerAlerts:
         found = []
         for view in await failing_views(table, self._endings, list(runs), now_ms):
             path = f"{view.project}/{view.job}"
-            ending = self._endings.get(runs[path]) if view.run else Ending(why_text=view.why, key=view.why)
+            ending = self._endings.get(runs[path]) if view.run else Ending(key=view.why)
             if ending is None:
                 waits.look_again()
             days = {path: day_sets.ALL_DAYS}
@@ -154,6 +156,7 @@ class TriggerAlerts:
                     place=(view.project, view.namespace),
                     named=f"{view.project}/{view.watcher_of or view.job}",
                     what=_what_fails(view),
+                    why=view.why,
                     ending=ending or Ending(),
                     advice=[f"see `{view.command}`"],
                 )
@@ -216,6 +219,7 @@ def _event_failure(path: str, cause: str, failed: Sequence[tuple[FailedEvent, En
         place=(oldest.project, oldest.namespace),
         named=path,
         what="an event failed" if len(failed) == 1 else f"{len(failed)} events failed",
+        why=ending.why_text,
         ending=ending,
         command=f"prime run retry {path} --events",
         advice=["add --latest if you have fixed the job", f"to list the events: `prime problems --job {path}`"],

@@ -70,6 +70,8 @@ def _view(table: Table, path: str, now_ms: int) -> FailingJobView:
 
 
 def _with_cause(view: FailingJobView, ending: Ending) -> FailingJobView:
+    if view.watcher_of and ending.output_explains and ending.error_line:  # its exit code is prime's, and says nothing
+        return replace(view, why=ending.error_line)
     return replace(
         view,
         why=ending.why_text or Cause.UNREAD.text,

@@ -106,6 +106,10 @@ def renamed(table: Table, project: str, job: str, name: str, starts: Starts | No
         row = table.rows.triggered[other]
         success = tuple(dict.fromkeys(name if one == job else one for one in row.starts.success))
         table.put_triggered(other, replace(row, starts=replace(row.starts, success=success)))
+        jobs = table.rows.jobs[project]
+        reader = other.partition("/")[2]
+        jobs[reader] = replace(jobs[reader], verdict=b"")  # its file has the old name, so the next apply must check it
+        table.size(f"job/{other}", jobs[reader])
 
 
 def started(table: Table, path: str, run_id: str, at_ms: int) -> None:

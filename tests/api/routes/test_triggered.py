@@ -57,6 +57,7 @@ async def test_a_trigger_is_checked_against_the_applied_jobs_and_follows_renames
         for keys in (CONTINUOUS, "trigger: {success: [report]}"):
             assert await agent.refused("POST", JOBS, specs(early=keys)) == (422, "spec_invalid")
         await agent.service.schedules.rename("p", "early", "dawn")
+        assert not agent.replica.table.rows.jobs["p"]["report"].verdict, "the next apply must not skip it as unchanged"
         for query in ("", "?job=dawn&downstream=true"):
             (edge,) = (await agent.ok("GET", f"/api/v1/projects/p/graph{query}"))["edges"]
             assert (edge["job"], edge["on"], edge["trigger"], edge["awaited"]) == ("p/report", "p/dawn", True, False)

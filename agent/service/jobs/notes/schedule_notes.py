@@ -57,12 +57,27 @@ async def schedule_notes(
         *await _of_schedules(table, project, before, finder, changes, windows_of),
         *_of_revisions(table, project, before),
         *_of_pauses(table, project, before),
+        *_of_triggers(table, project, before),
     )
 
 
 def _of_pauses(table: Table, project: str, before: Before) -> Iterator[str]:
     if names := [name for name in before if paused_dags.off_of(table.rows, key_of(project, name))]:
         yield f"paused DAGs (assets and other DAGs cannot trigger them until you run `job enable`): {_named(names)}"
+
+
+def _of_triggers(table: Table, project: str, before: Before) -> Iterator[str]:
+    """Name the disabled jobs that no note about schedules, DAGs or watchers covers."""
+    rows = table.rows
+    names = []
+    for name in before:
+        row = rows.triggered.get(key_of(project, name))
+        if row is None or row.off is None or row.starts.target:
+            continue
+        if not rows.jobs[project][name].interval and key_of(project, name) not in rows.dags:
+            names.append(name)
+    if names:
+        yield f"disabled jobs (resume them with `job enable`): {_named(names)}"
 
 
 def _new_revisions(table: Table, project: str, before: Before) -> dict[str, bool]:
