@@ -98,7 +98,7 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
             agent["role"],
             agent["state"] + _clock(agent["clock_ahead"]),
             agent["http"],
-            f"{agent['running']}/{agent['slots']}",
+            f"{agent.get('slots_used', agent['running'])}/{agent['slots']}",  # older agents do not send it
             *([_memory(agent)] if has_memory else []),
             ",".join(agent["executors"]) or None,
             ",".join(f"{name}={value}" for name, value in sorted(agent["labels"].items())) or None,

@@ -19,17 +19,20 @@ from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
 from agent.errors import Refusal
+from agent.jobspec.jobspec import EVENT
 from agent.runtable.rows.audit import (
     BY_TASK,
     Action,
 )
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
+from agent.runtable.runs.triggered import watcher_of
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, is_open_failure, may_be_event
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.queries import Queries
+from agent.store.errors import StoreError
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
 from agent.util.timestamps import moment
@@ -165,7 +168,18 @@ class FailedEvents:
         """Return failed events as clients see them. It waits a moment for causes that are not read yet."""
         runs = [RunEnd(event.run_id, event.ended_ms) for event in events]
         await self._endings.read(runs, len(runs), PATIENCE_S)
-        return [self._view(event) for event in events]
+        return [self._view(await self._with_file_name(event)) for event in events]
+
+    async def _with_file_name(self, event: FailedEvent) -> FailedEvent:
+        """Name an event of `trigger.files` by its path, because its key is only a hash."""
+        if not watcher_of(self._context.replica.table.rows, event.project, event.job):
+            return event
+        with suppress(Refusal, StoreError):  # the key must do
+            bundle = await self._queries.bundle(await self._queries.run(event.run_id))
+            file = bundle.params.get(EVENT) if bundle.job.trigger and bundle.job.trigger.files else None
+            if isinstance(file, dict) and "path" in file:
+                return event._replace(name=f"file {file['path']}")
+        return event
 
     def _view(self, event: FailedEvent) -> FailedEventView:
         """Return a failed event with its cause, as far as that has been read."""
