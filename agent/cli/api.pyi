@@ -118,6 +118,7 @@ class AgentView(TypedDict, closed=True):
     ephemeral: bool
     memory: int | None
     memory_reserved: int
+    slots_used: int
 
 class AppliedView(TypedDict, closed=True):
     index: int

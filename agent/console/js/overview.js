@@ -633,7 +633,9 @@ function agents(cluster, events) {
       cluster.agents.map((agent) =>
         el(
           "li",
-          { "data-hint": `${agent.slots_used ?? agent.running} of ${agent.slots} slots in use\nversion ${agent.version}` },
+          {
+            "data-hint": `${agent.slots_used ?? agent.running} of ${agent.slots} slots in use\nversion ${agent.version}`,
+          },
           icon(looks[/** @type {keyof typeof looks} */ (agent.state)] ?? "late", {
             "aria-hidden": null,
             role: "img",

@@ -86,7 +86,10 @@ function failingLine(one) {
   return problemEntry({
     key: `failing ${one.project}/${one.job}`,
     badge: badge("failed"),
-    what: [el("p", {}, fullyNamed(job)), el("p", { class: "soft reason" }, `${subject} ${what}: `, one.watcher_of ? withCode(one.why) : withOutput(one))],
+    what: [
+      el("p", {}, fullyNamed(job)),
+      el("p", { class: "soft reason" }, `${subject} ${what}: `, one.watcher_of ? withCode(one.why) : withOutput(one)),
+    ],
     since: [
       el("p", {}, one.run ? count(one.failures, "failed run") : "Not started"),
       el("p", { class: "quiet small" }, "since ", time(one.since)),
