@@ -80,5 +80,6 @@ def test_jobs_cannot_start_each_other() -> None:
 
 
 def test_no_job_can_wait_for_a_continuous_one() -> None:
+    assert between(report="dependencies: [{job: early}]", early="") == []
     assert between(report="schedule: {after: p/early}", early=CONTINUOUS) == [("report", "dependencies")]
     assert between("early", report="dependencies: [{job: early}]", early=CONTINUOUS) == [("early", "schedule.interval")]

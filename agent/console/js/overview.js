@@ -621,7 +621,8 @@ const failures = (data) =>
 /** @param {Schemas["ClusterAnswer"]} cluster @param {Schemas["EventsAnswer"] | null} events */
 function agents(cluster, events) {
   const slots = cluster.agents.reduce((sum, agent) => sum + agent.slots, 0);
-  const taken = cluster.agents.reduce((sum, agent) => sum + (agent.slots_used ?? agent.running), 0);
+  const used = (/** @type {Schemas["AgentView"]} */ agent) => agent.slots_used ?? agent.running;
+  const taken = cluster.agents.reduce((sum, agent) => sum + used(agent), 0);
   const looks = { alive: "success", draining: "disabled", silent: "late", lost: "failed", unknown: "late" };
   return el(
     "section",
@@ -634,7 +635,7 @@ function agents(cluster, events) {
         el(
           "li",
           {
-            "data-hint": `${agent.slots_used ?? agent.running} of ${agent.slots} slots in use\nversion ${agent.version}`,
+            "data-hint": `${used(agent)} of ${agent.slots} slots in use\nversion ${agent.version}`,
           },
           icon(looks[/** @type {keyof typeof looks} */ (agent.state)] ?? "late", {
             "aria-hidden": null,

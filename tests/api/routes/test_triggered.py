@@ -38,6 +38,15 @@ async def test_a_continuous_job_runs_again_and_again_until_it_is_disabled(tmp_pa
 
 
 @in_loop
+async def test_a_continuous_job_waits_for_no_writer_of_its_tables(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        load = "schedule: {interval: '@once', start_date: 2024-01-01}\nwrites: [orders]"
+        await agent.ok("POST", JOBS, specs(load=load, poll=f"{CONTINUOUS}\nreads: [orders]", report="reads: [orders]"))
+        edges = (await agent.ok("GET", "/api/v1/projects/p/graph"))["edges"]
+        assert [(edge["job"], edge["on"]) for edge in edges] == [("p/report", "p/load")]
+
+
+@in_loop
 async def test_either_upstream_job_starts_a_run(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await agent.ok("POST", JOBS, specs(early="", late="", report="trigger: {success: [early, late]}"))
