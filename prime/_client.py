@@ -198,6 +198,40 @@ class Client:
         """Like `result`, but preserve Python types. Returned files are copied to new temporary folders."""
         return self._read(run_id, timeout_s, exact=True)
 
+    def artifacts(self, run_id: str, *, attempt: int | None = None) -> list[dict[str, Any]]:
+        """Return the artifacts of each instance's last attempt, or of the given one. Raises RequestFailed.
+
+        Each entry has `instance`, `attempt`, `files`, `omitted` and `gone`. Like logs, they cannot be read in a task.
+        """
+        query = "" if attempt is None else f"&attempt={attempt}"
+        return list(self.request(f"runs/{quote(run_id, safe='')}/artifacts?consistent=true{query}")["artifacts"])
+
+    def download(
+        self, run_id: str, folder: str | os.PathLike[str], *, attempt: int | None = None, timeout_s: float | None = None
+    ) -> list[Path]:
+        """Wait for a run, whatever its result, and save its artifacts as `folder/INSTANCE/PATH`. Return these paths.
+
+        Masked and omitted files are named on stderr. If some artifacts are gone, this saves the others and then
+        raises RequestFailed with the code `gone`. It can also raise TimeoutError or OSError.
+        """
+        from prime._downloads import DownloadFolder, caveats
+
+        path = f"runs/{quote(run_id, safe='')}"
+        run = self._wait(path, time.monotonic() + (float("inf") if timeout_s is None else timeout_s))["run"]
+        if not run["finished_at"]:
+            raise TimeoutError(f"the run {run_id} of {run['job']} is still {run['state']}")
+        found = self.artifacts(run_id, attempt=attempt)
+        target = DownloadFolder(folder)
+        for one in found:
+            for file in one["files"]:
+                place = f"{quote(one['instance'], safe='')}/{quote(file['path'])}"
+                with target.file(one["instance"], file["path"], file["size"]) as into:
+                    self._request(f"{path}/artifacts/{place}?consistent=true&attempt={one['attempt']}", into=into)
+            sys.stderr.writelines(f"warning: {one['instance']}: {line}\n" for line in caveats(one))
+        if gone := next((one for one in found if one["gone"]), None):
+            raise RequestFailed(f"the artifacts of {gone['instance']} are gone: {gone['gone']}", 410, "gone")
+        return target.written
+
     def add_partitions(
         self, name: str, keys: Iterable[Any], *, reactivate: bool = False, namespace: str = ""
     ) -> list[str]:

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
     from typing import Final
 
+_FOLDER: Final = __file__.rpartition("/")[0]
 NAMED_MAX: Final = 5
 SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
 
@@ -21,6 +22,7 @@ class LeftFiles:
         self._root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
         self._process = os.getpid()
         self._is_shared = "PRIME_WORKDIR" in os.environ  # `_contract.WORKDIR`; scripts load this file on its own
+        self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")  # `_contract.ARTIFACTS`
         self._before = {} if self._is_shared else dict(_walk(self._root))
 
     def warn(self, cure: str, returned: Collection[str] = ()) -> None:
@@ -30,12 +32,23 @@ class LeftFiles:
         if self._is_shared:  # the worker watches a `workdir`, because it knows whether later steps follow
             return
         changed = (path for path, state in _walk(self._root) if state and self._before.get(path) != state)
-        names = sorted({self._name(path) for path in changed if path not in returned})
+        names = sorted({self._name(path) for path in self._not_kept(changed) if path not in returned})
         if names:
             more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
             verb, them = ("is", "it") if len(names) == 1 else ("are", "them")
             what = f"{', '.join(names[:NAMED_MAX])}{more} {verb} deleted with the attempt's folder"
             sys.stderr.write(f"warning: {what}; to keep {them}, {cure}\n")
+
+    def _not_kept(self, paths: Iterator[str]) -> Iterator[str]:
+        """Return the files that are not artifacts."""
+        if not self._artifacts:
+            return paths
+        from importlib.machinery import SourceFileLoader
+
+        module = type(sys)("_path_patterns")
+        SourceFileLoader(module.__name__, f"{_FOLDER}/_path_patterns.py").exec_module(module)
+        patterns = module.PathPatterns.of(self._artifacts.split("\n"))
+        return (path for path in paths if not patterns.matches(path.removeprefix(f"{self._root}/")))
 
     def _name(self, path: str) -> str:
         """Return the relative path of a file, or that of the outermost new folder around it."""

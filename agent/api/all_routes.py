@@ -13,6 +13,7 @@ from agent.api.airflow import routes as airflow
 from agent.api.routes import (
     access,
     approvals,
+    artifacts,
     board,
     catalog,
     changes,
@@ -76,6 +77,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *uploads.ROUTES,
     *values.ROUTES,
     *results.ROUTES,
+    *artifacts.ROUTES,
     *watchers.ROUTES,
     *webhooks.ROUTES,
     *run_plans.ROUTES,

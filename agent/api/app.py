@@ -133,9 +133,10 @@ def _routing(routes: Iterable[Route]) -> _Routing:
     router = web.UrlDispatcher()
     by_handler = {_handler(route): route for route in routes}
     for handler, route in by_handler.items():
-        router.add_route(route.method, route.path, handler)
+        pattern = route.path.replace("{path}", "{path:.+}")  # a file's path can contain slashes and braces
+        router.add_route(route.method, pattern, handler)
         if route.method == "GET":
-            router.add_route("HEAD", route.path, handler)
+            router.add_route("HEAD", pattern, handler)
     return router, by_handler
 
 

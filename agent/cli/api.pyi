@@ -161,6 +161,14 @@ class Argument(TypedDict, closed=True):
     option: str
     value: str
 
+class ArtifactView(TypedDict, closed=True):
+    path: str
+    size: int
+    masked: bool
+
+class ArtifactsAnswer(TypedDict, closed=True):
+    artifacts: list[AttemptArtifactsView]
+
 class AssetsAnswer(TypedDict, closed=True):
     assets: list[AssetsView]
 
@@ -174,6 +182,15 @@ class AssetsView(TypedDict, closed=True):
     params: dict[str, Any]
     left_out: dict[str, str]
     files: dict[str, str]
+
+class AttemptArtifactsView(TypedDict, closed=True):
+    instance: str
+    attempt: int
+    run: str
+    gone: str
+    files: list[ArtifactView]
+    omitted: list[OmittedArtifactView]
+    more_omitted: int
 
 class AttemptView(TypedDict, closed=True):
     number: int
@@ -1278,6 +1295,10 @@ class OldModelsView(TypedDict, closed=True):
     models: list[OldModelView]
     readers: list[str]
     command: str
+
+class OmittedArtifactView(TypedDict, closed=True):
+    path: str
+    reason: str
 
 Order: TypeAlias = Literal["duration", "name", "next", "state"]
 
@@ -2688,6 +2709,14 @@ class RunInputsQuery(ReadQuery):
 class RunResultQuery(ReadQuery):
     instance: NotRequired[str | None]
 
+class RunArtifactsQuery(ReadQuery):
+    instance: NotRequired[str | None]
+    attempt: NotRequired[int | None]
+    all_attempts: NotRequired[bool | None]
+
+class RunArtifactQuery(ReadQuery):
+    attempt: NotRequired[int | None]
+
 class ListWatchersQuery(ReadQuery):
     job: NotRequired[str | None]
 
@@ -2833,6 +2862,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["runs"], str, Literal["outputs"]], **query: Unpack[RunOutputsQuery]) -> OutputsAnswer: ...
     @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["inputs"]], **query: Unpack[RunInputsQuery]) -> InputsAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["runs"], str, Literal["artifacts"]], **query: Unpack[RunArtifactsQuery]) -> ArtifactsAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["watchers"]], **query: Unpack[ListWatchersQuery]) -> WatchersAnswer: ...
     @overload
@@ -3033,6 +3064,8 @@ class Client(client.Client):
     def text(self, path: tuple[Literal["runs"], str, Literal["value"]], **query: Unpack[RunValueQuery]) -> Iterator[bytes]: ...
     @overload
     def text(self, path: tuple[Literal["runs"], str, Literal["result"]], **query: Unpack[RunResultQuery]) -> Iterator[bytes]: ...
+    @overload
+    def text(self, path: tuple[Literal["runs"], str, Literal["artifacts"], str, str], **query: Unpack[RunArtifactQuery]) -> Iterator[bytes]: ...
     @overload
     def text(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["logs"]], **query: Unpack[InstanceLogsQuery]) -> Iterator[bytes]: ...
     @overload

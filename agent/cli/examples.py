@@ -58,6 +58,7 @@ EXAMPLES: Final = {
         "prime run logs 9a1f --instance sql --attempt 1",
     ),
     "run explain": ("prime run explain load", "prime run explain p-k72s"),
+    "run download": ("prime run download 9a1f --dir reports", "prime run download load --instance check --attempt 1"),
     "run retry": ("prime run retry 9a1f", "prime run retry 9a1f --latest         # with the currently applied job"),
     "run clear": ("prime run clear 9a1f --task --downstream", "prime run clear --job load --from 2026-01-01 --dry-run"),
     "run mark": ('prime run mark 9a1f success --reason "imported the file by hand"',),

@@ -33,6 +33,8 @@ SECTIONS: Final = {
         "job": ("agent.cli.commands.job:job", "Check and run jobs; `job apply` deploys them"),
         "run": ("agent.cli.commands.run:run", "Show, cancel and retry runs"),
         "problems": ("agent.cli.commands.problems:problems", "Show what is wrong, and how to repair it"),
+    },
+    "Load and repair days of data": {
         "days": ("agent.cli.commands.day_grid:days", "Show which days are complete, missing or stale"),
         "repair": ("agent.cli.commands.repair:repair", "Rerun missing days in dependency order"),
         "backfill": ("agent.cli.commands.backfill:backfill", "Load past days in dependency order"),

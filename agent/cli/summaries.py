@@ -31,6 +31,8 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
         "explain": "Explain why a run failed or is waiting",
         "show": "Show a run with its attempts and values",
         "wait": "Wait for a run or pipeline to finish",
+        "artifacts": "List the files that a run has kept",
+        "download": "Download a run's artifacts",
         "retry": "Retry the failed parts of a run",
         "cancel": "Stop a run or a pipeline",
         "approve": "Approve a pending request",

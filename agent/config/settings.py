@@ -318,11 +318,13 @@ class AgentConfig:
     log_max_bytes: int = _setting(
         20 * 1024**3, kinds.SIZE, "Disk quota for this agent's task logs. The oldest are deleted first."
     )
-    values_keep_s: float = _setting(45 * 86400.0, kinds.TIME, "How long large Python return values are kept.")
+    values_keep_s: float = _setting(
+        45 * 86400.0, kinds.TIME, "How long artifacts, uploads and large return values are kept."
+    )
     values_max_bytes: int = _setting(
         10 * 1024**3,
         kinds.SIZE,
-        "Disk quota for large Python return values. The largest namespace's oldest values are deleted first.",
+        "Disk quota for large return values, uploads and artifacts. Artifacts can use half, and are deleted first.",
     )
     history_keep_s: float = _setting(365 * 86400.0, kinds.TIME, "How long finished runs are kept.")
     history_max_bytes: int = _setting(

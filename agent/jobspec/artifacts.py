@@ -14,7 +14,9 @@ from agent.jobspec.render.compile import spec_file
 
 def has_artifacts(job: JobSpec) -> bool:
     """Return whether any instance of a job has patterns."""
-    return bool(job.artifacts) or any(spec.artifacts for spec in (job.task, *(job.steps or ()), *job.hooks))
+    if job.artifacts or job.task.artifacts:
+        return True
+    return any(step.artifacts for step in job.steps or ()) or any(hook.artifacts for hook in job.hooks)
 
 
 def patterns_of(job: JobSpec, spec: TaskSpec | HookSpec) -> tuple[str, ...]:

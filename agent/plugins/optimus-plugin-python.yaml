@@ -19,6 +19,7 @@ programs:
   - lib/prime/_client.py
   - lib/prime/_contract.py
   - lib/prime/_data_report.py
+  - lib/prime/_downloads.py
   - lib/prime/_encoding.py
   - lib/prime/_file_events.py
   - lib/prime/_file_listing.py
@@ -26,6 +27,7 @@ programs:
   - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py
+  - lib/prime/_path_patterns.py
   - lib/prime/_seen_files.py
   - lib/prime/_state.py
   - lib/prime/_stop.py

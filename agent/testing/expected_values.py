@@ -167,5 +167,6 @@ OF_INSTANCE: Final[Mapping[str, Check]] = {
     "outputs": _mapping_of(_check_any),
     "output": check_text,
     "errors": check_text,
+    "artifacts": _list_of(check_text),
     **COMPILED_INSTANCE,
 }

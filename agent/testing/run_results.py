@@ -103,6 +103,7 @@ class RunResults:
             "output": lambda: self._whole_log(address, "stdout") if started else None,
             "errors": lambda: self._whole_log(address, errors) if started else None,
             "outputs": lambda: self._outputs(address.job).get(address.name) if attempts else None,
+            "artifacts": lambda: self._artifacts(address),
             "config": lambda: self._rendered(address, "envs", "secrets"),
             "assets": lambda: self._rendered(address, "assets"),
         }
@@ -128,6 +129,11 @@ class RunResults:
         if len(data) > OUTPUT_BYTES_MAX:
             raise ValueError(f"the {stream} of {address} is too large to compare (over {OUTPUT_BYTES_MAX} bytes)")
         return data.decode(errors="replace")
+
+    def _artifacts(self, address: Address) -> list[str]:
+        """Return the sorted paths of the files that the last attempt of an instance has kept."""
+        found = self._client.get(["runs", self._runs[address.job]["id"], "artifacts"], instance=address.name)
+        return sorted(file["path"] for one in found["artifacts"] for file in one["files"])
 
     def _read_outputs(self, job: str) -> dict[str, Any]:
         found = self._client.get(["runs", self._runs[job]["id"], "outputs"])["outputs"]

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -32,6 +33,7 @@ from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, V
 from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
 from agent.util.clock import loop_time
+from agent.worker.artifacts.collector import ArtifactCollector
 from agent.worker.attempt import EndNote, LocalAttempt, StartNote
 from agent.worker.attempt_records import AttemptRecords
 from agent.worker.capabilities import new_capability
@@ -59,7 +61,7 @@ from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.exit_waiters import pause
 from executors.given import NAME as GIVEN
-from prime._contract import COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT, VALUE_FACT
+from prime._contract import ARTIFACTS_FACT, COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT, VALUE_FACT
 from prime._dag_contract import ASKS
 
 log = logging.getLogger(__name__)
@@ -104,6 +106,7 @@ class AttemptRunner:
         self._states = RunStates(replica, renderer)
         self._ledgers = RunLedgers(replica, renderer, reporter)
         self.hashes = DataHashes(replica, renderer, preparer)
+        self._artifacts = ArtifactCollector(replica, renderer, reporter.values, settings)
         self._conditions = Conditions(replica, renderer)
         self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
@@ -137,8 +140,9 @@ class AttemptRunner:
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
+        note, artifacts = await self._with_artifacts(attempt, note)
         if note.reason is None:
-            await self._preparer.warn_of_lost_files(attempt)
+            await self._preparer.warn_of_lost_files(attempt, artifacts)
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)
@@ -416,6 +420,8 @@ class AttemptRunner:
             folder = AttemptFolder(prepared[0].directory)
             await deliver(inputs.sources, folder, self._reporter.blobs, self._reporter.values)
         await self._deliver_uploads(attempt, run, AttemptFolder(prepared[0].directory))
+        if (bundle := await self._preparer.bundle_with_artifacts(run)) is not None:
+            await self._artifacts.note_files(attempt, run, bundle)
         return await self._kept.give(attempt, run, prepared[0]), prepared[1]
 
     async def _deliver_uploads(self, attempt: LocalAttempt, run: Run, folder: AttemptFolder) -> None:
@@ -524,6 +530,26 @@ class AttemptRunner:
         except WorkspaceLost as error:
             return msgspec.structs.replace(note, reason=Reason.WORKSPACE_LOST, message=str(error))
         return note
+
+    async def _with_artifacts(self, attempt: LocalAttempt, note: EndNote) -> tuple[EndNote, Collection[str]]:
+        """Return the end with a reference to the attempt's artifacts, and their paths. The result never changes."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        if run is None or note.started_at_ms is None or note.reason == Reason.FENCED:
+            return note, ()
+        try:
+            bundle = await self._preparer.bundle_with_artifacts(run)
+        except StoreError as error:
+            log.warning("cannot tell whether an attempt has artifacts", extra={**attempt.fields(), "error": str(error)})
+            return note, ()
+        if bundle is None:
+            return note, ()
+        collected = await self._artifacts.collect(attempt, run, bundle, failed=note.reason is not None)
+        for warning in (f"warning: {text}" for text in collected.warnings):
+            attempt.warnings += (warning,)
+            with suppress(ExecutorError, OSError):  # the attempt's message has it too
+                await self._preparer.add_to_log(attempt, warning)
+        facts = {ARTIFACTS_FACT: collected.value_id} if collected.value_id else {}
+        return msgspec.structs.replace(note, facts=note.facts | facts), collected.paths
 
     async def _with_outputs(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end with the attempt's outputs. The next attempt gets those of one that has not succeeded."""

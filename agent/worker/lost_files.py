@@ -45,7 +45,7 @@ class WorkdirListing:
         self._reports_new_files = is_last and len(self._before) < ENTRIES_MAX
 
     def warnings(self, returned: Collection[str] = ()) -> Iterator[str]:
-        """Yield the log lines about what has been written since. returned: the files in a function's return value."""
+        """Yield the log lines about what has been written since. returned: the files that are kept elsewhere."""
         files = {path: state for path, state in _listing(self._folder).items() if state and path not in returned}
         old_files = files.keys() & self._before.keys()
         edited = [path for path in old_files if path in self._deployed and files[path] != self._before[path]]
@@ -54,7 +54,8 @@ class WorkdirListing:
         created = {self._new_part(path) for path in files.keys() - old_files} if self._reports_new_files else set()
         if created:
             verb, them = ("is", "it") if len(created) == 1 else ("are", "them")
-            yield f"warning: {_names(created)} {verb} {DELETED_WITH_WORKDIR}; to keep {them}, {_CURE}"
+            cure = "use `artifacts`, an absolute path, or a symlink to one"
+            yield f"warning: {_names(created)} {verb} {DELETED_WITH_WORKDIR}; to keep {them}, {cure}"
 
     def _new_part(self, path: str) -> str:
         """Return the outermost new folder around a new file, or else the file's path."""

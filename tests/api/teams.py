@@ -81,6 +81,7 @@ class Teams:
         attempt = await self.agent.running(run_id)
         (folder,) = (self.root / "attempts" / run_id).glob("*/*/out")
         (folder / "outputs.json").write_text(json.dumps(outputs))
+        (folder / "any").write_text(json.dumps(outputs))  # an artifact, under the name that tests put into paths
         self.agent.engine.release(attempt)
         await self.agent.ended(run_id)
         return run_id
@@ -101,6 +102,7 @@ def marked(name: str = "clicks") -> dict[str, Any]:
         MARKER,
         {"MOCK_EXIT_CODE": "1"},
         files=["lib"],
+        artifacts=["any"],
         reads=[f"s3://{MARKER}"],
         writes=[f"{name}.{MARKER}", f"of.{name}"],
     )

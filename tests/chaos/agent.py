@@ -142,7 +142,10 @@ class Preparing:
     def forget(self, run_id: str, instance: str, number: int) -> None:
         """See Preparer: there is nothing."""
 
-    async def warn_of_lost_files(self, attempt: LocalAttempt) -> None:
+    async def bundle_with_artifacts(self, run: Run) -> None:
+        """See Preparer: no job has artifacts."""
+
+    async def warn_of_lost_files(self, attempt: LocalAttempt, artifacts: object) -> None:
         """See Preparer: there are no files."""
 
     async def collect_outputs(self, attempt: LocalAttempt, run: Run, now: object, outputs: object) -> CollectedOutputs:

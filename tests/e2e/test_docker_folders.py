@@ -57,6 +57,15 @@ def run_container(agent: AgentProcess, volume: str, command: str) -> dict[str, A
     return agent.wait_final(submit_file(agent, f'{HEAD}volumes: ["{volume}"]\n{task}'))
 
 
+def test_a_container_keeps_artifacts_from_its_workdir_or_else_from_out(agent: AgentProcess) -> None:
+    script = "echo 1 > here.txt; echo 2 > /data/out/out.txt; ln -s /etc/hostname /data/out/link.txt"
+    task = f"task: {{name: container, config: {{IMAGE: '{IMAGE}', COMMAND: '{script}'}}}}\n"
+    for keys, paths in {"": ["out.txt"], "workdir: shared\n": ["here.txt", "out.txt"]}.items():
+        run = agent.wait_final(submit_file(agent, f"{HEAD}{keys}artifacts: ['*.txt']\n{task}"))
+        [found] = agent.client().get(["runs", run["id"], "artifacts"])["artifacts"]
+        assert [[file["path"] for file in found[key]] for key in ("files", "omitted")] == [paths, ["link.txt"]]
+
+
 def test_containers_of_any_user_share_the_workdir_with_processes(
     agent: AgentProcess, host: Path, tmp_path: Path
 ) -> None:

@@ -36,7 +36,7 @@ def test_steps_and_hooks_add_to_the_patterns_of_the_job_and_its_parents() -> Non
     shared = ("report.html", "logs", "*.log")
     found = [patterns_of(job, spec_of(job, name)) for name in ("a", "shell", "ready")]
     assert found == [(*shared, "a.csv"), (*shared, "dump"), ()]
-    assert parse_job(dump_job(job), "f").job == job
+    assert (has_artifacts(job), parse_job(dump_job(job), "f").job) == (True, job)
 
 
 def test_an_empty_list_inherits_nothing() -> None:

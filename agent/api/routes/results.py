@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from typing import Annotated, Final, NamedTuple
-from urllib.parse import quote
 
 import msgspec
 from aiohttp import web
@@ -26,7 +24,6 @@ from prime._packed import decode
 
 CONVERTED_BYTES_MAX: Final = 8 * 1024 * 1024  # of JSON that is built in memory instead of streamed (P12)
 JSON_TYPE: Final = "application/json"
-_UNSAFE_IN_NAME: Final = re.compile(r'[\x00-\x1f\x7f-\x9f"/\\\u202a-\u202e\u2066-\u2069]')
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 ROUTES: Final = Routes()
 
@@ -67,7 +64,7 @@ async def _result(request: web.Request, asked: ResultQuery) -> web.StreamRespons
     if isinstance(found, bytes):
         return await downloads.send(request, await built_content(found), headers)
     if found.file_name is not None:
-        headers |= {"Content-Type": BYTES_TYPE, "Content-Disposition": _attachment(found.file_name)}
+        headers |= {"Content-Type": BYTES_TYPE, "Content-Disposition": downloads.attachment(found.file_name)}
     return await downloads.send(request, await stored_content(context, found.blob, found.offset, found.size), headers)
 
 
@@ -136,10 +133,3 @@ async def _of_function(context: ApiContext, name: str, blob: bytes) -> bytes | _
 
 async def _read(context: ApiContext, span: _Span) -> bytes:
     return b"".join([piece async for piece in context.worker.values.part(span.blob, span.offset, span.size)])
-
-
-def _attachment(file_name: str) -> str:
-    """Return a Content-Disposition header (RFC 6266). The task chose the name, so it may contain anything."""
-    name = _UNSAFE_IN_NAME.sub("_", file_name[-255:]).lstrip(". ") or "result"
-    in_ascii = re.sub(r"[^\w. -]", "_", name, flags=re.ASCII)
-    return f"attachment; filename=\"{in_ascii}\"; filename*=UTF-8''{quote(name, safe='')}"

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
+from typing import Final
+from urllib.parse import quote
 
 from aiohttp import web
 
 from agent.api.server import problems
 from agent.errors import Refusal
+
+_UNSAFE_IN_NAME: Final = re.compile(r'[\x00-\x1f\x7f-\x9f"/\\\u202a-\u202e\u2066-\u2069]')
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,3 +78,10 @@ def _unsatisfiable(size: int) -> web.Response:
         hint="omit the Range header to download everything",
     )
     return problems.response(refusal, {"Content-Range": f"bytes */{size}"})
+
+
+def attachment(file_name: str) -> str:
+    """Return a Content-Disposition header (RFC 6266). The task chose the name, so it may contain anything."""
+    name = _UNSAFE_IN_NAME.sub("_", file_name[-255:]).lstrip(". ") or "result"
+    in_ascii = re.sub(r"[^\w. -]", "_", name, flags=re.ASCII)
+    return f"attachment; filename=\"{in_ascii}\"; filename*=UTF-8''{quote(name, safe='')}"

@@ -69,6 +69,24 @@ tests:
       state: success
       /shell: {output: {has: "hello, 2026-01-04"}, outputs: {rows: 42}}
 """
+MINIMAL_JOBS: Final = '''\
+from pathlib import Path
+
+import prime
+
+
+@prime.job(owner="{owner}", typed_params=True, artifacts=["greeting.txt"])
+def hello(name: str | None = None):
+    """Greet someone, and keep the greeting as a file."""
+    greeting = f"Hello, {{name or 'world'}}!"
+    print(greeting)
+    Path("greeting.txt").write_text(f"{{greeting}}\\n", encoding="utf-8")
+'''
+MINIMAL_IGNORED: Final = ".prime/\n.venv/\n__pycache__/\n"
+NOT_MINIMAL: Final = {
+    "tasks": "--with",
+    **{name: f"--{name}" for name in ("ci", "image", "wheel", "capture", "freeze")},
+}
 HELLO: Final = "jobs/hello/job.yaml"
 LINK_PACKAGE: Final = 'ln -sf "$(prime init --print-package)" .venv/lib/*/site-packages/'  # it is not on PyPI
 _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9_\-.]+")
@@ -114,6 +132,9 @@ def _print_package(context: click.Context, _option: click.Parameter, is_set: obj
 @click.command(cls=Command)
 @click.argument("folder", required=False, default=".", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
+    "--minimal", is_flag=True, help="Create only the project file, a .gitignore and one on-demand Python job."
+)
+@click.option(
     "--ci",
     type=click.Choice([*CI, "none"]),
     default="github",
@@ -157,6 +178,7 @@ def init(
     ci: str,
     tasks: list[str],
     *,
+    minimal: bool,
     image: bool,
     wheel: Source | None,
     capture: Path | None,
@@ -175,6 +197,9 @@ def init(
     from agent.project.layout import PROJECT_FILE, find_folder
 
     owner = _NOT_IN_NAME.sub("-", user_name()) or "me"
+    if minimal:
+        _init_minimal(folder, owner)
+        return
     adds = bool(tasks or image) and freeze is None and capture is None  # these options also work in an existing project
     if adds and folder == Path() and (root := find_folder(folder)) is not None:
         folder = Path(os.path.relpath(root))
@@ -184,7 +209,7 @@ def init(
     elif os.path.lexists(folder / PROJECT_FILE):
         fail(f"{folder / PROJECT_FILE} already exists; choose another folder", USAGE)
     else:
-        name = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first"
+        name = _project_name(folder)
         jobs = "jobs"
         start = _first_files(folder, name, owner, freeze, capture, more=bool(tasks))
     files = start.files
@@ -192,13 +217,7 @@ def init(
         own = job_files(task, name, owner)
         files |= {posixpath.normpath(f"{jobs}/{job_name(task)}/{path}"): text for path, text in own.items()}
     if "python" in tasks:
-        for file, text in pytest_files(name).items():
-            if os.path.lexists(folder / file):
-                formatting.note(
-                    f"{folder / file} was left unchanged; to use `uv run pytest`, compare it with a new project's"
-                )
-            else:
-                files[file] = text
+        files |= _missing_pytest_files(folder, name)
     source = wheel or running_source()
     files |= (deploying := _deploying_files(folder, files, ci, source, image=image))
     if existing := [file for file in files if os.path.lexists(folder / file)]:
@@ -217,6 +236,42 @@ def init(
     _print_steps(folder, start.steps, capture)
     if capture is None:
         _print_next_command(folder, list(files), start.unread)
+
+
+def _missing_pytest_files(folder: Path, name: str) -> dict[str, str]:
+    files = {}
+    for file, text in pytest_files(name).items():
+        if os.path.lexists(folder / file):
+            advice = "to use `uv run pytest`, compare it with a new project's"
+            formatting.note(f"{folder / file} was left unchanged; {advice}")
+        else:
+            files[file] = text
+    return files
+
+
+def _project_name(folder: Path) -> str:
+    return _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first"
+
+
+def _init_minimal(folder: Path, owner: str) -> None:
+    """Create the three files of `--minimal`. An existing .gitignore is left unchanged."""
+    context = click.get_current_context()
+    for name, flag in NOT_MINIMAL.items():
+        if context.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE:
+            fail(f"--minimal cannot be combined with {flag}", USAGE, hint="omit one of them")
+    files = {
+        "optimus.yaml": PROJECT.format(name=_project_name(folder), settings="") + JOB_PATH,
+        "jobs/jobs.py": MINIMAL_JOBS.format(owner=owner),
+    }
+    if existing := [file for file in files if os.path.lexists(folder / file)]:
+        fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
+    if os.path.lexists(folder / ".gitignore"):
+        formatting.note(f"{folder / '.gitignore'} was left unchanged")
+    else:
+        files[".gitignore"] = MINIMAL_IGNORED
+    _create(folder, files)
+    change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
+    formatting.note(plain(f"try: {change}prime job run hello --local --param name=Ada"))
 
 
 def _note_link_command(folder: Path) -> None:

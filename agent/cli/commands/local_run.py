@@ -12,6 +12,7 @@ import click
 
 from agent.cli import common
 from agent.cli.commands import follow
+from agent.cli.commands.artifacts import save_local_artifacts
 from agent.cli.commands.job_state import first_state
 from agent.cli.commands.local_job import checked, find
 from agent.cli.commands.pipeline import scope_of
@@ -23,6 +24,7 @@ from agent.cli.terminal import formatting
 from agent.client.client import Client
 from agent.client.errors import Refused
 from agent.config import offered_volumes
+from agent.jobspec.artifacts import has_artifacts
 from agent.jobspec.bundle import DEFAULT_EXECUTOR, approvals_of
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.volumes import volume_names
@@ -82,13 +84,19 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
         _apply(client, index, applied, secrets, spec.partition or "")
         with_state = [name for name in running if _has_own_state(index.job(name).spec)]
         _start_states(client, index.project, with_state, {spec.name: given} if state is not None else {})
+
+        def show_results() -> None:
+            if any(has_artifacts(index.job(name).spec) for name in applied):
+                save_local_artifacts(cast("api.Client", client), folder.root)
+            _show_states(client, index.project, with_state, spec.name)
+
         try:
             command(client=cast("api.Client", client), **{**options, "project": index.project, "follow": True})
         except SystemExit as end:
             if end.code == RUN_FAILED:  # a job can save its state before another job of its pipeline fails
-                _show_states(client, index.project, with_state, spec.name)
+                show_results()
             raise
-        _show_states(client, index.project, with_state, spec.name)
+        show_results()
 
 
 def _check_options(options: Mapping[str, Any]) -> None:

@@ -13,6 +13,7 @@ import click
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
 from agent.cli.commands.approval import approve, reject, show_questions
+from agent.cli.commands.artifacts import artifacts, download, note_artifacts
 from agent.cli.commands.days import (
     note_data,
     option_of_a_day,
@@ -82,6 +83,8 @@ def run() -> None:
 run.add_command(import_run)
 run.add_command(approve)
 run.add_command(reject)
+run.add_command(artifacts)
+run.add_command(download)
 
 
 @run.command("list")
@@ -247,6 +250,7 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
         except Refused as error:
             if error.code != "invalid":  # an older agent has no values
                 formatting.note(f"note: cannot show this run's values: {error}")
+    note_artifacts(response["run"])
     formatting.show_notifications(response)
     show_questions(client, response["run"])
 

@@ -24,12 +24,16 @@ def show_values(outputs: Sequence[api.OutputsView]) -> None:
         formatting.sentence(f"and {len(values) - VALUES_MAX} more values; `prime run outputs -o json` lists them all")
 
 
+def size_text(size: int) -> str:
+    """Return a number of bytes as a text such as `21.0 MiB`."""
+    return next((f"{size / one:.1f} {unit}" for unit, one in UNITS if size >= one), f"{size} B")
+
+
 def described(value: api.ValueView) -> str:
     """Return a text such as `pandas.DataFrame, 1,000 x 2, 21.0 MiB; columns id (int64), day (object)`."""
     extent = "" if value["length"] is None else f"length {value['length']:,}"
     shape = " x ".join(f"{number:,}" for number in value["shape"] or ())
-    size = next((f"{value['size'] / one:.1f} {unit}" for unit, one in UNITS if value["size"] >= one), "")
-    size = size or (f"{value['size']} B" if value["size"] else "")
+    size = size_text(value["size"]) if value["size"] else ""
     columns = [f"{column['name']} ({column['type']})" for column in value["columns"][:COLUMNS_MAX]]
     columns += ["..."] if len(value["columns"]) > COLUMNS_MAX else []
     parts = (

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import PurePath
 from typing import Any, Final
 
 from msgspec import UNSET
@@ -43,7 +42,7 @@ def read_artifacts(reader: Reader) -> dict[str, Any]:
             patterns.append("/".join(part for part in pattern.split("/") if part not in ("", ".")))
     if not patterns:
         return {}
-    files = {PurePath(node.position.file).name for node in reader.nodes(KEY) if isinstance(node, Scalar)}
+    files = {node.position.file.rpartition("/")[2] for node in reader.nodes(KEY) if isinstance(node, Scalar)}
     return {KEY: tuple(dict.fromkeys(patterns)), "inherits_artifacts": files == {"this.yaml"} or UNSET}
 
 

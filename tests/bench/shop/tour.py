@@ -27,7 +27,8 @@ LEFT_OUT: Final = {
     "uploadFile": "needs a file param; tests/e2e/stories/test_uploads.py checks that a large one causes no election",
     "submitEvent": "needs the secret of a webhook; it reads one job, and does less than `submitRun`",
     **dict.fromkeys(
-        ("runInputs", "runValue", "runResult"), "needs the run of a Python function, and reads only that run"
+        ("runInputs", "runValue", "runResult", "runArtifacts", "runArtifact"),
+        "needs the run of a Python function, and reads only that run",
     ),
     "showTableSql": "needs a run of dbt; it reads the runs of one job, and one file in a thread",
     "showRunSql": "needs a run of dbt; it reads that run, and one file in a thread",

@@ -1,0 +1,70 @@
+"""The folder into which artifacts are downloaded. Tasks chose their paths, so each one is checked again here."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Any
+
+
+class DownloadFolder:
+    """A folder that gets files at `INSTANCE/PATH`. Nothing is written outside it, or through a link in it."""
+
+    def __init__(self, folder: str | os.PathLike[str]) -> None:
+        self._folder = Path(folder)
+        self._identities: set[tuple[int, int]] = set()
+        self.written: list[Path] = []
+
+    @contextmanager
+    def file(self, instance: str, path: str, size: int) -> Iterator[IO[bytes]]:
+        """Yield a file to fill. It replaces an existing one only once it is complete. Raises OSError."""
+        target = self._place([instance, *path.split("/")])
+        partial = target.with_name(f".prime-download-{os.urandom(8).hex()}")
+        try:
+            with partial.open("xb") as file:
+                yield file
+                if file.tell() != size:
+                    raise OSError(errno.EIO, f"received {file.tell()} of its {size} bytes", str(target))
+            partial.replace(target)
+        finally:
+            partial.unlink(missing_ok=True)
+        self._identities.add(_identity(target))
+        self.written.append(target)
+
+    def _place(self, parts: list[str]) -> Path:
+        """Create the folders above a file, and return its path."""
+        if not all(map(_is_plain_name, parts)):
+            raise OSError(errno.EINVAL, "this path is not valid on this system", "/".join(parts))
+        place = self._folder
+        for part in parts:
+            place.mkdir(parents=True, exist_ok=True)
+            place /= part
+            if place.is_symlink():
+                raise OSError(errno.ELOOP, "it is a symbolic link", str(place))
+        if place.is_dir():
+            raise OSError(errno.EISDIR, "it is a folder", str(place))
+        if place.exists() and _identity(place) in self._identities:
+            raise OSError(errno.EEXIST, "another artifact has the same name on this disk", str(place))
+        return place
+
+
+def caveats(found: Mapping[str, Any], *, masked: bool = True) -> list[str]:
+    """Return a line for each of an attempt's artifacts that is not as the task wrote it. found: as the API lists it."""
+    lines = [f"secrets are masked in {file['path']}" for file in found["files"] if masked and file["masked"]]
+    lines += [f"{file['path']} was omitted: {file['reason']}" for file in found["omitted"]]
+    lines += [f"{found['more_omitted']} more were omitted"] if found["more_omitted"] else []
+    return lines + ([f"the artifacts are gone: {found['gone']}"] if found["gone"] else [])
+
+
+def _identity(path: Path) -> tuple[int, int]:
+    status = path.stat()
+    return status.st_dev, status.st_ino
+
+
+def _is_plain_name(name: str) -> bool:
+    if os.name == "nt" and (set(name) & set("\\:") or name.endswith((" ", "."))):
+        return False
+    return name not in ("", ".", "..") and "/" not in name and "\0" not in name

@@ -1,0 +1,176 @@
+"""Artifacts on a real agent: what is collected, and how users get it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+import urllib3
+
+from prime import Client
+from tests.cli.terminal import Answer, prime
+from tests.e2e.agents import AgentProcess
+from tests.framework.waiting import until
+from tests.project.trees import write
+
+TOKEN = "correct-horse"
+ODD_NAME = 'logs/<b>"été" {1} 100%25 #?.html'
+FILES = {
+    "optimus.yaml": "project: {name: shop}\nnamespaces: [{name: etl, job: {path: jobs}}]\n",
+    "jobs/this.yaml": "owner: tests\nbehavior: {retry: {count: 0}}\n",
+    "logs/deployed.txt": "old\n",
+    "jobs/jobs.py": f"""
+import os
+from pathlib import Path
+
+import prime
+
+
+@prime.job(artifacts=["report.txt", "logs/**"], files=["logs"], secrets=["API_TOKEN"], retries=1, retry_delay="1ms")
+def check():
+    attempt, token = os.environ["PRIME_ATTEMPT"], os.environ["API_TOKEN"]
+    Path("report.txt").write_text(f"{{attempt}} {{token}}")
+    Path({ODD_NAME!r}).write_text("<script>")
+    Path("logs/core").write_text(f"\\0{{token}}")
+    Path("lost.txt").touch()
+    assert attempt == "2"
+""",
+    "jobs/check.test.yaml": f"""
+version: 1
+job: check
+at: 2026-03-01T02:00:00Z
+tests:
+  - name: it keeps its report
+    with: {{secrets: {{API_TOKEN: {TOKEN}}}}}
+    given: {{/python: real}}
+    expect: {{/python: {{artifacts: {{has: report.txt, lacks: lost.txt}}}}}}
+  - name: it keeps no other file
+    with: {{secrets: {{API_TOKEN: {TOKEN}}}}}
+    given: {{/python: real}}
+    expect: {{/python: {{artifacts: {{has: lost.txt}}}}}}
+""",
+    "jobs/shared/job.yaml": """
+version: 3
+name: shared
+workdir: shared
+artifacts: ["*.csv"]
+steps:
+  fetch: {task: shell, secrets: [API_TOKEN], config: {SCRIPT: 'echo "$API_TOKEN" > raw.txt; echo 1 > rows.csv'}}
+  copy: {task: shell, after: [fetch], artifacts: [copy.txt], config: {SCRIPT: cp -p raw.txt copy.txt}}
+""",
+    "jobs/waits/job.yaml": """
+version: 3
+name: waits
+files: [logs]
+artifacts: ["*.txt", logs]
+task:
+  name: shell
+  config: {SCRIPT: 'echo 1 > here.txt; echo 2 > "$JOB_DIR/out/out.txt"; echo ready; sleep 600'}
+""",
+}
+
+
+class Shop:
+    """The project, and the commands that its author runs."""
+
+    def __init__(self, agent: AgentProcess, folder: Path) -> None:
+        self.agent = agent
+        self.folder = folder
+
+    def prime(self, *words: str | Path, code: int = 0, **how: Any) -> Answer:
+        done = prime(*words, "--host", self.agent.url, folder=self.folder, **how)
+        assert done.code == code, done.err + done.out
+        return done
+
+    def paths(self, run_id: str) -> dict[str, list[str]]:
+        found = self.prime("run", "artifacts", run_id, "-o", "json").json()["artifacts"]
+        return {one["instance"]: [file["path"] for file in one["files"]] for one in found}
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    agent = AgentProcess(tmp_path_factory.mktemp("agent") / "data", "--executors", "process", "--tests")
+    agent.start()
+    one = Shop(agent, tmp_path_factory.mktemp("shop"))
+    write(one.folder, FILES)
+    one.prime("secret", "set", "API_TOKEN", stdin=TOKEN)
+    one.prime("job", "apply")
+    yield one
+    agent.leave()
+
+
+@pytest.fixture(scope="module")
+def checked(shop: Shop) -> dict[str, Any]:
+    return shop.prime("job", "run", "check", "--wait", "-o", "json").json()["run"]
+
+
+def contents(folder: Path) -> dict[str, str]:
+    return {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_every_attempt_keeps_its_new_files_without_secrets(shop: Shop, checked: Any, tmp_path: Path) -> None:
+    found = shop.prime("run", "artifacts", "check", "-o", "json").json()["artifacts"]
+    assert [one["attempt"] for one in found] == [1, 2]
+    assert [(file["path"], file["masked"]) for file in found[0]["files"]] == [(ODD_NAME, False), ("report.txt", True)]
+    assert [file["path"] for file in found[0]["omitted"]] == ["logs/core"]
+    notes = shop.prime("run", "download", checked["id"], "--dir", tmp_path).err
+    assert contents(tmp_path) == {"python/report.txt": "2 ***", f"python/{ODD_NAME}": "<script>"}
+    assert ("report.txt" in notes, "logs/core" in notes) == (True, True)
+    shop.prime("run", "download", checked["id"], "--dir", tmp_path, "--attempt", "1")
+    assert (tmp_path / "python/report.txt").read_text() == "1 ***"
+    shop.prime("run", "download", checked["id"], "--dir", tmp_path, "--attempt", "3", code=4)
+    lost = checked["instances"][0]["attempts"][-1]["facts"]["deleted_files"]
+    assert ("lost.txt" in lost, "report.txt" in lost, "logs" in lost) == (True, False, False)
+
+
+def test_the_python_client_downloads_them(shop: Shop, checked: Any, tmp_path: Path) -> None:
+    written = Client("shop", shop.agent.url).download(checked["id"], tmp_path, attempt=1)
+    assert written == [tmp_path / "python" / ODD_NAME, tmp_path / "python/report.txt"]
+    assert [path.read_text() for path in written] == ["<script>", "1 ***"]
+
+
+def test_a_file_is_only_ever_an_attachment(shop: Shop, checked: Any) -> None:
+    url = f"{shop.agent.url}/api/v1/runs/{checked['id']}/artifacts/python"
+    response = urllib3.request("GET", f"{url}/{quote(ODD_NAME)}", headers={"Range": "bytes=1-6"})
+    headers = response.headers
+    assert (response.status, response.data, headers["Content-Type"]) == (206, b"script", "application/octet-stream")
+    assert (headers["X-Content-Type-Options"], headers["Content-Disposition"][:11]) == ("nosniff", "attachment;")
+    assert [urllib3.request("GET", f"{url}/{path}").status for path in ("logs/core", "..%2Fa")] == [404, 404]
+
+
+def test_in_a_workdir_each_step_keeps_what_it_wrote_without_the_secrets_of_others(shop: Shop, tmp_path: Path) -> None:
+    run = shop.prime("job", "run", "shared", "--wait", "-o", "json").json()["run"]
+    shop.prime("run", "download", run["id"], "--dir", tmp_path)
+    assert contents(tmp_path) == {"fetch/rows.csv": "1\n", "copy/copy.txt": "***\n"}
+    assert "deleted_files" not in run["instances"][-1]["attempts"][-1]["facts"]
+
+
+def test_a_cancelled_attempt_keeps_them_also_after_a_restart_of_its_agent(shop: Shop) -> None:
+    run_id = shop.prime("job", "run", "waits", "-o", "json").json()["run"]["id"]
+    shop.agent.wait_state(run_id, "shell", ["running"])
+    until(lambda: b"ready" in shop.agent.output(run_id))
+    shop.prime("run", "download", run_id, code=4)
+    shop.agent.kill()
+    shop.agent.start()
+    shop.prime("run", "cancel", run_id)
+    assert shop.agent.wait_final(run_id)["state"] == "cancelled"
+    assert shop.paths(run_id) == {"shell": ["here.txt", "out.txt"]}
+
+
+def test_a_pipeline_test_can_expect_them(shop: Shop) -> None:
+    tests = prime("test", "-o", "json", folder=shop.folder).json()["tests"]
+    assert [test["state"] for test in tests] == ["passed", "failed"]
+
+
+def test_the_minimal_project_runs_locally_and_leaves_its_artifact(tmp_path: Path) -> None:
+    assert prime("init", "--minimal", "--image", folder=tmp_path).code == 2
+    assert prime("init", "--minimal", folder=tmp_path).code == 0
+    assert sorted(contents(tmp_path)) == [".gitignore", "jobs/jobs.py", "optimus.yaml"]
+    done = prime("job", "run", "hello", "--local", "--param", "name=Ada", "-o", "json", folder=tmp_path)
+    assert done.code == 0, done.err
+    assert contents(tmp_path / ".prime/artifacts" / done.json()["run"]["id"]) == {
+        "python/greeting.txt": "Hello, Ada!\n"
+    }
