@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 LISTING: Final = "prime-models.json"  # the asset with the graph of the nodes
@@ -14,6 +14,12 @@ OLD_CODE: Final = "PRIME_OLD_CODE"  # the config of a repair's run that also ref
 OWN_CONFIG: Final = frozenset({SELECT, REFRESH, DAYS, OLD_CODE})  # what prime itself sets for a run
 ORDERS: Final = ".prime-orders.json"  # in `in/`: the models to refresh, and the batches to add
 RESULTS: Final = "results"  # the output with a letter for each node
+NATIVE_REFRESH: Final = "DBT_FULL_REFRESH=true"  # the config with which dbt itself refreshes all models of a run
+NEEDS_DBT_1: Final = {  # the config values that dbt 2 cannot honour, each with its alternative
+    ("INCREMENTAL", "repair"): "set it to show, and refresh the models that `prime problems` lists",
+    ("INCREMENTAL", "refresh"): "set it to show, and refresh the models that `prime problems` lists",
+    ("REPLACE_BATCHES", "true"): "remove it, and refresh the model after a reload that removes rows",
+}
 
 PASSED: Final = "p"
 WARNED: Final = "w"
@@ -33,3 +39,11 @@ COLUMNS_MAX: Final = 1000  # of one table
 def in_order(models: Iterable[str], tests: Iterable[str]) -> list[str]:
     """Return the ids of a listing's nodes in the order of RESULTS."""
     return [*sorted({*models}), *sorted({*tests})]
+
+
+def needing_dbt_1(config: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the key and the error for each value of a task's config that dbt 2 cannot honour."""
+    for (key, value), alternative in NEEDS_DBT_1.items():
+        written = config.get(key, "")
+        if (written.strip().lower() if value == "true" else written) == value:
+            yield key, f"`{key}: {value}` is not supported with dbt 2; {alternative}"

@@ -1319,6 +1319,7 @@ class OutdatedModelView(TypedDict, closed=True):
     readers: list[str]
     command: str
     remedy: SuggestedCommand | None
+    refresh_command: str
 
 class OutlookView(TypedDict, closed=True):
     roots: list[RootCauseView]

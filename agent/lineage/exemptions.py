@@ -5,16 +5,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection
-from typing import Final
 
 from agent.jobspec.tables.dbt_models import EXEMPTION_KEY
 from agent.lineage.ledger_sources import DbtJob
+from agent.lineage.native_refresh import SELECTED_MAX, run_command
 from agent.runtable.indexes.dependencies import JobKey
 from agent.util.text import listed
-
-SELECTED_MAX: Final = 100  # models in one `--select`
 
 
 def trusted_tables(job: DbtJob, source: JobKey) -> set[str]:
@@ -44,15 +41,11 @@ def warning_on_trust(job: DbtJob, tables: Collection[str], what: str) -> str:
 def refresh_command(job: DbtJob, tables: Collection[str]) -> str:
     """Return the command that refreshes some tables of a job with their children; "" if prime may refresh none."""
     flow = job.listing.flow
-    refreshable = set(filter(flow.may_refresh, tables))
+    refreshable = set(filter(flow.permits_refresh, tables))
     topmost = refreshable - flow.strictly_below(refreshable) or refreshable  # a circle has no top
     if not topmost:
         return ""
-    project, name = job.key
     selectors = sorted(f"{flow.keeping[table].name}+" for table in topmost)
-    commands = []
-    for first in range(0, len(selectors), SELECTED_MAX):  # without a selection, other models would lose their history
-        selection = " ".join(selectors[first : first + SELECTED_MAX])
-        words = ["prime", "job", "run", name, "-p", project, "--select", selection, "--full-refresh"]
-        commands.append(shlex.join(words))
-    return " --wait && ".join(commands)
+    # Without a selection, other models would lose their history.
+    parts = (selectors[first : first + SELECTED_MAX] for first in range(0, len(selectors), SELECTED_MAX))
+    return " --wait && ".join(run_command(job.key, part, flow.keeping[min(topmost)]) for part in parts)

@@ -57,9 +57,13 @@ class Flow:
         return len(self._models_by_table[table]) > 1
 
     def may_refresh(self, table: str) -> bool:
-        """Return whether prime may build a table from nothing.
+        """Return whether prime can build a table from nothing. With dbt 2, only the user can."""
+        return self.permits_refresh(table) and not self._models_by_table[table][0].dbt2
 
-        It must not for a dbt snapshot, or a model with `full_refresh: false`. Nor may it if several steps or items
+    def permits_refresh(self, table: str) -> bool:
+        """Return whether a table may be built from nothing.
+
+        That excludes a dbt snapshot, and a model with `full_refresh: false`. Nor may it be if several steps or items
         build the table, because each would drop the rows of the others.
         """
         model = self._models_by_table[table][0]

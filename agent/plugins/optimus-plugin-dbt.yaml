@@ -13,16 +13,23 @@ programs:
   - programs/dbt/__init__.py
   - programs/dbt/arguments.py
   - programs/dbt/batches.py
+  - programs/dbt/command_line.py
+  - programs/dbt/events.py
   - programs/dbt/incremental.py
   - programs/dbt/kept_parse.py
   - programs/dbt/models.py
+  - programs/dbt/node_graph.py
+  - programs/dbt/outcome.py
   - programs/dbt/packages.py
   - programs/dbt/passes.py
+  - programs/dbt/project_copy.py
   - programs/dbt/refresh_flag.py
   - programs/dbt/report.py
   - programs/dbt/results.py
+  - programs/dbt/second_runner.py
   - programs/dbt/start.py
   - programs/dbt/task.py
+  - programs/dbt/warehouse.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py
   - lib/prime/_contract.py

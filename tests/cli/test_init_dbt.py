@@ -77,13 +77,8 @@ def lock(**versions: str) -> str:
         ),
         ({"requirements.txt": "dbt-core>=1.7.9,<1.8.0"}, ">=1.8,<1.12 dbt-postgres", "1.8 or later"),
         ({"requirements.txt": "dbt-postgres==1.5.0\nagate==1.6"}, ">=1.8,<1.12 dbt-postgres agate", "1.8 or later"),
-        ({"requirements.txt": "dbt-core>=2.0.0rc1"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
-        ({"requirements.txt": "dbt==2.0.9"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
-        ({"requirements.txt": "dbt>=2\ndbt-postgres"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
-        ({"pyproject.toml": 'project.dependencies = ["dbt"]'}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
         ({"requirements.txt": "dbt\ndbt-core==1.9.4"}, "==1.9.4 dbt-postgres", "left out"),
         ({"requirements.txt": "dbt==0.21.1"}, ">=1.8,<1.12 dbt-postgres", "no longer supports"),
-        ({"requirements.txt": "dbt-oss"}, ">=1.12,<1.13 dbt-postgres", "dbt 2"),
         ({"requirements.txt": "dbt-core>=1.0,<2"}, ">=1.8,<1.12 dbt-postgres", "1.11"),
         ({"vars.yml": ""}, ">=1.12,<1.13 dbt-postgres", "1.12"),
         ({"vars.yml": "", "requirements.txt": "dbt-core==1.9.4"}, "==1.9.4 dbt-postgres", "vars.yml"),
@@ -96,6 +91,26 @@ def test_the_versions_are_those_of_the_repository(tmp_path: Path, files: Files, 
     job, notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE, **files})
     assert job["task"]["config"]["PACKAGES"] == f"dbt-core{packages}"
     assert noted in notes
+
+
+@pytest.mark.parametrize(
+    ("files", "packages"),
+    [
+        ({"requirements.txt": "dbt-core>=2.0.0rc1"}, "dbt-core>=2.0.0rc1"),
+        ({"requirements.txt": "dbt==2.0.9\npandas==2.2.3"}, "dbt==2.0.9 pandas==2.2.3"),
+        ({"requirements.txt": "dbt>=2\ndbt-postgres"}, "dbt>=2"),
+        ({"pyproject.toml": 'project.dependencies = ["dbt"]'}, "dbt"),
+        ({"requirements.txt": "dbt-oss"}, "dbt-oss"),
+        ({"dbt_project.yml": PROJECT + "require-dbt-version: '>=2.0.0'"}, "dbt>=2"),
+    ],
+)
+def test_a_repository_with_dbt_2_keeps_it_without_the_settings_of_dbt_1(
+    tmp_path: Path, files: Files, packages: str
+) -> None:
+    job, notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE, **files})
+    config = job["task"]["config"]
+    assert (config["PACKAGES"], config["INCREMENTAL"], "REPLACE_BATCHES" in config) == (packages, "show", False)
+    assert "experimental" in notes
 
 
 @pytest.mark.parametrize("name", ["uv.lock", "poetry.lock"])

@@ -10,10 +10,13 @@ import pytest
 from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.job_checks import check_job
+from agent.jobspec.errors import Severity
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.resources import job_resources
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Graph, Model
+from agent.plugins import shipped
 from prime._dbt_contract import LISTING
 from tests.jobspec.specs import AT, job
 
@@ -78,3 +81,29 @@ def test_a_period_for_late_rows_counts_or_gets_a_warning(written, looks_back, is
 )
 def test_a_materialized_view_keeps_its_query_unless_each_build_refreshes_it(kind, full_refresh, keeps_query) -> None:
     assert replace(EVENTS, kind=kind, full_refresh=full_refresh).is_materialized == keeps_query
+
+
+def test_the_apply_warns_if_the_listing_has_found_dbt_2_and_the_task_needs_dbt_1() -> None:
+    bundle = Bundle(job=dbt_job("latest", {"INCREMENTAL": "repair"}), project="shop", namespace="n", plugins={})
+    found = job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((replace(EVENTS, dbt2=True),)))})
+    assert [problem.key for problem in found.problems] == ["task.config.INCREMENTAL"]
+
+
+@pytest.mark.parametrize(
+    ("config", "is_rejected"),
+    [
+        ({"PACKAGES": "dbt==2.0.0rc196"}, True),
+        ({"PACKAGES": "pandas 'dbt-core >= 2.0'"}, True),
+        ({"PACKAGES": "dbt<3,>=2"}, True),
+        ({"PACKAGES": "dbt_oss"}, True),
+        ({"PACKAGES": "dbt"}, False),
+        ({"PACKAGES": "dbt-core>=1.8,<2 dbt-postgres==2.0.0 my-dbt==2.1"}, False),
+        ({"PACKAGES": "dbt==2.0.9", "INSTALL": "false"}, False),
+    ],
+)
+def test_the_settings_of_dbt_1_are_rejected_only_if_the_packages_pin_dbt_2(
+    config: dict[str, str], is_rejected: bool
+) -> None:
+    spec = dbt_job("latest", {"INCREMENTAL": "refresh", "REPLACE_BATCHES": "true", **config})
+    keys = [problem.key for problem in check_job(spec, shipped(), "job.yaml") if problem.severity is Severity.ERROR]
+    assert keys == ["task.config.INCREMENTAL", "task.config.REPLACE_BATCHES"] * is_rejected

@@ -179,7 +179,7 @@ def _what_of_model(model: api.PlannedModelView) -> str:
         return f"full refresh: {cause}"
     cure = "use --full-refresh to rebuild it"
     if not model["refreshable"]:
-        cure = "it or an upstream model has `full_refresh: false`, or is built by several steps"
+        cure = "it or an upstream model has `full_refresh: false`, is built by several steps, or runs on dbt 2"
     return f"stays out of date: {cause}; {cure}"
 
 

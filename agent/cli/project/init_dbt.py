@@ -40,8 +40,9 @@ task:
   config:
     MODELS: "true"                    # each model is a table of prime
     TABLE_STATS: "true"               # reads their columns, and counts the rows of tables
-    INCREMENTAL: repair               # microbatch models get the days that were loaded late
 {config}"""
+REPAIR: Final = "INCREMENTAL: repair               # microbatch models get the days that were loaded late"
+SHOW: Final = "INCREMENTAL: show                 # `prime problems` lists the models that miss late days"
 REPLACE_BATCHES: Final = (
     'REPLACE_BATCHES: "true"           # a reloaded day replaces its rows in microbatch models,',
     "                                  # which drops that day's rows that are no longer in the source",
@@ -134,7 +135,9 @@ class _Project:
         if profiles.parent != self.folder:
             config["DBT_PROFILES_DIR"] = Path(os.path.relpath(profiles.parent, self.folder)).as_posix()
         texts = [*self._sources(), *map(str, target.values())]
-        lines = [*REPLACE_BATCHES] if packages.adapter in ("postgres", "") else []  # "" = it is not known yet
+        lines = [SHOW if installation.is_second else REPAIR]
+        if packages.adapter in ("postgres", "") and not installation.is_second:  # "" = it is not known yet
+            lines += REPLACE_BATCHES
         lines += [f"{key}: {json.dumps(value)}" for key, value in config.items()] + self._variables(texts, job)
         named = {*self._own_paths(job, texts, self._leave_out(profiles)), *self.local_packages(), profiles}
         named.update(self._shared_folders(job), (self._root / path for path in installation.sent))
@@ -146,7 +149,10 @@ class _Project:
             files=json.dumps([*map(self._shown, sent)]),
             config="".join(f"    {line}\n" for line in lines),
         )
-        if any(map(_INCREMENTAL.search, texts)):
+        has_incremental = any(map(_INCREMENTAL.search, texts))
+        if has_incremental and installation.is_second:
+            self._note(f"{name} has incremental models. `prime problems` lists those that may be missing a late day")
+        elif has_incremental:
             self._note(
                 f"{name} has incremental models. If a day is loaded late, the next build adds it to microbatch models. "
                 "`prime problems` lists other models that may be missing that day, with a full-refresh command"

@@ -44,11 +44,18 @@ _NAMES_DBT: Final = re.compile(rf"(?im)^[^#\n]*\bdbt[-_](core|oss|{_ADAPTERS})\b
 
 @dataclass
 class Installation:
-    """What a job needs for its packages. sent: entries of its `files`. files: the texts of new ones."""
+    """What a job needs for its packages.
+
+    Attributes:
+        sent: entries of its `files`.
+        files: the texts of new ones.
+        is_second: they install dbt 2.
+    """
 
     config: dict[str, str]
     sent: list[str] = field(default_factory=list)
     files: dict[str, str] = field(default_factory=dict)
+    is_second: bool = False
 
 
 class DbtPackages:
@@ -100,11 +107,14 @@ class DbtPackages:
         for line in self._lines:
             if found := re.fullmatch(rf"{_PREFIX}({_ADAPTERS})", package_name(line)):
                 return found[1]
-        self._note(f"add your warehouse's adapter, such as dbt-postgres, to the packages in {self._job}")
+        if not self._asks_for_second():
+            self._note(f"add your warehouse's adapter, such as dbt-postgres, to the packages in {self._job}")
         return ""
 
     def installation(self, required: object) -> Installation:
         """Choose the versions. required: the project's `require-dbt-version`."""
+        if self._asks_for_second() or self._requires_second(required):
+            return self._second_installation()
         self._drop_unsupported()
         if self.adapter and not any(package_name(line).startswith(self._adapter_package) for line in self._lines):
             self._lines.append(self._adapter_package)
@@ -116,6 +126,25 @@ class DbtPackages:
             found.config["PYTHON"] = self._python
         elif "REQUIREMENTS" in found.config and sys.version_info >= (3, 14):  # dbt before 1.12 fails there
             found.config["PYTHON"] = ">=3.10,<3.14"
+        return found
+
+    def _requires_second(self, required: object) -> bool:
+        """Return whether the project needs dbt 2, and the repository names no version."""
+        return not self._bounds(CORE) and _is_second(self._required(required))
+
+    def _second_installation(self) -> Installation:
+        """Keep the repository's dbt 2. Its drivers are built in, and an adapter package would install dbt 1 over it."""
+        names = set(map(package_name, self._lines))
+        own = next((name for name in (SECOND, PLAIN) if name in names), CORE if self._bounds(CORE) else PLAIN)
+        lines = [line for line in self._lines if package_name(line) == own or not _is_part_of_dbt(line)]
+        if own not in names:
+            lines.insert(0, f"{PLAIN}>=2")
+        self._note(f"{self._job} runs dbt 2, for which prime's support is experimental")
+        self._note("agents need internet access, because dbt 2 downloads its program and your warehouse's driver")
+        found = self._written(lines, is_unchanged=lines == self._declared.requirements)
+        found.is_second = True
+        if self._python:
+            found.config["PYTHON"] = self._python
         return found
 
     @property
@@ -138,18 +167,12 @@ class DbtPackages:
 
     def _drop_unsupported(self) -> None:
         """Give up the repository's versions if prime cannot run its dbt. They would not fit another one."""
-        is_old = any(_is_old(self._bounds(package)) for package in (CORE, self._adapter_package))
-        if self._asks_for_second():
-            self._note_on_second("the repository")
-            core = f"{CORE}>={_NEWEST}"
-        elif is_old:
-            self._note(f"prime requires dbt {_OLDEST} or later, so the repository's older pins were ignored")
-            core = CORE
-        else:
+        if not any(_is_old(self._bounds(package)) for package in (CORE, self._adapter_package)):
             self._drop_plain()
             return
+        self._note(f"prime requires dbt {_OLDEST} or later, so the repository's older pins were ignored")
         others = [line for line in self._lines if package_name(line) not in (CORE, SECOND, PLAIN)]
-        self._lines = [core, *map(without_version, others)]
+        self._lines = [CORE, *map(without_version, others)]
         self._declared.locked = {}
 
     def _asks_for_second(self) -> bool:
@@ -171,12 +194,6 @@ class DbtPackages:
             self._lines = others
             self._declared.locked.pop(PLAIN, None)
 
-    def _note_on_second(self, asker: str) -> None:
-        self._note(
-            f"{asker} requires dbt 2, which the dbt task cannot run. {self._job} uses dbt 1 instead; "
-            "if the project needs dbt 2, run it in a shell task"
-        )
-
     def _required(self, written: object) -> SpecifierSet:
         """Return the bounds of `require-dbt-version`. dbt takes a list or commas, and `1.9.0` for `==1.9.0`."""
         parts = ",".join(map(str, sequence(written))).split(",")
@@ -191,8 +208,6 @@ class DbtPackages:
         bounds = self._bounds(CORE)
         if _supported(bounds & required):
             bounds &= required
-        elif _is_second(required):
-            self._note_on_second("require-dbt-version")
         elif required:
             self._note(f"dbt will reject the project until require-dbt-version allows the version in {self._job}")
         allowed = _supported(bounds)
@@ -289,6 +304,11 @@ def _is_old(bounds: SpecifierSet) -> bool:
 
 def _is_second(bounds: SpecifierSet) -> bool:
     return min(_allowed(bounds), default=_OLDEST).major >= 2
+
+
+def _is_part_of_dbt(line: str) -> bool:
+    name = package_name(line)
+    return name in (CORE, SECOND, PLAIN) or re.fullmatch(rf"{_PREFIX}({_ADAPTERS})", name) is not None
 
 
 def _word(line: str) -> str:

@@ -63,19 +63,25 @@ function dismiss(models, seen) {
 }
 
 /** @param {Model} model */
-function modelLine({ id, table, cause, first, last, refreshable }) {
+function modelLine({ id, table, cause, first, last, refreshable, refresh_command }) {
   const days = first && last ? during([...new Set([first, last])]) : "all days";
   return el(
     "p",
     { class: "soft", key: id },
     tableLink(table),
     `, ${days}: ${CAUSES[cause]}.`,
-    !refreshable && [
-      " prime cannot refresh it because it sets ",
-      el("code", {}, "full_refresh: false"),
-      ". Fix the rows manually, then dismiss it.",
-    ],
+    !refreshable && manualCure(refresh_command),
   );
+}
+
+/** Return what to do about a model that prime does not refresh. @param {string | undefined} command with dbt 2 */
+function manualCure(command) {
+  if (command) return [" With dbt 2, refresh it with ", el("code", {}, command), ", then dismiss it."];
+  return [
+    " prime cannot refresh it because it sets ",
+    el("code", {}, "full_refresh: false"),
+    ". Fix the rows manually, then dismiss it.",
+  ];
 }
 
 /** @param {Model[]} models those that one refresh mends @param {number} seen */

@@ -21,7 +21,7 @@ function actionOf({ action, days, refreshable, removed_rows }) {
   if (action === "refresh") return "rebuilds all rows";
   const dates = days.map(({ from, to }) => during([...new Set([from, to])]));
   if (action === "batches") return batchesOf(listed(dates, NAMED), removed_rows);
-  return refreshable ? "stays out of date" : "stays out of date because it sets full_refresh: false";
+  return refreshable ? "stays out of date" : "stays out of date because it sets full_refresh: false or runs on dbt 2";
 }
 
 /** @param {Model} model */

@@ -276,6 +276,7 @@ class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     - `readers`: at most 100 jobs (`project/job`) that read it or a table below it, also through builds.
     - `command`: the repair that refreshes it, or else the dismissal of the model that prime must not refresh.
     - `remedy`: `command` in structured form.
+    - `refresh_command`: with dbt 2, the run that refreshes it before the dismissal. Otherwise "".
     """
 
     project: str
@@ -290,6 +291,7 @@ class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     readers: list[str]
     command: str
     remedy: SuggestedCommand | None = None
+    refresh_command: str = ""
 
 
 class DoubtfulTickView(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,7 +6,6 @@ for them. Jobs are given by their paths, such as `shop/orders`.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from typing import Final
 
@@ -24,6 +23,7 @@ from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.job_links import downstreams, may_be_build, written_by
 from agent.lineage.listing import Listing, identity
+from agent.lineage.native_refresh import run_command
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.util.graphs import breadth_first
@@ -107,9 +107,7 @@ def _about_refresh(path: str, advice: RefreshAdvice | None) -> list[str]:
     if model.full_refresh is False or model.kind == SNAPSHOT:
         cure = f"prime never refreshes {model.name}; change its table in the database, and then repair the day"
     else:
-        project, job = job_of(path)
-        run = ["prime", "job", "run", job, "-p", project]
-        command = shlex.join([*run, "--select", f"{model.name}+", "--full-refresh"])
+        command = run_command(job_of(path), [f"{model.name}+"], model)
         cure = f"`{command} --wait` rebuilds it from scratch; then repair the day"
     return [f"dbt error in {model.name}: {advice.error}", cure]
 

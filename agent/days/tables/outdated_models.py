@@ -33,6 +33,7 @@ from agent.lineage import job_links, ledger_rows
 from agent.lineage.corrections import spans_of_days
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.ledger_sources import is_known_clean
+from agent.lineage.native_refresh import native_refresh
 from agent.lineage.standing import Outdated, Standing
 from agent.runtable import commands as c
 from agent.runtable.handlers.ledgers import version_of
@@ -154,15 +155,15 @@ class OutdatedModels:
         repair = SuggestedCommand(Verb.REPAIR, selection, flags("full-refresh", "stale"))
         if await readers_need_older(self._catalog, readers):
             repair = repair.with_options(flags("older"))
+        native = native_refresh(standing)
         views = []
         async for table in in_slices(tables):
             outdated = standing.outdated[table]
             command = repair
             if not outdated.refreshable:
                 name = standing.model(outdated.protected).name  # it, or the one above it that must not be refreshed
-                command = SuggestedCommand(
-                    Verb.DISMISS, selection, (Argument("model", name), Argument("reason", "TEXT"))
-                )
+                models = (Argument("model", one) for one in (native.dismissed if table in native.tables else [name]))
+                command = SuggestedCommand(Verb.DISMISS, selection, (*models, Argument("reason", "TEXT")))
             days = _days(standing, outdated)
             own_readers = set()
             for direct_reader in standing.readers([table]):
@@ -180,6 +181,7 @@ class OutdatedModels:
                 readers=sorted(own_readers)[:READERS_MAX],
                 command=str(command),
                 remedy=command,
+                refresh_command=native.command if table in native.tables else "",
             )
             views.append(view)
         return views

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.checks.config_names import miswritten_names
+from agent.jobspec.checks.dbt_checks import dbt2_problems
 from agent.jobspec.checks.environment_checks import environment_problems
 from agent.jobspec.checks.memory_checks import memory_problems
 from agent.jobspec.checks.workdir_checks import outdated_plugins
@@ -250,6 +251,8 @@ def _check_tasks(job: JobSpec, known: Mapping[str, Plugin], assets: Collection[s
             report("partitions", "a dbt task cannot be partitioned; remove this key, and the job waits for all keys")
         if job.behavior.batch_size and plugin in known and ignores_batches(known[plugin]):
             report("behavior.batch_size", f"the project's {plugin} plugin predates batches; copy the plugin again")
+    for key, message in dbt2_problems(job, known):
+        report(key, message)
 
 
 def ignores_batches(plugin: Plugin) -> bool:

@@ -71,6 +71,7 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
             has; "" = unknown.
         flag_parents: the ids of the views, tables and ephemeral models above it that read `flags.FULL_REFRESH`.
         foreign_flag_parents: those of them that the job does not build.
+        dbt2: dbt 2 has listed it, so prime can neither refresh it nor add batches to it.
     """
 
     id: str
@@ -93,6 +94,7 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
     removed_rows: str = ""
     flag_parents: tuple[str, ...] = ()
     foreign_flag_parents: tuple[str, ...] = ()
+    dbt2: bool = False
 
     @property
     def name(self) -> str:

@@ -10,6 +10,7 @@ from agent.jobspec.instances import task_path
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, TaskSpec
 from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, KEY, MICROBATCH, MODE_KEY, Graph, Incremental, mode_of
 from agent.util.text import listed
+from prime._dbt_contract import needing_dbt_1
 
 _NAMED_MAX: Final = 5
 _EVENT_TIMES: Final = "--event-time-start {{ .DSTART }} --event-time-end {{ .DEND }}"
@@ -29,6 +30,9 @@ def incremental_warnings(
         config = f"{task_path(task)}.config"
         if why := _why_without_effect(job, task, graph):
             yield f"{config}.{MODE_KEY}", f"has no effect on incremental models, because {why}"
+        if any(model.dbt2 for model in graph.models if model.instance == name):
+            for key, text in needing_dbt_1(task.config):
+                yield f"{config}.{key}", f"the task will fail: {text}"
         for model in graph.models:
             if model.instance == name and model.late_rows_period and model.looks_back is None:
                 wrong = f"expected a period such as 3d, or true, got {model.late_rows_period!r}"

@@ -24,7 +24,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest, not_found
 from agent.util.table_names import whole_name
 from agent.util.text import listed
-from prime._dbt_contract import DAYS, LISTING, OLD_CODE, REFRESH, SELECT
+from prime._dbt_contract import DAYS, LISTING, NATIVE_REFRESH, OLD_CODE, REFRESH, SELECT
 
 CONFIG_BYTES_MAX: Final = 120_000  # Linux starts no program with a variable beyond 128 KiB
 OLD_CODE_CONFIG: Final = {OLD_CODE: "true"}  # with it, `refresh_config` also applies to models with old code
@@ -61,6 +61,9 @@ def _with_refresh(project: str, graph: dbt_models.Graph, select: Sequence[str]) 
     """Return the selection that refreshes some models with their children; without names, all."""
     if not all(model.kind for model in graph.models):
         raise Refusal("no_models", "the job's models were listed by an earlier release; apply the job again", 422)
+    if any(model.dbt2 for model in graph.models):
+        hint = f"use --select MODEL+ --config {NATIVE_REFRESH} instead"
+        raise Refusal("no_models", "--full-refresh is not supported with dbt 2", 422, hint=hint)
     listing = Listing(project, graph)
     flow = listing.flow
     with_children = [f"{entry.removesuffix('+')}+" for entry in select]

@@ -140,3 +140,26 @@ async def test_the_apply_warns_when_a_build_begins_to_need_all_ticks(tmp_path: P
         for is_change in (True, False):
             warnings = (await dbt.apply(days=3))["warnings"]
             assert any(one["key"] == "behavior.needs_ticks" for one in warnings) == is_change
+
+
+@in_loop
+async def test_p13_with_dbt_2_the_remedy_is_its_own_refresh_and_a_dismissal(tmp_path: Path) -> None:
+    async with built(tmp_path) as dbt:
+        dbt.kinds = {name: kind | {"dbt2": True} for name, kind in dbt.kinds.items()}
+        await change(dbt)
+        await load_again(dbt)
+        refresh = "prime job run models -p p --select orders+ --config DBT_FULL_REFRESH=true --wait"
+        dismiss = "prime problems dismiss p/models --model orders+ --reason TEXT"
+        models = (await problems(dbt))["outdated_models"]
+        assert [(one["refresh_command"], one["command"]) for one in models] == [(refresh, dismiss)] * 2
+
+        dbt.kinds["margin"]["full_refresh"] = False  # dbt would keep its rows, so it must not be dismissed too
+        await change(dbt)
+        commands = [one["command"] for one in (await problems(dbt))["outdated_models"]]
+        assert commands == [dismiss.replace("orders+", "orders")] * 2
+        await dbt.house.agent.ok(
+            "POST", DISMISS, {"project": "p", "jobs": ["models"], "models": ["orders"], "reason": "x"}
+        )
+        assert [(one["id"], one["refresh_command"]) for one in (await problems(dbt))["outdated_models"]] == [
+            ("model.shop.margin", "")
+        ]

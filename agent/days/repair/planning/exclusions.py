@@ -194,7 +194,7 @@ class Exclusions:
         if not self._planning.caller_may_run(wrong.job):
             return Exclusion(reason, f"{cause}; {ask_owner(self._table, wrong.job)}")
         if not wrong.refreshable:
-            obstacle = "prime never refreshes a model that has `full_refresh: false`, or that several steps build"
+            obstacle = "prime never refreshes a model with `full_refresh: false`, in several steps, or on dbt 2"
             return Exclusion(reason, f"{cause}; {obstacle}", f"see `prime problems --job {path}`")
         if obstacle_of_refresh := self._input_lacked_by(wrong.job):
             cause = f"{cause}, whose run is left out: {obstacle_of_refresh.cause}"

@@ -2,15 +2,102 @@
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import MutableMapping, Sequence
+from collections.abc import Collection, MutableMapping, Sequence
 from datetime import datetime, timezone
 from typing import Final
 
-from ..reporting import warn
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure, warn
 
 _EVENT_TIME: Final = r"--event-time-(?:start|end)"
 _EVENT_TIME_VARIABLE: Final = r"DBT_(?:ENGINE_)?EVENT_TIME_(?:START|END)"
+TABLES: Final = ("model", "seed", "snapshot")
+BUILDS: Final = {
+    "build": TABLES,
+    "clone": TABLES,
+    "run": ("model",),
+    "seed": ("seed",),
+    "snapshot": ("snapshot",),
+    "test": (),
+}
+_WITH_VALUES: Final = {
+    **dict.fromkeys(("--select", "-s", "--models", "--model", "-m"), "--select"),
+    **{name: name for name in ("--exclude", "--resource-type", "--resource-types")},
+    **{name: name for name in ("--exclude-resource-type", "--exclude-resource-types")},
+}
+_WITH_VALUE: Final = frozenset(
+    {
+        "--selector",
+        "--indirect-selection",
+        "--state",
+        "--vars",
+        "--target",
+        "-t",
+        "--profile",
+        "--profiles-dir",
+        "--project-dir",
+    }
+)
+_SELECTING: Final = frozenset({*_WITH_VALUES, "--selector", "--indirect-selection"})
+_OTHER_COMMANDS: Final = frozenset({"compile", "docs", "list", "ls", "run-operation", "show", "source"})
+
+
+def variable(name: str) -> str | None:
+    """Return a setting of dbt from its variable."""
+    return os.environ.get(f"DBT_ENGINE_{name}") or os.environ.get(f"DBT_{name}")
+
+
+def selection_of(arguments: Sequence[str]) -> tuple[str, list[str]]:
+    """Return dbt's command, and those of its arguments that decide what it selects. Raises Failure."""
+    command = ""
+    kept = list[str]()
+    option = ""  # the one to which the next word belongs
+    for word in arguments:
+        name, equals, value = word.partition("=")
+        if option in _WITH_VALUE or (option and not word.startswith("-")):
+            kept.append(word)
+            option = "" if option in _WITH_VALUE else option
+        elif name in _WITH_VALUES or name in _WITH_VALUE:
+            kept += [_WITH_VALUES.get(name, name), *([value] if equals else [])]
+            option = "" if equals and name in _WITH_VALUE else name
+        else:
+            command = command or (word if word in BUILDS else "")
+            option = ""
+    if not command:
+        raise Failure(f"expected one of dbt's commands {', '.join(BUILDS)} in ARGS", WRONG_CONFIG)
+    return command, kept
+
+
+def runs_nodes(arguments: Sequence[str]) -> bool:
+    """Return whether the command is one of BUILDS, unlike `run-operation seed` or `compile --target test`."""
+    for word in without(arguments, _WITH_VALUE):
+        if word in BUILDS or word in _OTHER_COMMANDS:
+            return word in BUILDS
+    return False
+
+
+def without(arguments: Sequence[str], names: Collection[str]) -> list[str]:
+    """Return the arguments without some options that take values, and without these values."""
+    kept = []
+    dropped = ""  # the option to which the next word belongs
+    for word in arguments:
+        name, equals, _value = word.partition("=")
+        if dropped and not word.startswith("-"):
+            dropped = dropped if dropped in _WITH_VALUES else ""
+        elif name in names:
+            dropped = name if name in _WITH_VALUES or not equals else ""
+        else:
+            kept.append(word)
+            dropped = ""
+    return kept
+
+
+def without_selection(arguments: Sequence[str]) -> list[str]:
+    """Return the arguments without those that select nodes."""
+    return without(arguments, _SELECTING)
 
 
 def option(arguments: Sequence[str], name: str) -> str | None:

@@ -104,7 +104,10 @@ class Checksums:
         return repr(_without(entries, left_out if node["config"].get("persist_docs") else {*left_out, "description"}))
 
     def _entries_in(self, path: str) -> dict[str, list[_Node]]:
-        import yaml
+        try:
+            import yaml
+        except ImportError:  # dbt 2 does not install it, so each node depends on its whole file
+            return {}
 
         if path not in self._entries:
             loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

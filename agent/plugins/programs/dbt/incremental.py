@@ -132,9 +132,13 @@ def _time(at_ms: int) -> datetime:
 
 def _periods(batches: Iterable[_Batch]) -> list[list[int]]:
     """Return batches in milliseconds. Successive ones become one period."""
+    return joined_periods([round(time.timestamp() * 1000) for time in batch] for batch in batches)
+
+
+def joined_periods(periods: Iterable[list[int]]) -> list[list[int]]:
+    """Return periods that are in order, with each run of successive ones as one period."""
     found: list[list[int]] = []
-    for batch in batches:
-        start_ms, end_ms = (round(time.timestamp() * 1000) for time in batch)
+    for start_ms, end_ms in periods:
         if found and start_ms <= found[-1][1]:
             found[-1][1] = max(found[-1][1], end_ms)
         else:

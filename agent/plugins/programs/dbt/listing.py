@@ -19,63 +19,17 @@ from prime._dbt_contract import COLUMNS_MAX
 
 from .. import environment
 from ..reporting import Failure, job_folder
+from .arguments import BUILDS, TABLES, option, selection_of, variable
 from .checksums import Checksums
 from .code_hashes import CodeHashes
+from .command_line import Dbt, find_program
 from .listed_behaviour import Behaviour
 from .model_kinds import kind_of
 from .results import digest
 from .task import find_project, install_declared, set_defaults
 
 TEXT_CHARACTERS_MAX: Final = 1000
-_TABLES: Final = ("model", "seed", "snapshot")
-_RELATIONS: Final = (*_TABLES, "source")
-_BUILDS: Final = {
-    "build": _TABLES,
-    "clone": _TABLES,
-    "run": ("model",),
-    "seed": ("seed",),
-    "snapshot": ("snapshot",),
-    "test": (),
-}
-_WITH_VALUES: Final = {
-    **dict.fromkeys(("--select", "-s", "--models", "--model", "-m"), "--select"),
-    **{name: name for name in ("--exclude", "--resource-type", "--resource-types")},
-    **{name: name for name in ("--exclude-resource-type", "--exclude-resource-types")},
-}
-_WITH_VALUE: Final = frozenset(
-    {
-        "--selector",
-        "--indirect-selection",
-        "--state",
-        "--vars",
-        "--target",
-        "-t",
-        "--profile",
-        "--profiles-dir",
-        "--project-dir",
-    }
-)
-
-
-def selection_of(arguments: Sequence[str]) -> tuple[str, list[str]]:
-    """Return dbt's command, and those of its arguments that decide what it selects. Raises Failure."""
-    command = ""
-    kept = list[str]()
-    option = ""  # the one to which the next word belongs
-    for word in arguments:
-        name, equals, value = word.partition("=")
-        if option in _WITH_VALUE or (option and not word.startswith("-")):
-            kept.append(word)
-            option = "" if option in _WITH_VALUE else option
-        elif name in _WITH_VALUES or name in _WITH_VALUE:
-            kept += [_WITH_VALUES.get(name, name), *([value] if equals else [])]
-            option = "" if equals and name in _WITH_VALUE else name
-        else:
-            command = command or (word if word in _BUILDS else "")
-            option = ""
-    if not command:
-        raise Failure(f"expected one of dbt's commands {', '.join(_BUILDS)} in ARGS", WRONG_CONFIG)
-    return command, kept
+_RELATIONS: Final = (*TABLES, "source")
 
 
 def _table_names(nodes: Mapping[str, Any]) -> dict[str, str]:
@@ -120,7 +74,7 @@ def graph_of(
     tests = (
         {one for one in selected if one.startswith(("test.", "unit_test."))} if command in {"build", "test"} else set()
     )
-    built = sorted(one for one in selected if one.partition(".")[0] in _BUILDS[command] and not is_ephemeral(one))
+    built = sorted(one for one in selected if one.partition(".")[0] in BUILDS[command] and not is_ephemeral(one))
     checksums = folders and Checksums(manifest, nodes, tables, *folders)
     nearest = _nearest(parents, {*built})
     hashes = CodeHashes(manifest, nodes, built)
@@ -199,6 +153,24 @@ def _list(arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
     return {**graph, "self_contained": is_whole}
 
 
+def _list_by_command_line(dbt: Dbt, arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
+    """Do as `_list`, with dbt 2."""
+    command, selection = selection_of(arguments)
+    dbt.install_packages(selection)
+    selected = dbt.listed(selection)
+    inputs = scratch / "in"
+    project = Path(option(selection, "--project-dir") or variable("PROJECT_DIR") or "").resolve()
+    profiles = Path(option(selection, "--profiles-dir") or variable("PROFILES_DIR") or project).resolve()
+    has_profile = profiles.is_relative_to(inputs) and (profiles / "profiles.yml").is_file()
+    is_whole = project.is_relative_to(inputs) and has_profile
+    graph = graph_of(dbt.manifest(), selected, command, (project, inputs) if is_whole else None)
+    for model in graph["models"]:
+        model["dbt2"] = True
+        if batching := model.get("batching"):  # in dbt 2's preview, the current batch counts towards `lookback`
+            batching["lookback"] = max(0, (batching["lookback"] or 0) - 1)
+    return {**graph, "self_contained": is_whole}
+
+
 def main(result: str) -> None:
     """List the models into the file `result`."""
     sys.dont_write_bytecode = False  # else each listing would compile dbt; the project's files are a copy
@@ -206,7 +178,11 @@ def main(result: str) -> None:
     try:
         os.chdir(find_project(job_folder("in"), os.environ.get("DIR", "").strip()))
         set_defaults(scratch)
-        found = _list(environment.words("ARGS") or ["build"], scratch)
+        arguments = environment.words("ARGS") or ["build"]
+        if program := find_program():
+            found = _list_by_command_line(Dbt(program, scratch), arguments, scratch)
+        else:
+            found = _list(arguments, scratch)
     except Failure as failure:
         found = {"error": str(failure)}
     Path(result).write_text(json.dumps(found), "utf-8")

@@ -21,6 +21,8 @@ PROJECT_FILE: Final = "dbt_project.yml"
 _LOCK_FILE: Final = "package-lock.yml"
 _NEVER_RAISED: Final = frozenset({"0.0.1", "0.1.0", "1.0.0"})  # as in templates. dbt_utils 1.x still has 0.1.0
 _VERSION: Final = r"[<>=]*\d+\.\d+\.\d+(-[\w.]+)?"
+_DECLARES: Final = re.compile(r"""(?m)^[^#\n]*\bpackages["']?\s*:""")
+_INSTALL_PATH: Final = re.compile(r"""(?m)^[^#\n]*\bpackages-install-path["']?\s*:\s*["']?([^"'#,}\n]+)""")
 _Entries = Sequence[Mapping[str, Any]]
 
 
@@ -39,6 +41,26 @@ def install_packages(project: Path, scratch: Path, deps: Callable[..., None]) ->
         deps()
     elif folder.resolve().is_relative_to(scratch):
         _update(project, folder, _entries(declared), deps)
+
+
+def reinstall_packages(project: Path, scratch: Path, deps: Callable[..., None]) -> None:
+    """Do as `install_packages` for dbt 2, which brings no YAML parser with which to compare the installed versions."""
+    if not any(_DECLARES.search(_text(project / name)) for name in ("packages.yml", "dependencies.yml")):
+        return
+    named = _INSTALL_PATH.search(_text(project / PROJECT_FILE))
+    folder = project / (named[1].strip() if named else "dbt_packages")
+    if not any(folder.glob(f"*/{PROJECT_FILE}")):
+        deps()
+    elif folder.resolve().is_relative_to(scratch):
+        try:
+            _replace(folder, deps)
+        except Failure as failure:
+            reason = " ".join(str(failure).split())
+            warn(f"warning: dbt runs with the packages in {folder.name}, which may be out of date ({reason})")
+
+
+def _text(file: Path) -> str:
+    return file.read_text("utf-8-sig", "replace") if file.is_file() else ""
 
 
 def _update(project: Path, folder: Path, declared: _Entries, deps: Callable[..., None]) -> None:

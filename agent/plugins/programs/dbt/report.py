@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from threading import Event
@@ -56,11 +56,16 @@ class TableStats:
         relation = adapter.Relation.create_from(adapter.config, node)
         columns = adapter.get_columns_in_relation(relation)[: COLUMNS_MAX + 1]
         self.columns[node.unique_id] = [{"name": str(one.name), "type": str(one.dtype)} for one in columns]
-        kind = node.config.materialized
+        if (counts := self.counts_for(node.config.materialized, has_rows=has_rows)) is not None:
+            counts[node.unique_id] = _count(adapter, relation)
+
+    def counts_for(self, kind: str, *, has_rows: bool) -> dict[str, int] | None:
+        """Return where the row count of a model with this materialization belongs, None if it is not counted."""
         if kind == "table" and not has_rows:
-            self.rows[node.unique_id] = _count(adapter, relation)
-        elif kind in ("incremental", "snapshot") and self._counts_incremental:
-            self.total_rows[node.unique_id] = _count(adapter, relation)
+            return self.rows
+        if kind in ("incremental", "snapshot") and self._counts_incremental:
+            return self.total_rows
+        return None
 
 
 def _count(adapter: Any, relation: Any) -> int:
@@ -68,14 +73,14 @@ def _count(adapter: Any, relation: Any) -> int:
     return int(counted[0][0])
 
 
-def compiled_sql(results: Sequence[Result], manifest: Any) -> dict[str, str]:
+def compiled_sql(results: Sequence[Result], code_of: Callable[[str], str | None]) -> dict[str, str]:
     """Return the SQL of the models that have run and of the tests that have found rows, the failed nodes first.
 
     A long text keeps more than the agent stores, so that the agent finds a secret at its cut.
     """
     wanted = (one for one in results if one.failed or one.failures or (one.done and one.is_table))
     ids = (one.node for one in sorted(wanted, key=lambda one: not one.failed))
-    texts = {node: getattr(manifest.nodes.get(node), "compiled_code", None) for node in ids}
+    texts = {node: code_of(node) for node in ids}
     return {node: text.strip()[: 2 * SQL_BYTES_MAX] for node, text in texts.items() if text}
 
 

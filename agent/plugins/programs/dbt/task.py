@@ -2,7 +2,7 @@
 
 Two functions are wrapped for this. dbt's filter of selected nodes lets a retry run exactly the nodes that are left,
 whatever ARGS select: dbt's command line cannot name a node by its id. `duckdb.connect` waits for a locked file.
-`incremental.py`, `refresh_flag.py` and `batches.py` wrap more.
+`incremental.py`, `refresh_flag.py` and `batches.py` wrap more. dbt 2 has no such functions: see `second_runner.py`.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, Final
 
-from prime._contract import CACHE, LEFT_FILE, OUTPUTS_BYTES_MAX, STOPPED, VALUE_ROOM, WRONG_CONFIG
-from prime._dbt_contract import ORDERS, RESULTS, SELECT
+from prime._contract import CACHE, LEFT_FILE, STOPPED, WRONG_CONFIG
+from prime._dbt_contract import ORDERS, SELECT
 
 from .. import environment
 from ..file_locks import when_unlocked
-from ..reporting import FAILED, Failure, encode_outputs, job_folder, masked, say, warn, write_outputs
+from ..reporting import FAILED, Failure, job_folder, say, warn
 from . import report
-from .arguments import option, with_utc_times
+from .arguments import option, variable, with_utc_times
 from .batches import avoid_deadlock
+from .command_line import find_program
 from .incremental import IncrementalModels
 from .kept_parse import KeptParse
 from .models import Listed, chosen_nodes, views_on
+from .outcome import Outcome, without_secrets
 from .packages import PROJECT_FILE, install_packages
-from .results import Progress, Result, digest, failure_of, outputs_of, progress_of, result_of, with_unreached
+from .project_copy import FileStates, files_of, warn_of_database, warn_of_written
+from .results import Progress, Result, digest, failure_of, progress_of, result_of, with_unreached
+from .second_runner import SecondAttempt
 
-SUMMARY_BYTES_MAX: Final = 60_000  # of the outputs beside `results`
-POD_OUTPUTS_BYTES_MAX: Final = 4000
 _NODE_COMMANDS: Final = frozenset({"build", "run", "test", "seed", "snapshot", "clone"})
-_OF_DBT: Final = frozenset({"package-lock.yml", ".user.yml", "__pycache__"})  # what dbt itself writes into a project
-_FILES_NAMED_MAX: Final = 20
 
 
 def find_project(root: Path, named: str) -> Path:
@@ -66,17 +66,6 @@ def writable_project(project: Path, scratch: Path) -> Path:
     return scratch / "in" / project.relative_to(root)
 
 
-def files_of(folder: Path, left_out: Collection[Path] = ()) -> dict[Path, tuple[int, int]]:
-    """Return the size and the time of each file below a folder, except for those that dbt itself writes."""
-    found = {}
-    for above, folders, names in os.walk(folder):
-        folders[:] = (name for name in folders if name not in _OF_DBT and Path(above, name) not in left_out)
-        for path in (Path(above, name) for name in names if name not in _OF_DBT):
-            status = path.lstat()
-            found[path] = status.st_size, status.st_mtime_ns
-    return found
-
-
 def install_declared(arguments: Sequence[str], scratch: Path, check: Callable[[str, Any], None]) -> None:
     """Run `dbt deps` if the project needs it, with those of the arguments that it reads.
 
@@ -85,7 +74,7 @@ def install_declared(arguments: Sequence[str], scratch: Path, check: Callable[[s
     from dbt.cli.main import dbtRunner
 
     start = Path.cwd()
-    project = start / (option(arguments, "--project-dir") or _variable("PROJECT_DIR") or "")
+    project = start / (option(arguments, "--project-dir") or variable("PROJECT_DIR") or "")
     common = ["deps", "--project-dir", str(project), "--vars", option(arguments, "--vars") or "{}"]
 
     def deps(*more: str) -> None:
@@ -111,7 +100,7 @@ class Attempt:
         self._graph: Any = None
         self._kept: set[str] = set()  # the selected nodes that an earlier attempt has done
         self._repeated: set[str] = set()  # those that it has done, and that a refresh needs again
-        self._sql: dict[str, str] = {}  # what the agent gets of the compiled SQL
+        self._outcome = Outcome(scratch, listed)
         self._stop = threading.Event()
         self._signals = 0
         self._selected: set[str] | None = None  # without ephemeral models, which have no result
@@ -128,7 +117,7 @@ class Attempt:
             from dbt.cli.main import dbtRunner
             from dbt.flags import get_flags
         except ImportError as error:
-            remedy = 'PACKAGES, or the image if INSTALL is "false", must have dbt-core 1.8 or a later 1.x'
+            remedy = 'PACKAGES, or the image if INSTALL is "false", must have dbt-core 1.8 or later, or dbt 2'
             raise Failure(f"dbt cannot be imported ({error}); {remedy}", WRONG_CONFIG) from None
         if arguments[0] != "deps":
             install_declared(arguments, self._scratch, self._raise_error)
@@ -157,7 +146,7 @@ class Attempt:
         missing = self._before.again - {digest(result.node) for result in results}
         defers = getattr(flags, "FAVOR_STATE", False)  # it would read each node that is left out from another target
         self._write_outputs(results, resumable=self._selected is not None and not (missing or defers))
-        if not self._stop.is_set() and (failure := failure_of(results, self._sql_command)):
+        if not self._stop.is_set() and (failure := failure_of(results, self._outcome.sql_command)):
             raise failure
         self._raise_error("dbt", ending)
         if missing:
@@ -173,9 +162,6 @@ class Attempt:
         below = self._graph.select_children(failed) if failed else set()
         return [one for one in results if not (one.done and one.node in below)]
 
-    def _sql_command(self, node: str) -> str:
-        return self._listed.sql_command(node) if self._listed is not None and node in self._sql else ""
-
     def _check_selection(self, flags: Any) -> None:
         """Raise Failure if the command has selected nothing, and warn about each criterion without a node."""
         if getattr(flags, "STATE", None):  # nothing may have changed
@@ -189,20 +175,10 @@ class Attempt:
         for criterion in sorted(self._unmatched):
             warn(f"warning: {criterion} selects no nodes; correct it in ARGS, or remove it")
 
-    def _warn_of_written(self, before: dict[Path, tuple[int, int]], flags: Any) -> None:
-        """Name the files that models, hooks and macros have written into the copy."""
-        copy = self._scratch / "in"
-        artifacts = [Path(path).resolve() for name in ("TARGET_PATH", "LOG_PATH") if (path := getattr(flags, name, ""))]
-        named = {Path(path).resolve() for path in self._databases}
-        found = files_of(copy, artifacts).items() if flags.WHICH != "deps" else ()
-        paths = [path for path, state in found if before.get(path) != state and path not in named]
-        for path in sorted(paths)[:_FILES_NAMED_MAX]:
-            warn(
-                f"warning: dbt wrote {path.relative_to(copy)}, which will be deleted with the attempt's folder; "
-                "give it an absolute path or a URL to keep it"
-            )
-        if len(paths) > _FILES_NAMED_MAX:
-            warn(f"warning: {len(paths) - _FILES_NAMED_MAX} more files will also be deleted")
+    def _warn_of_written(self, before: FileStates, flags: Any) -> None:
+        if flags.WHICH != "deps":
+            artifacts = [path for name in ("TARGET_PATH", "LOG_PATH") if (path := getattr(flags, name, ""))]
+            warn_of_written(self._scratch, before, artifacts, self._databases)
 
     def _on_event(self, event: Any) -> None:
         if event.info.name == "NoNodesForSelectionCriteria":
@@ -290,62 +266,24 @@ class Attempt:
             path = str(database)
             if (arguments or named) and path not in self._databases:  # without options: a helper of the adapter
                 self._databases.add(path)
-                if ":" not in path and self._vanishes(path):
-                    warn(
-                        f"warning: database {path} will be deleted with the attempt's folder; "
-                        "give it an absolute path in profiles.yml to keep it"
-                    )
+                warn_of_database(path, self._scratch)
             return when_unlocked(lambda: original(database, *arguments, **named), path, self._stop)
 
         duckdb.connect = connect
 
-    def _vanishes(self, database: str) -> bool:
-        if database.startswith(("md:", "motherduck:")):
-            return False
-        folders = (self._scratch, job_folder("in").resolve(), job_folder("out").resolve())
-        return database.startswith(":memory:") or any(map(Path(database).resolve().is_relative_to, folders))
-
     def _write_outputs(self, results: Sequence[Result], *, resumable: bool) -> None:
-        in_pod = "KUBERNETES_SERVICE_HOST" in os.environ  # agents before 0.23.0 do not state the room
-        room = int(os.environ.get(VALUE_ROOM) or (POD_OUTPUTS_BYTES_MAX if in_pod else OUTPUTS_BYTES_MAX))
-        resumable = resumable and not any(map(self._vanishes, self._databases))
-        host = socket.gethostname() if any(Path(path).is_file() for path in self._databases) else ""
-        most = min(room, SUMMARY_BYTES_MAX)
         before = self._before._replace(passed=max(0, self._before.passed - len(self._repeated)))
-        write_outputs(outputs := outputs_of(results, before, resumable=resumable, host=host, bytes_max=most))
+        self._outcome.write_summary(results, before, self._databases, resumable=resumable)
         if self._listed is None or self._selected is None:
             return
-        stats = self._stats(results)
-        results = [one._replace(rows=stats.rows.get(one.node, one.rows)) for one in results]
-        by_node = self._listed.results(results, self._kept, resumable=resumable, host=host)
-        observed = self._incremental
-        by_node |= self._listed.observations(observed.from_nothing, observed.batches, stats.total_rows)
-        outputs[RESULTS] = by_node
-        if fits := len(encode_outputs(outputs)) <= room:
-            write_outputs(outputs)
-        self._leave_report(results, stats, None if fits else outputs[RESULTS])
-
-    def _stats(self, results: Sequence[Result]) -> report.TableStats:
         stats = report.TableStats()
         if self._wants_stats:
             stats.read([one for one in results if one.done and one.is_table], self._manifest, self._stop)
-        for node, error in sorted(stats.errors.items())[:1]:
-            warn(_without_secrets(f"warning: TABLE_STATS failed {len(stats.errors)} times, including {node}: {error}"))
-        return stats
-
-    def _leave_report(self, results: Sequence[Result], stats: report.TableStats, unsent: object) -> None:
-        """unsent: the output `results` if a pod cannot return it, else None."""
-        sql = report.compiled_sql(results, self._manifest)
-        data, left_out = report.report_of(sql, stats.columns, unsent)
-        if left_out:
-            warn(f"warning: the compiled SQL and columns of {left_out} nodes exceed the size limit and were not saved")
-        try:
-            report.leave(data)
-            self._sql = sql
-        except OSError as error:
-            warn(f"warning: cannot save the compiled SQL: {error}")
-            if unsent:
-                warn("warning: this run's result applies to all its models; set metadata.kubernetes.large_outputs")
+        observed = self._listed.observations(
+            self._incremental.from_nothing, self._incremental.batches, stats.total_rows
+        )
+        sql = report.compiled_sql(results, lambda node: getattr(self._manifest.nodes.get(node), "compiled_code", None))
+        self._outcome.write_nodes(results, self._kept, stats, observed, sql)
 
 
 def _needs_nodes(flags: Any) -> bool:
@@ -364,26 +302,17 @@ def _results(flags: Any, started: str) -> list[Result] | None:
             continue
         if content["metadata"]["generated_at"] >= started:
             results = map(result_of, content["results"])
-            return [result._replace(message=_without_secrets(result.message)) for result in results]
+            return [result._replace(message=without_secrets(result.message)) for result in results]
     return None
 
 
 def _unreadable_sources(freshness: Any, listed: Collection[str]) -> list[Result]:
     """Return the results of the sources whose query has failed, which `sources.json` leaves out."""
     return [
-        Result(one.node.unique_id, str(one.status), _without_secrets(one.message or ""))
+        Result(one.node.unique_id, str(one.status), without_secrets(one.message or ""))
         for one in getattr(freshness, "results", ())
         if one.status == "runtime error" and one.node.unique_id not in listed
     ]
-
-
-def _variable(name: str) -> str | None:
-    """Return a setting of dbt from its variable."""
-    return os.environ.get(f"DBT_ENGINE_{name}") or os.environ.get(f"DBT_{name}")
-
-
-def _without_secrets(text: str) -> str:
-    return masked(text, (value for name, value in os.environ.items() if name.startswith("DBT_ENV_SECRET")))
 
 
 def set_defaults(scratch: Path) -> None:
@@ -426,11 +355,14 @@ def main() -> int:
         with tempfile.TemporaryDirectory(prefix="dbt-", dir=job_folder("out"), ignore_cleanup_errors=True) as folder:
             os.chdir(writable_project(project, Path(folder)))
             set_defaults(Path(folder).resolve())
-            Attempt(Path(folder), before, listed).run(with_utc_times(arguments, os.environ))
+            if program := find_program():
+                SecondAttempt(program, Path(folder), before, listed).run(with_utc_times(arguments, os.environ))
+            else:
+                Attempt(Path(folder), before, listed).run(with_utc_times(arguments, os.environ))
     except KeyboardInterrupt:
         return Failure("dbt was stopped", STOPPED).report()
     except Failure as failure:
-        return Failure(_without_secrets(str(failure)), failure.code).report()
+        return Failure(without_secrets(str(failure)), failure.code).report()
     return 0
 
 

@@ -1,0 +1,57 @@
+"""Warnings about the files and databases that dbt writes into the attempt's folder, which is deleted afterwards."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Final
+
+from ..reporting import job_folder, warn
+
+FileStates = dict[Path, tuple[int, int]]
+_OF_DBT: Final = frozenset({"package-lock.yml", ".user.yml", "__pycache__"})  # what dbt itself writes into a project
+_FILES_NAMED_MAX: Final = 20
+
+
+def files_of(folder: Path, left_out: Collection[Path] = ()) -> FileStates:
+    """Return the size and the time of each file below a folder, except for those that dbt itself writes."""
+    found = {}
+    for above, folders, names in os.walk(folder):
+        folders[:] = (name for name in folders if name not in _OF_DBT and Path(above, name) not in left_out)
+        for path in (Path(above, name) for name in names if name not in _OF_DBT):
+            status = path.lstat()
+            found[path] = status.st_size, status.st_mtime_ns
+    return found
+
+
+def warn_of_written(scratch: Path, before: FileStates, artifacts: Iterable[str], databases: Iterable[str]) -> None:
+    """Name the files that models, hooks and macros have written into the copy. artifacts: dbt's own folders."""
+    copy = scratch / "in"
+    named = {Path(path).resolve() for path in databases}
+    found = files_of(copy, [Path(path).resolve() for path in artifacts])
+    paths = [path for path, state in found.items() if before.get(path) != state and path not in named]
+    for path in sorted(paths)[:_FILES_NAMED_MAX]:
+        warn(
+            f"warning: dbt wrote {path.relative_to(copy)}, which will be deleted with the attempt's folder; "
+            "give it an absolute path or a URL to keep it"
+        )
+    if len(paths) > _FILES_NAMED_MAX:
+        warn(f"warning: {len(paths) - _FILES_NAMED_MAX} more files will also be deleted")
+
+
+def warn_of_database(path: str, scratch: Path) -> None:
+    """Warn if a DuckDB file will be deleted."""
+    if ":" not in path and vanishes(path, scratch):
+        warn(
+            f"warning: database {path} will be deleted with the attempt's folder; "
+            "give it an absolute path in profiles.yml to keep it"
+        )
+
+
+def vanishes(database: str, scratch: Path) -> bool:
+    """Return whether a DuckDB database ends with the attempt."""
+    if database.startswith(("md:", "motherduck:")):
+        return False
+    folders = (scratch, job_folder("in").resolve(), job_folder("out").resolve())
+    return database.startswith(":memory:") or any(map(Path(database).resolve().is_relative_to, folders))
