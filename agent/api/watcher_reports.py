@@ -8,7 +8,7 @@ from typing import Final
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.service.watchers.reports import Reported, Reports
+from agent.service.watcher_reports import Reported, Reports
 from transport.frames import Lane
 
 ASK_S: Final = 2.0

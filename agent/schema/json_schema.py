@@ -82,7 +82,6 @@ def _at(root: Schema, path: str) -> Schema:
 def _of_job(root: Schema) -> Iterator[tuple[str, Schema]]:
     for path in ("trigger.files", "trigger.watch"):
         yield path, _or_text(_at(root, path))
-    yield "trigger.watch.arguments", TEXTS_BY_NAME
 
 
 def _of_plugin(root: Schema) -> Iterator[tuple[str, Schema]]:

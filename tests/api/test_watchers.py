@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.service.watchers.room import FAILURES_MAX
+from agent.service.event_room import FAILURES_MAX
 from tests.api.harness import AGENT, Prime, in_loop, prime
 from tests.api.tasks import CONFIG, Task, apply, running
 

@@ -7,7 +7,10 @@ import json
 import msgspec
 import pytest
 
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
+from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import FeedSpec, JobSpec, ResourceSpec
 from agent.jobspec.watchers import reads_remote, rejecting_spec, watcher_spec
 from prime._contract import CALL, SECRET, VALUES
@@ -62,6 +65,7 @@ def test_a_trigger_declares_the_event_and_survives_a_dump(trigger: object) -> No
         ({"watch": {**WATCH, "arguments": {"at": "state"}}}, {}, "trigger.watch.state"),
         ({"files": "drop/*.csv"}, {}, "trigger.files"),
         ({"files": {"pattern": "https://drop/*.csv"}}, {}, "trigger.files.pattern"),
+        ({"watch": {**WATCH, "arguments": {"at": "param"}}}, {}, "trigger.watch.arguments.at"),
         ({"watch": WATCH}, {"task": {"name": "shell"}}, "trigger.watch"),
         ({"watch": WATCH}, {"schedule": {"interval": "@daily", "start_date": "2026-01-01"}}, "trigger.watch"),
         ({"watch": WATCH}, {"dependencies": [{"job": "other"}]}, "trigger.watch"),
@@ -138,3 +142,11 @@ def test_the_reason_for_rejecting_an_event_is_no_template() -> None:
     call = rejecting_spec(job_of({"watch": WATCH}), "the event {{ .secret.A }} is too large").task.config[CALL]
     assert "{{" not in call
     assert json.loads(call)["sources"]["reason"] == {"value": "the event {{ .secret.A }} is too large"}
+
+
+def test_a_missing_secret_of_the_function_gets_a_warning() -> None:
+    job = job_of(
+        {"watch": {**WATCH, "arguments": {"url": "secret", "key": "secret"}}}, task=FUNCTION | {"name": "shell"}
+    )
+    bundle = Bundle(job=job, project="p", namespace="n", plugins=dict(BUILTIN))
+    assert [problem.key for problem in event_warnings(bundle, {}, ["URL"])] == ["trigger.watch"]

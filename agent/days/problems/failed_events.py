@@ -28,9 +28,10 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
 from agent.runtable.runs.triggered import watcher_of
 from agent.service.actions.run_actions import RunActions
-from agent.service.actions.run_again import as_named_now, is_open_failure, may_be_event
+from agent.service.actions.run_again import as_named_now, may_be_event
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
+from agent.service.event_room import is_open_failure
 from agent.service.queries import Queries
 from agent.store.errors import StoreError
 from agent.store.history.history import RunFilter

@@ -17,6 +17,7 @@ EVERY_S_MIN: Final = 1.0
 PATIENCE_S_MIN: Final = 5.0
 BACKLOG_MAX: Final = 10_000  # P12
 WATCHED_NAME_MAX: Final = 213  # leaves room for `--watch`
+_KINDS: Final = {kind.value: kind for kind in WatchArgument}
 _DEFAULTS: Final = WatcherSpec()
 _FUNCTION: Final = re.compile(r"[\w.-]+:\w+")
 _FUNCTION_EXPECTED: Final = "a function, such as jobs:orders"
@@ -51,10 +52,13 @@ def read_watch_trigger(trigger: Reader) -> WatchTriggerSpec:
     if isinstance(trigger.find("watch"), Scalar):
         return WatchTriggerSpec(function=trigger.required("watch", _FUNCTION_EXPECTED, pattern=_FUNCTION))
     reader = trigger.child("watch")
-    arguments = reader.child("arguments")
+    kinds = reader.string_map("arguments")
+    for name, kind in kinds.items():
+        if kind not in _KINDS:
+            reader.child("arguments").problem(name, f"expected one of {', '.join(_KINDS)}")
     watch = WatchTriggerSpec(
         function=reader.required("function", _FUNCTION_EXPECTED, pattern=_FUNCTION),
-        arguments={name: arguments.choice(name, WatchArgument, WatchArgument.SECRET) for name in arguments.names()},
+        arguments={name: _KINDS[kind] for name, kind in kinds.items() if kind in _KINDS},
         state=read_state(reader),
         **_shared_keys(reader),
     )

@@ -13,10 +13,10 @@ from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.handlers.renames import with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.audit import BY_TASK, Action, closing_actions
+from agent.runtable.rows.audit import BY_TASK
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Origin, Run, RunState
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.table import Table, pack_run, unpack_run
+from agent.runtable.table import pack_run, unpack_run
 from agent.runtable.ticks.stale_ticks import read_index
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry
@@ -91,17 +91,6 @@ def may_be_event(run: Run) -> bool:
     """Return whether a webhook or a task has started a run, or perhaps the run whose place it has taken."""
     is_indirect = run.requested_by.startswith(BY_TASK) or bool(run.repeats)
     return run.origin is Origin.EVENT or (run.origin is Origin.MANUAL and is_indirect)
-
-
-def is_open_failure(table: Table, run: Run) -> bool:
-    """Return whether the run of an event has failed, and nothing has closed it since its last retry."""
-    if run.state is not RunState.FAILED:
-        return False
-    finished = table.rows.finished.get(run.id)
-    if finished is not None and finished.replaced:  # `retry --latest` has created a run in its place
-        return False
-    closing = {Action.EVENT_DISMISSED, Action.EVENT_REPEATED, Action.EVENT_AWAITED}
-    return closing.isdisjoint(closing_actions(run.audit))
 
 
 def repair_command(run: Run) -> str:

@@ -30,6 +30,7 @@ from agent.service import family_hints, unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, not_found
+from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dag_datings import ending_datings
 from agent.service.jobs.dependencies import (
@@ -56,7 +57,6 @@ from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
 from agent.service.schedules.windows import window_terms
 from agent.service.unused_state import UnusedStateView
-from agent.service.watchers import generated
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
@@ -132,7 +132,7 @@ class JobApplier:
         before = schedules_before(self._table, project, names)
         replaced = Replaced.of(self._table, project, rows.jobs)
         index, key_notes = context.replica.applied_index, list[str]()
-        watching = await generated.changes(context, self._catalog, project, jobs)
+        watching = await generated_watchers.changes(context, self._catalog, project, jobs)
         pruned = names if prune_partitions else []
         if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
             await refuse_newer_keys(context, rows.blobs.values())
@@ -180,7 +180,7 @@ class JobApplier:
         """Delete a job. Its runs and their history are kept."""
         job = self._catalog.definition(project, name)
         family_hints.refuse_member(self._table.rows, project, name)
-        generated.refuse_watcher(self._table, project, name)
+        generated_watchers.refuse_watcher(self._table, project, name)
         if job.namespace != namespace:
             raise not_found(
                 "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
@@ -258,7 +258,7 @@ class JobApplier:
 
     async def _with_watchers(self, project: str, namespace: str, rows: JobRows) -> JobRows:
         """Make the generated watchers of these jobs durable, and return the rows of both."""
-        watchers = generated.watcher_blobs(self._context, project, rows.blobs.values())
+        watchers = generated_watchers.watcher_blobs(self._context, project, rows.blobs.values())
         if not watchers:
             return rows
         more = await self._store_specs(project, namespace, CheckedJobs(watchers, (), {}, [b""] * len(watchers)))

@@ -37,6 +37,8 @@ from agent.service import family_hints
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, one_line
+from agent.service.event_room import why_held
+from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.job_commands import job_row
@@ -58,8 +60,6 @@ from agent.service.schedules.status import (
 )
 from agent.service.schedules.take_over import continues_after, take_over_notes
 from agent.service.schedules.terms import terms_of
-from agent.service.watchers import generated
-from agent.service.watchers.room import why_held
 from agent.store.history.history import Namespaces, RunFilter
 from agent.util.pacing import paced
 from agent.util.text import listed
@@ -223,7 +223,7 @@ class Schedules:
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
         for changed in (name, new_name):
             family_hints.refuse_member(table.rows, project, changed)
-        generated.refuse_watcher(table, project, name)
+        generated_watchers.refuse_watcher(table, project, name)
         blob = await self._catalog.job_blob(row)
         if blob.job.partitions:
             if len(new_name) > FAMILY_NAME_MAX:
@@ -260,12 +260,12 @@ class Schedules:
         """Store the watcher of a job under its new name, and return `RenameJob.watcher`. Raises Refusal."""
         table = self._context.replica.table
         old = self._catalog.applied(project, watcher_of(table.rows, project, name))
-        blob = generated.watcher_blob(self._context, renamed)
+        blob = generated_watchers.watcher_blob(self._context, renamed)
         if old is None or blob is None or not blob.job.feeds:
             return None
         if not JOB_NAME.fullmatch(blob.job.name):
             raise Refusal("invalid_name", f"a watched job's name is limited to {WATCHED_NAME_MAX} characters", 422)
-        generated.refuse_collisions(table, project, [renamed.job])
+        generated_watchers.refuse_collisions(table, project, [renamed.job])
         if held := await why_held(self._context.replica, self._queries, project, replace(blob.job.feeds, job=name)):
             raise Refusal("stale", f"cannot rename the job yet, because {held}", 409)  # that run would be forgotten
         (digest,) = await self._context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)

@@ -1,1 +1,1 @@
-"""The use cases of watchers: their generated jobs, their requests and their status (docs/design/watchers.md)."""
+"""The use cases of watchers: their requests and their status (docs/design/watchers.md)."""

@@ -6,17 +6,9 @@ from typing import Annotated, Any
 
 import msgspec
 
+from agent.service.watcher_reports import WatchReport
+
 _Text = Annotated[str, msgspec.Meta(max_length=1000)]
-_Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
-
-
-class WatchReport(msgspec.Struct, frozen=True):
-    """The status of a watcher. It has ages in place of times, because a container's clock may be wrong."""
-
-    checked_s_ago: _Seconds | None = None
-    blocked: _Text = ""
-    blocked_s: _Seconds = 0.0
-    note: _Text = ""
 
 
 class WatchBeginBody(msgspec.Struct, frozen=True):

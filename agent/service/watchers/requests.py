@@ -18,13 +18,13 @@ from agent.runtable import commands as c
 from agent.runtable.rows.audit import BY_WATCHER
 from agent.runtable.rows.model import Attempt, Origin, Run
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
-from agent.service import slots
+from agent.service import event_room, slots
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest, SuppressRefusal, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
 from agent.service.submit.runs import Runs
-from agent.service.watchers import room
+from agent.service.watcher_reports import Reported
 from agent.service.watchers.messages import (
     WatchAnswer,
     WatchBeginAnswer,
@@ -34,7 +34,6 @@ from agent.service.watchers.messages import (
     WatchStateAnswer,
     WatchStateBody,
 )
-from agent.service.watchers.reports import Reported
 from agent.util.ids import AttemptKey
 from prime._contract import EVENT_BYTES_MAX
 
@@ -176,10 +175,10 @@ class Watchers:
         """Return why a watcher must fail, and why its next event must wait. Either can be empty."""
         table = self._context.replica.table
         job = self._catalog.job(own.project, feeds.job)
-        if broken := await room.why_broken(table, self._queries, own.project, feeds.job, job):
+        if broken := await event_room.why_broken(table, self._queries, own.project, feeds.job, job):
             return broken, ""
-        full = room.why_full(table, own.project, own.namespace, feeds)
-        return "", full or await room.why_held(self._context.replica, self._queries, own.project, feeds)
+        full = event_room.why_full(table, own.project, own.namespace, feeds)
+        return "", full or await event_room.why_held(self._context.replica, self._queries, own.project, feeds)
 
     async def _caller(self, key: AttemptKey, epoch: str | None = None) -> _Caller:
         """Return the attempt of a request, and compare it with the applied watcher and the current epoch."""

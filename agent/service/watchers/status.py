@@ -16,7 +16,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
-from agent.service.watchers.reports import Reported
+from agent.service.watcher_reports import Reported
 from agent.store.history.history import RunFilter
 from agent.util.timestamps import moment
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-from agent.service.watchers import room
+from agent.service import event_room
 from prime._basics import Event
 from prime._file_events import FileEvents
 from prime._watch import Call, End, Watcher
@@ -73,7 +73,7 @@ MUTANTS: Final = {
     "2-yield-returns-early": Mutant((Watcher, "_commit", _commits_one_late), oracle.EARLY_ACKNOWLEDGEMENT, 0),
     "2-no-deduplication": Mutant((Watcher, "_commit", _with_a_key_per_delivery), oracle.DOUBLED, 0),
     "3-state-saved-early": Mutant((Watcher, "_consume", _saves_before_committing), oracle.LOST, 2),
-    "4-no-backlog": Mutant((room, "why_full", lambda *_arguments: ""), oracle.BACKLOG, 0),
+    "4-no-backlog": Mutant((event_room, "why_full", lambda *_arguments: ""), oracle.BACKLOG, 0),
     "8-generator-closed": Mutant((Watcher, "run", _closes_the_generator), oracle.EARLY_ACKNOWLEDGEMENT, 17),
     "file-remembered-early": Mutant((FileEvents, "check", _remembers_before_the_run), oracle.LOST, 3),
     "silence-ignored": Mutant((Watcher, "supervise", _ignores_silence), oracle.FALSE_GREEN, 21),

@@ -24,6 +24,7 @@ from agent.runtable.table import Table
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
+from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.dependency_plans import as_graph_reads
@@ -40,7 +41,6 @@ from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
-from agent.service.watchers import generated
 from agent.store.blobs import name_of
 from agent.util.pacing import paced
 from prime._dbt_contract import LISTING
@@ -112,7 +112,7 @@ class WarningPlan:
         parsed = await self._parse([preview.file for preview in planned])
         blobs = {blob.job.name: blob for blob in parsed}
         refuse_foreign_names(catalog.table, project, blobs, self._caller.rights, Role.VIEWER)
-        watching = await generated.changes(self._context, catalog, project, [blob.job for blob in parsed])
+        watching = await generated_watchers.changes(self._context, catalog, project, [blob.job for blob in parsed])
         replaced = Replaced.of(catalog.table, project, blobs)
         namespaces = {blob.job.name: preview.namespace for blob, preview in zip(parsed, planned, strict=True)}
         rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces)

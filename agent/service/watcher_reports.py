@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Container
+from typing import Annotated
 
 import msgspec
 
-from agent.service.watchers.messages import WatchReport
 from agent.util.ids import AttemptKey
+
+_Text = Annotated[str, msgspec.Meta(max_length=1000)]
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
+
+
+class WatchReport(msgspec.Struct, frozen=True):
+    """The status of a watcher. It has ages in place of times, because a container's clock may be wrong."""
+
+    checked_s_ago: _Seconds | None = None
+    blocked: _Text = ""
+    blocked_s: _Seconds = 0.0
+    note: _Text = ""
 
 
 class Reported(msgspec.Struct, frozen=True, array_like=True):

@@ -1,4 +1,4 @@
-"""Whether a job can take another event from its watcher."""
+"""Whether a job can take another event from its watcher, and which of its failed events are still open."""
 
 from __future__ import annotations
 
@@ -8,15 +8,26 @@ from typing import Final
 
 from agent.jobspec.jobspec import FeedSpec
 from agent.replication.replica import Replica
+from agent.runtable.rows.audit import Action, closing_actions
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.model import Origin, RunState
+from agent.runtable.rows.model import Origin, Run, RunState
 from agent.runtable.runs import namespace_room
 from agent.runtable.table import Table
-from agent.service.actions.run_again import is_open_failure
 from agent.service.queries import Queries
 from agent.store.history.history import RunFilter
 
 FAILURES_MAX: Final = 20  # event runs in a row
+
+
+def is_open_failure(table: Table, run: Run) -> bool:
+    """Return whether the run of an event has failed, and nothing has closed it since its last retry."""
+    if run.state is not RunState.FAILED:
+        return False
+    finished = table.rows.finished.get(run.id)
+    if finished is not None and finished.replaced:  # `retry --latest` has created a run in its place
+        return False
+    closing = {Action.EVENT_DISMISSED, Action.EVENT_REPEATED, Action.EVENT_AWAITED}
+    return closing.isdisjoint(closing_actions(run.audit))
 
 
 def why_full(table: Table, project: str, namespace: str, feeds: FeedSpec) -> str:
