@@ -1,10 +1,10 @@
-"""Sets of updates of assets, the events that fit into a run, and the delays of retries."""
+"""Sets of updates of assets, the events that fit into a run or a history, and the delays of retries."""
 
 import json
 
 import pytest
 
-from agent.plugins.programs.airflow import assets, names
+from agent.plugins.programs.airflow import assets, names, past_events, pending_sets
 from agent.plugins.programs.airflow.stand_in import retry_delay
 from agent.project.airflow.consumers import consumers_of
 from agent.project.airflow.facts import Dag, Task, Timing
@@ -74,3 +74,48 @@ def test_only_a_condition_with_and_needs_its_producers() -> None:
 )
 def test_the_delay_of_a_retry_grows_by_its_factor(given: tuple, least_s: int, most_s: int) -> None:
     assert all(least_s <= retry_delay(*given).total_seconds() <= most_s for _ in range(50))
+
+
+def entry(second: int, key: str | None = None, extra: str = "{}") -> dict:
+    at = f"2026-03-02T00:00:{second:02}+00:00"
+    return {**event("a", extra), "source": ["d", f"run{second}", "t", -1], "at": at, "update": str(second), "key": key}
+
+
+def test_a_history_takes_each_update_once_in_order_and_notes_what_it_drops() -> None:
+    history = {"events": [], "dropped": None}
+    for second in (2, 1, 2, 3):
+        history = past_events.with_entries(history, [entry(second)])
+    assert history == {"events": [entry(1), entry(2), entry(3)], "dropped": None}
+    large = [entry(second, extra=json.dumps("x" * 100_000)) for second in (4, 5, 6)]
+    for one in large:
+        history = past_events.with_entries(history, [one])
+    assert history == {"events": large[1:], "dropped": large[0]["at"]}
+
+
+@pytest.mark.parametrize(
+    ("query", "seconds", "is_complete"),
+    [
+        ({}, [2, 3, 4], False),
+        ({"after": entry(2)["at"], "before": entry(3)["at"]}, [2, 3], True),
+        ({"after": entry(1)["at"]}, [2, 3, 4], False),
+        ({"limit": 1}, [2], False),
+        ({"ascending": False, "limit": 2}, [4, 3], True),
+        ({"ascending": False, "limit": 2, "partition_key": "us"}, [3], False),
+        ({"partition_key_regexp_pattern": "^[eu]"}, [2, 3], False),
+        ({"extra": {"kind": "full"}}, [4], False),
+    ],
+)
+def test_a_query_knows_whether_dropped_events_could_match(query: dict, seconds: list[int], is_complete: bool) -> None:
+    events = [entry(2, "eu"), entry(3, "us"), entry(4, extra='{"kind": "full"}')]
+    found, complete = past_events.selected({"events": events, "dropped": entry(1)["at"]}, query)
+    assert ([int(one["update"]) for one in found], complete) == (seconds, is_complete)
+
+
+def test_a_pending_set_keeps_all_keys_when_it_drops_events_and_ignores_a_repeated_update() -> None:
+    pending = {"assets": {}, "events": [], "omitted": 0, "dates": [], "run_id": ""}
+    for number in range(200):
+        mapped = [({**event("a", "x" * 1000), "partitions": {f"{number:03}": None}}, None)]
+        pending = pending_sets.with_events(pending, mapped, f"run{number}")
+    assert len(pending["assets"]["a"]["keys"]) == len(pending["events"]) + pending["omitted"] == 200
+    assert pending["omitted"] > 0
+    assert pending_sets.with_events(pending, mapped, "run199") == pending

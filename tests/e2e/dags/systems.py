@@ -79,7 +79,7 @@ def scratch_project(version: str, dags: Sequence[str] = ()) -> Iterator[DagProje
 def enable_unscheduled(project: DagProject) -> None:
     """End the pause of the applied DAGs without a schedule, so that assets and other DAGs start them."""
     jobs = json.loads(project.prime("job", "list", "-o", "json"))["jobs"]
-    if names := [job["name"] for job in jobs if not job["interval"]]:
+    if names := [job["name"] for job in jobs if job["dag"] and not job["interval"]]:
         project.prime("job", "enable", *names)
 
 

@@ -70,7 +70,7 @@ def test_ticks_get_their_keys_across_a_clock_change_and_start_only_partitioned_d
 def test_a_rollup_starts_once_although_its_matcher_or_one_day_runs_again(project: DagProject) -> None:
     succeed(project, "days", keys=WEEK[:5])
     (first,) = settled(project, "weekly--partitions")
-    assert "waiting for days (2026-03-07, 2026-03-08)" in project.logs(first["id"])
+    assert "waiting for days (2026-03-07, 2026-03-08)" in project.log(first["id"], "match")[-1]
 
     succeed(project, "days", keys=[*WEEK[5:], "no day"])
     _first, second = settled(project, "weekly--partitions")
@@ -160,7 +160,7 @@ def complete_week_until(project: DagProject, day: str, moment: str) -> None:
 @long
 @pytest.mark.failover
 def test_each_rollup_starts_once_although_the_leader_is_killed_while_it_is_matched(tmp_path: Path) -> None:
-    agents = Cluster(tmp_path / "agents", short_leases=True)
+    agents = Cluster(tmp_path, short_leases=True)
     for member in agents.members:
         member.options += OPTIONS
     try:

@@ -140,7 +140,7 @@ def publish(attempt: Attempt, update: Update) -> None:
     instance = os.environ["PRIME_INSTANCE"]
     source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
     reason = f"{run.dag_id}/{instance} has written an asset"
-    past_events.add(attempt, update.get("all", update["events"]), source)
+    past_events.add(attempt, update.get("all") or update["events"], source)
     whole = {"events": [*_unpartitioned(attempt, update["events"])], "interval": update["interval"]}
     varies = bool(attempt.task["aliases"] or attempt.dag["partitioned"])
     counts = {}

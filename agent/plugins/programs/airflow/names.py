@@ -32,7 +32,7 @@ def names_of(event: Event) -> set[str]:
     return {event["asset"]["uri"], *(ALIAS + alias for alias in event.get("aliases", ()))}
 
 
-def source_fields(event: Event) -> dict[str, Any]:
+def source_fields(event: Mapping[str, Any]) -> dict[str, Any]:
     """Return the source of an event by Airflow's names."""
     return dict(zip(_SOURCE, event["source"], strict=True))
 
