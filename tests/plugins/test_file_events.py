@@ -53,6 +53,19 @@ def test_each_version_is_one_event_oldest_first_also_after_a_restart() -> None:
     assert inbox.check() == ["b", "a"]
 
 
+def test_changing_or_deleting_the_newest_file_neither_skips_nor_repeats_others() -> None:
+    """Both went wrong with a cursor in https://github.com/dagster-io/dagster/issues/22892."""
+    inbox = Inbox()
+    inbox.put("a")
+    inbox.check()
+    for path, age_s in (("b", 3), ("c", 2), ("a", 1)):
+        inbox.put(path, "new", age_s)
+    assert inbox.check() == ["b", "c", "a"]
+    del inbox.files["a"]
+    inbox.put("d")
+    assert inbox.check() == ["d"]
+
+
 def test_a_version_is_remembered_only_after_its_yield_has_returned() -> None:
     inbox = Inbox()
     inbox.put("a")
