@@ -19,6 +19,7 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster
 from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page
+from tests.e2e.console.payments import BAD_SHEET, payments
 from tests.e2e.console.pictured_models import pictured_models
 from tests.e2e.console.threaded import in_thread
 from tests.framework.waiting import until
@@ -30,7 +31,7 @@ EXAMPLE: Final = ROOT / "examples" / "warehouse"
 HOSTS: Final = ("berlin", "potsdam", "dresden")
 MARKED: Final = "ingestion.payments"
 JOBS: Final = "/api/v1/projects/warehouse/jobs"
-HEIGHTS: Final = {"overview": 800, "days": 682, "job": 960, "code": 1120, "steps": 1120, "graph": 600}  # else 900
+HEIGHTS: Final = {"overview": 800, "days": 682, "job": 960, "code": 1120, "steps": 1120, "graph": 600, "artifacts": 700}
 WIDTHS: Final = {"graph": 1440}  # else 1280
 PARTS: Final = {"code": ".tabbed"}  # of pages that are not taken whole
 # A traceback names the agent's temporary data directory, where a reader has that of an installation.
@@ -126,6 +127,7 @@ def main() -> None:
         finally:
             agents.stop()
         take_models(Path(folder, "dbt"))
+        take_on_demand(Path(folder, "on-demand"))
 
 
 def apply(agent: AgentProcess, *kinds: str, project: Path = EXAMPLE) -> None:
@@ -197,6 +199,14 @@ def take_models(folder: Path) -> None:
     with in_thread(pictured_models(folder)) as url, chromium() as browser, clean_page(browser) as page:
         take(page, f"{url}/ui/table?name=m.orders", "model")
         take(page, f"{url}/ui/graph", "graph")
+
+
+def take_on_demand(folder: Path) -> None:
+    """Take the picture of the on-demand guide's failed run."""
+    with payments(folder) as project, chromium() as browser, clean_page(browser) as page:
+        (project.root / "march.csv").write_text(BAD_SHEET)
+        project("job", "run", "load", "--upload", "sheet=march.csv", "--param", "regions=eu", "--wait", code=1)
+        take(page, f"{project.agent.url}/ui/runs/{project.latest('load')}", "artifacts")
 
 
 if __name__ == "__main__":

@@ -24,6 +24,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/approvals.md",
     "docs/tables.md",
     "docs/templates.md",
+    "docs/on-demand.md",
     "docs/schedules.md",
     "docs/dependencies.md",
     "docs/notifications.md",
