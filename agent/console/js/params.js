@@ -162,12 +162,13 @@ function timeControl({ name, param, label, help, earlier }) {
 /** The texts of a list's elements. @param {unknown} list @returns {string[]} */
 const elements = (list) => (Array.isArray(list) ? list.map(asText) : []);
 /** @param {Field} field @param {Child} node @param {() => string[]} entered @returns {Control} */
-function listControl({ param, earlier }, node, entered) {
+function listControl({ name, param, earlier }, node, entered) {
   const defaults = param.default === null ? undefined : parse(param.default);
   const first = stringify(entered());
   function read() {
     const texts = entered();
     if (stringify(texts) === first && (earlier ?? defaults)) return earlier ?? defaults; // exactly as it was
+    if (!texts.length && isRequired(param)) throw new Error(`Give at least one value for ${name}.`);
     return texts.length || !isOptional(param) ? texts : undefined;
   }
   const hasDefault = () =>

@@ -114,12 +114,17 @@ def take(page: Page, address: str, name: str, *clicked: str) -> None:
     print(f"docs/pictures/console-{name}.png")
 
 
+def on_host(host: str) -> list[str]:
+    """Return the command prefix that gives a program a host name."""
+    return ["unshare", "--uts", "sh", "-c", f'hostname {host} && exec "$@"', "-"]
+
+
 def main() -> None:
     """Take the pictures."""
     with tempfile.TemporaryDirectory() as folder:
         agents = Cluster(Path(folder))
         for host, member in zip(HOSTS, agents.members, strict=True):
-            member.prefix = ["unshare", "--uts", "sh", "-c", f'hostname {host} && exec "$@"', "-"]
+            member.prefix = on_host(host)
         try:
             add_past(agents, jobs_of_example(Path(folder)))
             add_failure(agents.members[0], Path(folder, "project"))
@@ -203,7 +208,7 @@ def take_models(folder: Path) -> None:
 
 def take_on_demand(folder: Path) -> None:
     """Take the picture of the on-demand guide's failed run."""
-    with payments(folder) as project, chromium() as browser, clean_page(browser) as page:
+    with payments(folder, on_host(HOSTS[0])) as project, chromium() as browser, clean_page(browser) as page:
         (project.root / "march.csv").write_text(BAD_SHEET)
         project("job", "run", "load", "--upload", "sheet=march.csv", "--param", "regions=eu", "--wait", code=1)
         take(page, f"{project.agent.url}/ui/runs/{project.latest('load')}", "artifacts")

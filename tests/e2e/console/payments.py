@@ -17,13 +17,13 @@ BAD_SHEET = "payment,day,region,cents\n1,2026-03-02,eu,1900\n2,2026-03-03,eu,n/a
 
 
 @contextmanager
-def payments(folder: Path) -> Iterator[Project]:
-    """Yield the project, applied to an agent of its own."""
+def payments(folder: Path, prefix: list[str] | None = None) -> Iterator[Project]:
+    """Yield the project, applied to an agent of its own. prefix: as in `Project.start`."""
     project = Project(folder, "")
     (code,) = re.findall(r"^```python\n(.*?)^```", document("docs/on-demand.md"), re.MULTILINE | re.DOTALL)
     defaults = {"task": {"config": {"INSTALL": "false", "PYTHON": sys.executable}}}
     write(project.root, {"jobs/jobs.py": code, "jobs/this.yaml": json.dumps(defaults)})
-    project.start()
+    project.start(prefix=prefix)
     try:
         project.apply()
         yield project

@@ -104,9 +104,11 @@ def test_an_operator_corrects_an_upload_and_finds_its_run(project: Project, brow
         assert cramped(page) == []
         actions.get_by_role("button", name="Run again").click()  # with the first file
         dialog.get_by_label("eu", exact=True).uncheck()
+        expect(dialog.locator(".effect")).to_contain_text("at least one")
+        dialog.get_by_label("us", exact=True).check()
         dialog.get_by_role("button", name="Run again").click()
         expect(state).to_have_text("Succeeded")
-        assert params_of(project, page) == {**first, "regions": []}
+        assert params_of(project, page) == {**first, "regions": ["us"]}
 
 
 def test_names_and_contents_stay_text(project: Project, page: Page) -> None:
