@@ -56,6 +56,13 @@ import prime
 def load(sheet: prime.File, extra: prime.File | None = None):
     return {"name": sheet.path.name, "text": sheet.path.read_text(), "extra": extra and extra.path.read_text()}
 
+@prime.job(typed_params=True, retries=1, retry_delay=0)
+def consume(sheet: prime.File, run):
+    text = sheet.path.read_text()
+    sheet.path.write_text("changed")
+    assert run.attempt == 2
+    return text
+
 @prime.job(api=True)
 def parent():
     open("made.csv", "w").write("from a task")
@@ -140,6 +147,7 @@ def test_a_file_arrives_from_the_cli_the_client_a_task_and_an_earlier_run(ask, f
         ["made.csv", "from a task", None],
     ]
     assert "fixed.csv has second" in ok(ask, "job", "run", "shell", "--upload", "sheet=fixed.csv", "--follow").out
+    assert client.result(started(ask, "consume", "--upload", "sheet=fixed.csv")) == "second"  # each attempt has a copy
     for wrong in ("sheet=absent.csv", "sheet=jobs", "shet=fixed.csv", "fixed.csv"):
         assert ask("job", "run", "load", "--upload", wrong).code == 2
     assert ask("job", "run", "load", "--param", "sheet=@fixed.csv").code == 4
