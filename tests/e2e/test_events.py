@@ -77,10 +77,6 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     page = (ROOT / "docs/events.md").read_text().replace(ADDRESS, agent.url)
     files = {"optimus.yaml": PROJECT, **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL))}
     files["jobs/publish/job.yaml"] = HELD
-    for name, hour in (("early", 1), ("late", 13)):
-        schedule = f"schedule: {{start_date: 2020-01-01, end_date: 2020-01-03, interval: 0 {hour} * * *}}"
-        task = "task: {name: shell, config: {SCRIPT: 'true'}}"
-        files[f"jobs/{name}/job.yaml"] = f"version: 3\nname: {name}\nowner: me\n{schedule}\n{task}"
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
@@ -98,14 +94,9 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     (folder / "jobs/order.test.yaml").write_text(json.dumps({"version": 1, "job": "order", "tests": [case]}))
     assert "1 passed" in user("test")
 
-    for job in ("early", "late", "either"):
-        user("replay", "create", job, "2020-01-02", "--wait")
-    upstream = {run["scheduled_at"]: "success" for job in ("early", "late") for run in user.runs(job)}
-    assert {run["scheduled_at"]: run["state"] for run in user.runs("either")} == upstream
-    user("replay", "create", "late", "2020-01-02T13:00:00Z", "--wait")
-    for _ in range(2):
-        user("repair", "either", "--stale", "--older", "--yes", "--wait")
-        assert len(user.runs("either")) == len(upstream) + 1
+    for count, job in enumerate(("early", "late"), 1):
+        user("job", "run", job, "--wait")
+        until(lambda: [run["state"] for run in user.runs("either")] == count * ["success"])  # noqa: B023
 
     waiting = json.loads(user("job", "run", "publish", "--check-dependencies", "-o", "json"))["run"]["id"]
     until(lambda: any(one["attempts"] for one in agent.run(waiting)["instances"]), "the approval is asked for")

@@ -160,7 +160,12 @@ def test_exec_prints_one_event_and_local_runs_read_nothing(
     assert "reads the real source" in shop("job", "exec", "ship--watch")
     assert json.loads(capfd.readouterr().out) == {"key": "a", "body": {"id": 1}}
     shop("job", "run", "ship", "--local", "--param", "event=7")
-    case = {"name": "an order", "at": "2020-01-02T00:00:00Z", "with": {"params": {"event": 8}}, "expect": "success"}
+    case = {
+        "name": "an order",
+        "at": "2020-01-02T00:00:00Z",
+        "with": {"params": {"event": 8}},
+        "given": {"all": "real"},
+    }
     (shop.folder / "jobs/ship.test.yaml").write_text(json.dumps({"version": 1, "job": "ship", "tests": [case]}))
     assert "1 passed" in shop("test")
     assert (shop.written("ship"), shop.written("calls"), shop.queued("orders")) == ([[7], [8]], [[]], 1)
