@@ -23,6 +23,7 @@ from agent.service.context import Context
 from agent.service.dags.dag_runs import DagRuns
 from agent.service.dags.dags import Dags
 from agent.service.dags.deadlines import Deadlines
+from agent.service.dags.publishers import Publishers
 from agent.service.data_days import DataDayFinder
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.graph import Graphs
@@ -97,6 +98,7 @@ class Service:
         self.triggered_runs = TriggeredRuns(context, self.catalog, self.runs)
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
+        self.publishers = Publishers(context, self.catalog, self.dags, self.schedules, self.applier)
 
     async def load_tracking(self) -> None:
         """Add the use cases of data tracking, unless they exist. Their modules are imported in a thread."""

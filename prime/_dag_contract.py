@@ -85,6 +85,15 @@ class LoopDescription(TypedDict):
     max_iterations: int
 
 
+class WatcherDescription(TypedDict):
+    """Where a publisher's trigger is defined. Airflow imports a DAG only for a task, so `task_id` is any of them."""
+
+    dag_id: str
+    task_id: str
+    uri: str
+    position: int
+
+
 class DeadlineTerms(TypedDict):
     """A supported deadline. position: among all deadlines of its DAG."""
 
@@ -126,6 +135,8 @@ class DagDescription(Layout):
     loops: Mapping[str, LoopDescription]  # by their groups; this and the later keys are written only if they are set
     deadlines: Sequence[DeadlineTerms]
     hold_future_runs: bool
+    publishers: Sequence[str]  # the jobs that publish the events of its assets' watchers
+    watcher: WatcherDescription | None  # of such a job
     partitioned: str  # where the keys of its runs come from: `cron`, `runtime` or `assets`; "" = they have none
 
 
@@ -196,7 +207,7 @@ def described(written: dict[str, Any]) -> DagDescription:
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": [], **LAYOUT_DEFAULTS}
     features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "hold_future_runs": False}
-    features["partitioned"] = ""
+    features |= {"partitioned": "", "publishers": [], "watcher": None}
     return cast(DagDescription, {"consumers": started, **features, **layout, **written, "tasks": tasks})
 
 

@@ -12,7 +12,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -28,7 +28,7 @@ _FROZEN_S: Final = 600.0  # beyond the limit for silence; longer than a request 
 _EXITING: Final = threading.Lock()
 
 
-class _Process:
+class Process:
     """The real clock, log and task API."""
 
     monotonic = staticmethod(time.monotonic)
@@ -41,7 +41,7 @@ class _Process:
         sys.stderr.write(f"{text}\n")
 
 
-class _Offline(_Process):
+class _Offline(Process):
     """The surroundings in `prime job exec`, where nothing has been stored and nothing is."""
 
     def request(self, path: str, body: Any = None) -> Any:  # noqa: ARG002
@@ -50,12 +50,17 @@ class _Offline(_Process):
 
 def watch(prime_watch: Json, **secrets: str) -> NoReturn:
     """Run a watcher. `prime_watch` names its function and the arguments that are not secrets."""
-    signal.signal(signal.SIGTERM, lambda *_: os._exit(STOPPED))
     is_preview = WATCH_PREVIEW in os.environ
-    watcher = Watcher(_Offline() if is_preview else _Process())
+    watcher = Watcher(_Offline() if is_preview else Process())
     load = partial(_load, prime_watch, secrets, watcher)
     if is_preview:
         _preview(load()(json.loads(os.environ[WATCH_PREVIEW])), watcher)
+    run_to_end(watcher, load)
+
+
+def run_to_end(watcher: Watcher, load: Callable[[], Call]) -> NoReturn:
+    """Run a watcher and its supervising thread, and exit with its outcome."""
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(STOPPED))
     threading.Thread(target=_supervise, args=(watcher,), name="prime-supervise", daemon=True).start()
     _exit(watcher.run(load), watcher)
 

@@ -56,6 +56,7 @@ def leader_loops(
         "triggered runs": partial(run_triggered, replica, service.triggered_runs.make),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
         "DAG deadlines": service.dag_deadlines.run_forever,
+        "asset watchers": service.publishers.run_forever,
         "doubts": tracking(lambda: service.doubts.run_forever()),
         "problem alerts": tracking(lambda: service.problem_alerts.run_forever()),
         "stale alerts": tracking(lambda: service.stale_alerts.run_forever()),

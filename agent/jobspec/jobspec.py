@@ -627,12 +627,14 @@ class FeedSpec(WatcherSpec):
         source: what it watches, for people.
         state: the keys of its state, with their initial values.
         version: changes whenever that job does, which ends the running watcher.
+        of_asset: it runs the trigger of an Airflow asset, which acknowledges each event before prime gets it.
     """
 
     job: str
     source: str
     state: dict[str, Any] = field(default_factory=dict)
     version: str = ""
+    of_asset: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

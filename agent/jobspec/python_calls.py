@@ -38,6 +38,8 @@ class Kind(StrEnum):
     DAG_CALLBACKS = "callbacks"
     DAG_DEADLINE = "deadline"  # the only step of the generated job that calls the callback of a missed deadline
     DAG_PARTITIONS = "partitions"  # the only step of the generated job that starts a DAG for its partitions
+    DAG_PUBLISH = "publish"  # the step of the generated job that updates an asset for an event of its watcher
+    DAG_WATCH = "watch"  # the task of that job's watcher
     DAG_IMPORT = "import"  # the only task of a one-off run that reads the DAG files for an apply
 
 
@@ -117,6 +119,11 @@ def _is_typed(param: ParamSpec) -> bool:
 def is_dag(job: JobSpec) -> bool:
     """Return whether a job runs a DAG of Airflow. The jobs that prime generates beside a DAG do not count."""
     return any(step_kind(step.config).kind is Kind.DAG_TASK for step in job.steps or ())
+
+
+def is_publisher(job: JobSpec) -> bool:
+    """Return whether a job publishes the events of one of Airflow's asset watchers."""
+    return any(step_kind(step.config).kind is Kind.DAG_PUBLISH for step in job.steps or ())
 
 
 def module_files(task: TaskSpec) -> tuple[str, ...]:

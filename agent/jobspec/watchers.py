@@ -19,6 +19,8 @@ from agent.jobspec.jobspec import (
     FilesTriggerSpec,
     JobSpec,
     ResourceSpec,
+    RetryAction,
+    RetryRule,
     RetrySpec,
     ScheduleSpec,
     TaskSpec,
@@ -26,13 +28,15 @@ from agent.jobspec.jobspec import (
     WatcherSpec,
     WatchTriggerSpec,
 )
-from agent.jobspec.python_calls import has_sources
+from agent.jobspec.python_calls import Kind, has_sources, is_publisher
 from agent.jobspec.render.notifications import EVENTS
-from prime._contract import CALL, IMPORTS, SECRET, STORE, TASK_MODULE, VALUES, WARM_START, call_text
+from prime._contract import CALL, DAG_ROLE, IMPORTS, NO_RETRY, SECRET, STORE, TASK_MODULE, VALUES, WARM_START, call_text
 
 SUFFIX: Final = "--watch"
 START_WITHIN_S: Final = 600.0
-_RETRY: Final = RetrySpec(count=5, delay_s=6.0, exponential_backoff=True)  # three to six minutes, with the jitter
+_RETRY: Final = RetrySpec(  # three to six minutes, with the jitter
+    count=5, delay_s=6.0, exponential_backoff=True, rules=(RetryRule(exit_code=NO_RETRY, action=RetryAction.FAIL),)
+)
 _ALERTS: Final = ("failure", "problem")
 _MODULE: Final = "prime._watch_task"
 _OF_ONE_CALL: Final = (CALL, VALUES, STORE, IMPORTS)
@@ -52,22 +56,23 @@ def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
     settings = {key.name: getattr(trigger, key.name) for key in fields(WatcherSpec)}
     source = trigger.pattern if isinstance(trigger, FilesTriggerSpec) else trigger.function
     state = trigger.state if isinstance(trigger, WatchTriggerSpec) else {}
+    of_asset = is_publisher(job)
     behavior = BehaviorSpec(
         retry=_RETRY,
         queue_timeout_s=trigger.patience_s or START_WITHIN_S,
         notify=tuple(one for one in job.behavior.notify if EVENTS.get(one.on) in _ALERTS),
         webhook=tuple(one for one in job.behavior.webhook if EVENTS.get(one.on) in _ALERTS),
         keep_logs_s=job.behavior.keep_logs_s,
-        starts_disabled=job.behavior.starts_disabled,
+        starts_disabled=job.behavior.starts_disabled or of_asset,  # the leader enables it with its DAGs
     )
     return replace(
-        _with_task(job, _watching_task(job, trigger)),
+        _with_task(job, _trigger_task(job) if of_asset else _watching_task(job, trigger)),
         name=job.name + SUFFIX,
         description=f"Starts {job.name} for each event from {source}",
         schedule=ScheduleSpec(continuous=True),
         behavior=behavior,
         api=True,
-        feeds=FeedSpec(job=job.name, source=source, state=state, version=version, **settings),
+        feeds=FeedSpec(job=job.name, source=source, state=state, version=version, of_asset=of_asset, **settings),
     )
 
 
@@ -108,6 +113,16 @@ def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -
         return _for_listing(task, job, trigger.pattern)
     rendered = {SECRET + name: f"{{{{ toJson .secret.{secret} }}}}" for name, secret in secrets.items()}
     return replace(task, config=task.config | rendered)
+
+
+def _trigger_task(publisher: JobSpec) -> TaskSpec:
+    """Return the task that runs the trigger of an Airflow asset."""
+    assert publisher.steps
+    own = publisher.steps[0]
+    config = own.config | {DAG_ROLE: Kind.DAG_WATCH.value, WARM_START: "false"}
+    return TaskSpec(
+        name=own.name, version=own.version, config=config, env=own.env, secrets=own.secrets, executor=own.executor
+    )
 
 
 def _for_listing(task: TaskSpec, job: JobSpec, pattern: str) -> TaskSpec:

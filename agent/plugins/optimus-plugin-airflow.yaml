@@ -33,6 +33,7 @@ programs:
   - programs/airflow/partition_keys.py
   - programs/airflow/past_events.py
   - programs/airflow/pending_sets.py
+  - programs/airflow/publishing.py
   - programs/airflow/reader.py
   - programs/airflow/record.py
   - programs/airflow/responses.py
@@ -50,6 +51,7 @@ programs:
   - programs/airflow/version3.py
   - programs/airflow/virtualenvs.py
   - programs/airflow/warm.py
+  - programs/airflow/watching.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py
   - lib/prime/_batch_run.py
@@ -69,6 +71,8 @@ programs:
   - lib/prime/_task.py
   - lib/prime/_transfer.py
   - lib/prime/_values.py
+  - lib/prime/_watch.py
+  - lib/prime/_watch_task.py
   - lib/prime/_wrote.py
 plugin_versions:
   default:

@@ -277,7 +277,7 @@ class Folder(Reader):
             top = os.path.commonpath(space.airflow.dag_sources)
             common = parents(top if (self.root / top).is_file() else os.path.join(top, PARENT_FILE))
             order = DagImport(self.packer, space.name, space.airflow, self.project.variables | space.variables, common)
-            found = self.dags[space.name] = read_dags(order, parents, self.dag_importing)
+            found = self.dags[space.name] = read_dags(order, parents, self.dag_importing, self.dags)
             self.importer.lines.update({job.path: job.line for job, _parents in found.jobs})
         return self.dags[space.name]
 

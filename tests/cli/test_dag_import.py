@@ -81,7 +81,7 @@ def order_in(root: Path, env: dict[str, str], defaults: str = "{}") -> DagImport
 def test_an_invalid_result_gives_no_job(tmp_path: Path, wrong: dict[str, Any]) -> None:
     dag = {"dag_id": "sales", "job": "sales", "file": "a.py", "tasks": {"one": {"step": "one"}}, **wrong}
     result = json.dumps({"version": "3.3.2", "supported": ["3.3"], "dags": [dag]}).encode()
-    found = read_dags(order_in(tmp_path, {}), lambda _file: (), lambda order: Imported(order.facts_in(result)))
+    found = read_dags(order_in(tmp_path, {}), lambda _file: (), lambda order: Imported(order.facts_in(result)), {})
     assert (len(found.jobs), found.unread) == ((0, "dags") if wrong else (1, ""))
 
 
@@ -101,7 +101,7 @@ def translated(root: Path, facts: dict[str, Any], parent: str = "{}", hosts: int
     order = DagImport(Packer(root), "pay", source, {}, (("this.yaml", parent),))
     result = json.dumps({"version": "2.11.2", "supported": ["2.11"], **facts}).encode()
     imported = Imported(order.facts_in(result), has_several_hosts=hosts > 1)
-    return read_dags(order, lambda _file: order.parents, lambda _order: imported)
+    return read_dags(order, lambda _file: order.parents, lambda _order: imported, {})
 
 
 @pytest.mark.parametrize(

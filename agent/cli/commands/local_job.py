@@ -99,6 +99,7 @@ def _changed(
 
 def find(name: str, *, keeps_imports: bool = False, allows_watcher: bool = False) -> tuple[Folder, FolderJob, JobSpec]:
     """Return a job of the current project folder. Errors elsewhere in the folder do not matter."""
+    from agent.jobspec.python_calls import is_publisher
     from agent.jobspec.watchers import SUFFIX, watcher_spec
     from agent.project.checks.offline_checks import NoSuchJob, find_job
     from agent.project.folder import load_folder
@@ -114,6 +115,10 @@ def find(name: str, *, keeps_imports: bool = False, allows_watcher: bool = False
     except NoSuchJob as error:
         if allows_watcher and name.endswith(SUFFIX):
             folder, job, spec = find(name.removesuffix(SUFFIX), keeps_imports=keeps_imports)
+            if is_publisher(spec):
+                fail(
+                    "an asset watcher cannot be previewed, because its trigger consumes the events that it reads", USAGE
+                )
             if watcher := watcher_spec(spec):
                 return folder, job, watcher
         show_problems(error.problems, folder)

@@ -10,7 +10,7 @@ from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.files.schedule_dates import read_date
 from agent.jobspec.files.state import read_state
 from agent.jobspec.jobspec import FilesTriggerSpec, JobSpec, Overlap, WatchArgument, WatcherSpec, WatchTriggerSpec
-from agent.jobspec.python_calls import has_sources
+from agent.jobspec.python_calls import has_sources, is_publisher
 from agent.jobspec.yaml_document import Scalar
 
 EVERY_S_MIN: Final = 1.0
@@ -94,5 +94,5 @@ def check_watched_job(job: JobSpec, reader: Reader, key: str) -> None:
         reader.child("behavior").problem("overlap", message)
     if len(job.name) > WATCHED_NAME_MAX:
         trigger.problem(key, f"a watched job's name is limited to {WATCHED_NAME_MAX} characters; shorten it")
-    if key == "watch" and not has_sources(job):
+    if key == "watch" and not (has_sources(job) or is_publisher(job)):
         trigger.problem(key, "only supported for @prime.job functions; for other tasks, use `files` or `webhook`")

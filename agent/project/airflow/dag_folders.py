@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.project.airflow import findings, loops
+from agent.project.airflow import findings, loops, watchers
 from agent.project.airflow.consumers import Consumer, consumers_of, histories_of, updated_by
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
@@ -45,6 +45,7 @@ class DagFolder:
         dag_ids: by the paths of the jobs.
         problems: refusals and warnings. The key of one is its DAG, or "" for a whole file.
         secrets: the Variables and Connections that the DAGs seem to need, by the names of their secrets.
+        triggers: the digests of its asset watchers' triggers.
         unread: the folder, if none of its files could be read; else "".
         unchecked: the DAGs, files or folders that only an agent could import. They are left out.
         denial: why no agent has done that.
@@ -54,6 +55,7 @@ class DagFolder:
     dag_ids: dict[str, str] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
     secrets: set[str] = field(default_factory=set)
+    triggers: set[str] = field(default_factory=set)
     unread: str = ""
     unchecked: list[str] = field(default_factory=list)
     denial: str = ""
@@ -64,8 +66,15 @@ class DagFolder:
         return [problem for problem in self.problems if problem.severity is Severity.ERROR]
 
 
-def read_dags(order: DagImport, parents: Parents, importing: Importing | None) -> DagFolder:
-    """Import the DAG files of a namespace. importing: None = here, without secrets. Raises only ClientError."""
+def read_dags(
+    order: DagImport, parents: Parents, importing: Importing | None, others: Mapping[str, DagFolder]
+) -> DagFolder:
+    """Import the DAG files of a namespace. Raises only ClientError.
+
+    Args:
+        importing: None = here, without secrets.
+        others: the namespaces that have been read before.
+    """
     order = _without_ignored(order)
     folder = order.source.dag_sources[0]
     try:
@@ -73,7 +82,7 @@ def read_dags(order: DagImport, parents: Parents, importing: Importing | None) -
         if imported.facts is None:
             return DagFolder(unchecked=[*order.source.dag_sources], denial=imported.denial)
         try:
-            result = _translated(order, imported, imported.facts, parents)
+            result = _translated(order, imported, imported.facts, parents, others)
         except (LookupError, TypeError, OverflowError) as error:  # formulas and conditions can have any shape
             raise ChildFailed(f"the import returned an invalid result: {error!r}") from error
     except (ChildFailed, OSError) as error:
@@ -97,9 +106,32 @@ def _without_ignored(order: DagImport) -> DagImport:
     return replace(order, source=replace(source, mounts=mounts or source.mounts, files=files))
 
 
-def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Parents) -> DagFolder:
+@dataclass(frozen=True, slots=True)
+class _Links:
+    """How the accepted DAGs of a namespace are linked through assets. `Translation` describes the attributes.
+
+    producers: a DAG for each asset in a schedule that something updates.
+    """
+
+    publishers: Sequence[watchers.Publisher]
+    consumers: Mapping[str, Consumer]
+    producers: Mapping[str, Dag]
+    histories: frozenset[str] | None
+
+    @classmethod
+    def of(cls, dags: Sequence[Dag], version: str) -> _Links:
+        publishers = watchers.publishers_of(dags)
+        dags = [*dags, *publishers]
+        consumers = consumers_of(dags)
+        awaited = {name for one in consumers.values() for name in one.assets}
+        producers = {name: dag for dag in dags for task in dag.tasks.values() for name in updated_by(task, awaited)}
+        return cls(publishers, consumers, producers, histories_of(dags) if version.startswith("3.") else None)
+
+
+def _translated(
+    order: DagImport, imported: Imported, facts: Facts, parents: Parents, others: Mapping[str, DagFolder]
+) -> DagFolder:
     source = order.source
-    namespace = order.namespace
     result = DagFolder(secrets={*facts.keys}, denial=imported.denial)
     unsure = {file for name in imported.withheld for file in facts.read.get(name, ())} if imported.denial else set()
     errors_of_files = {file: text for file, text in facts.errors.items() if file not in unsure}
@@ -108,26 +140,26 @@ def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Par
     result.problems += path_warnings(order.packer, source)
     result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
-    accepted = [loops.unrolled(dag) for dag in facts.dags if not any(findings.refusals(dag))]
-    consumers = consumers_of(accepted)
-    awaited = {name for one in consumers.values() for name in one.assets}
-    producers = {name: dag for dag in accepted for task in dag.tasks.values() for name in updated_by(task, awaited)}
-    histories = histories_of(accepted) if facts.version.startswith("3.") else None
+    elsewhere = {digest: name for name, other in others.items() for digest in other.triggers}
+    refusals = {dag.dag_id: [*findings.refusals(dag), *watchers.refusals(dag, elsewhere)] for dag in facts.dags}
+    links = _Links.of([loops.unrolled(dag) for dag in facts.dags if not refusals[dag.dag_id]], facts.version)
+    result.triggers = {one.watcher.digest for one in links.publishers}
     for dag in facts.dags:
         dag = findings.as_honoured(dag, source)
         file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)
             continue
-        above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, consumers)))
-        errors = list(findings.refusals(dag))
+        above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, links.consumers)))
+        errors = refusals[dag.dag_id]
         if not errors:
-            translation = _translation(loops.unrolled(dag), order, facts, above, consumers, histories)
-            jobs, errors = _jobs(translation, namespace, file, above)
+            hosted = (one for one in links.publishers if one.host.dag_id == dag.dag_id)
+            translations = [_translation(one, order, facts, above, links) for one in (loops.unrolled(dag), *hosted)]
+            jobs, errors = _jobs(translations, order.namespace, file, above)
             result.jobs += ((job, above) for job in jobs)
             result.dag_ids |= {job.path: dag.dag_id for job in jobs}
         result.problems += (Problem(file, dag.line, 1, dag.dag_id, text) for text in errors)
-        result.problems += () if errors else _warnings(dag, file, producers, int(facts.version[0]))
+        result.problems += () if errors else _warnings(dag, file, links, int(facts.version[0]))
         result.secrets.update(dag.secrets)
     if imported.has_several_hosts and source.workspace is None:
         result.problems += _unshared_files(order, facts, result)
@@ -248,8 +280,7 @@ def _translation(
     order: DagImport,
     facts: Facts,
     above: tuple[tuple[str, str], ...],
-    consumers: Mapping[str, Consumer],
-    histories: frozenset[str] | None,
+    links: _Links,
 ) -> Translation:
     """Return a DAG with the executor and the config that its `this.yaml` files give a task."""
     executor, config, _inherited = surroundings_of(order.source, order.sent, above)
@@ -259,30 +290,33 @@ def _translation(
         major=int(facts.version[0]),
         executor=executor,
         config=config,
-        consumers=consumers,
-        histories=histories,
+        consumers=links.consumers,
+        histories=links.histories,
+        publishers=watchers.serving(dag, links.publishers),
     )
 
 
 def _jobs(
-    translation: Translation, namespace: str, file: str, above: tuple[tuple[str, str], ...]
+    translations: Sequence[Translation], namespace: str, file: str, above: tuple[tuple[str, str], ...]
 ) -> tuple[list[Defined], list[str]]:
-    """Return the job of a DAG with its companions, or why prime would refuse one of them."""
-    try:
-        specs: list[dict[str, Any]] = [translation.spec(namespace), *translation.companions(namespace)]
-    except ValueError as error:
-        return [], [f"the DAG's schedule is not supported: {error}"]
-    texts = {f"{file}#{spec['name']}": as_yaml(spec) for spec in specs}
-    for path, text in texts.items():
-        problems = (one for one in parse_job(text, path, above).problems if one.severity is Severity.ERROR)
-        if errors := [f"{one.key}: {one.message}" for one in problems if one.file == path]:
+    """Return the job of a DAG with its companions and publishers, or why prime would refuse one of them."""
+    jobs = []
+    for translation in translations:
+        try:
+            specs = [translation.spec(namespace), *translation.companions(namespace)]
+        except ValueError as error:
+            return [], [f"the DAG's schedule is not supported: {error}"]
+        assets = translation.assets()
+        jobs += [Defined(f"{file}#{spec['name']}", translation.dag.line, as_yaml(spec), assets) for spec in specs]
+    for job in jobs:
+        problems = (one for one in parse_job(job.text, job.path, above).problems if one.severity is Severity.ERROR)
+        if errors := [f"{one.key}: {one.message}" for one in problems if one.file == job.path]:
             return [], errors
-    assets = translation.assets()
-    return [Defined(path, translation.dag.line, text, assets) for path, text in texts.items()], []
+    return jobs, []
 
 
-def _warnings(dag: Dag, file: str, producers: Mapping[str, Dag], major: int) -> Iterator[Problem]:
-    for text in findings.warnings(dag, producers):
+def _warnings(dag: Dag, file: str, links: _Links, major: int) -> Iterator[Problem]:
+    for text in (*findings.warnings(dag, links.producers), *watchers.warnings(dag, links.publishers)):
         yield Problem(file, dag.line, 1, dag.dag_id, text, Severity.WARNING)
     for name, line, text in findings.hazards(dag, major):
         yield Problem(name, line, 1, dag.dag_id, text, Severity.WARNING)

@@ -33,6 +33,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         past_below: it also waits for the tasks directly after it in the previous run.
         aliases: those among its outlets. Through them it can update any asset.
         inlet_aliases: those among its inlets.
+        watched: its inlets and outlets that have watchers.
         reports: it has a callback or a mail address for failures.
         mails: Airflow sends a mail when it fails.
         assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
@@ -67,6 +68,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     past_below: bool = False
     aliases: tuple[str, ...] = ()
     inlet_aliases: tuple[str, ...] = ()
+    watched: tuple[str, ...] = ()
     at_once: int = 0
     reports: bool = False
     mails: bool = False
@@ -93,6 +95,23 @@ class Deadline(msgspec.Struct, frozen=True, kw_only=True):
     position: int
     reference: str
     interval_s: float | None
+
+
+class Watcher(msgspec.Struct, frozen=True, kw_only=True):
+    """A watcher of an asset in a schedule.
+
+    Attributes:
+        asset: as in `Task.assets`. position: among that asset's watchers.
+        digest: identifies the trigger's class and arguments.
+        error: why the trigger cannot be serialized.
+    """
+
+    asset: dict[str, Any]
+    position: int
+    classpath: Annotated[str, msgspec.Meta(pattern=r"^[\w.-]+\.\w+$")] = ""
+    digest: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{8}$")] = ""
+    error: str = ""
+    needs_shared_stream: bool = False
 
 
 class Listed(msgspec.Struct, frozen=True, kw_only=True):
@@ -182,6 +201,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
     tasks: dict[str, Task]
     loops: dict[str, Loop] = {}
     deadlines: tuple[Deadline, ...] = ()
+    watchers: tuple[Watcher, ...] = ()
     sources: dict[str, str] = {}
     secrets: tuple[str, ...] = ()
 

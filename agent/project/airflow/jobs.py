@@ -21,6 +21,7 @@ from agent.project.airflow.consumers import Consumer, inlets_of, updated_by
 from agent.project.airflow.facts import Dag, Task, Timing
 from agent.project.airflow.findings import RETRIES_MAX
 from agent.project.airflow.surroundings import layout_of
+from agent.project.airflow.watchers import Publisher
 from agent.util.kept_names import KEEP
 from prime._contract import DAG_INDEX, DAG_ROLE, SKIPPED
 from prime._dag_contract import (
@@ -34,6 +35,7 @@ from prime._dag_contract import (
     SETS,
     VALUES_FILE,
     VARIABLE,
+    WatcherDescription,
     deadline_job,
     partitions_job,
 )
@@ -46,6 +48,7 @@ _EVENTS: Final = {"type": "json", "default": {}, "description": "the events of a
 _WAITS: Final = [{"exit_code": code, "action": "wait", "delay": f"{seconds}s"} for seconds, code in PAUSES]
 _RETRY: Final = {"count": 0, "rules": [*_WAITS, {"exit_code": EXIT_CODES["failed"], "action": "fail"}]}
 _SETS_RETRY: Final = {"count": 8, "delay": "10s", "exponential_backoff": True}
+_SERIAL: Final = {"max_active_runs": 1, "overlap": "queue", "retry": {**_RETRY, **_SETS_RETRY}}
 _PARTITION: Final = {"default": "", "description": "dag_run.partition_key"}
 _PENDING: Final = {"note": "resetting this state discards the pending partitions"}  # they are in extra state rows
 _INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
@@ -72,6 +75,7 @@ class Translation:
         executor, config: of all its steps.
         consumers: the DAGs of its namespace that run on assets, by their ids.
         histories: the assets and aliases whose past events its namespace keeps. None with Airflow 2.
+        publishers: the jobs that publish the events of its assets' watchers.
     """
 
     dag: Dag
@@ -81,10 +85,13 @@ class Translation:
     config: Mapping[str, str]
     consumers: Mapping[str, Consumer]
     histories: frozenset[str] | None = None
+    publishers: Sequence[str] = ()
 
     def spec(self, namespace: str) -> dict[str, Any]:
         """Return the keys of the job. Raises ValueError as `schedules.keys_of`."""
         dag = self.dag
+        if isinstance(dag, Publisher):
+            return self._of_publisher(dag, namespace)
         behavior = {
             "catch_up": schedules.catches_up(dag.schedule),
             "max_active_runs": max(1, dag.max_active_runs),
@@ -129,14 +136,7 @@ class Translation:
     def companions(self, namespace: str) -> Iterator[dict[str, Any]]:
         """Yield the keys of the jobs that serve the DAG. They have its assets, and are applied with it."""
         dag = self.dag
-        common = {
-            "version": 3,
-            "owner": dag.owner or namespace,
-            **schedules.keys_of(Timing()),
-            "requires_prime": "0.29",
-            "api": True,
-            "files": list(self.source.entries),
-        }
+        common = self._generated(namespace)
         if dag.deadlines:
             yield {
                 "name": deadline_job(dag.job),
@@ -153,9 +153,32 @@ class Translation:
                 **common,
                 "params": {"asset_events": _EVENTS},
                 "state": _PENDING,
-                "behavior": {"max_active_runs": 1, "overlap": "queue", "retry": {**_RETRY, **_SETS_RETRY}},
+                "behavior": _SERIAL,
                 "steps": {"match": {"task": PLUGIN, **self._running(Kind.DAG_PARTITIONS.value)}},
             }
+
+    def _of_publisher(self, dag: Publisher, namespace: str) -> dict[str, Any]:
+        module, _, name = dag.watcher.classpath.rpartition(".")
+        return {
+            "name": dag.job,
+            "description": f"Updates {dag.watcher.asset['name']} for each event of its watcher.",
+            **self._generated(namespace),
+            "trigger": {"watch": {"function": f"{module}:{name}", "every": "1s"}},
+            "behavior": {**_SERIAL, "workspace": False},
+            "metadata": {"kubernetes": {"large_outputs": True}},
+            "steps": dict(self._steps(Kind.DAG_PUBLISH)),
+        }
+
+    def _generated(self, namespace: str) -> dict[str, Any]:
+        """Return the keys that all jobs beside a DAG have."""
+        return {
+            "version": 3,
+            "owner": self.dag.owner or namespace,
+            **schedules.keys_of(Timing()),
+            "requires_prime": "0.29",
+            "api": True,
+            "files": list(self.source.entries),
+        }
 
     @property
     def _required_release(self) -> str:
@@ -185,6 +208,8 @@ class Translation:
             deadlines=msgspec.to_builtins(dag.deadlines),
             hold_future_runs=source.hold_future_runs,
             partitioned=dag.schedule.partitioned,
+            publishers=self.publishers,
+            watcher=_watcher_of(dag) if isinstance(dag, Publisher) else None,
         )
         graph = {  # a `DagDescription`, apart from the keys for which `described` has a default
             "dag_id": dag.dag_id,
@@ -208,7 +233,7 @@ class Translation:
         more |= {KEEP: "true"} if self.source.keep else {}
         return {"config": {**self.config, DAG_ROLE: role, **more}, **_given(executor=self.executor)}
 
-    def _steps(self) -> Iterator[tuple[str, dict[str, Any]]]:
+    def _steps(self, kind: Kind = Kind.DAG_TASK) -> Iterator[tuple[str, dict[str, Any]]]:
         tasks = self.dag.tasks
         for task_id in self._in_order:
             task = tasks[task_id]
@@ -220,7 +245,7 @@ class Translation:
                 "skip_exit_code": EXIT_CODES["skipped"],
                 "upstream_failed_exit_code": EXIT_CODES["upstream_failed"],
             }
-            running = self._running(f"{Kind.DAG_TASK} {task_id}")
+            running = self._running(f"{kind} {task_id}")
             if task.length is not None:
                 expand = task.step + EXPAND
                 yield expand, {**common, **order, **self._running(f"{Kind.DAG_EXPAND} {task_id}"), "decides": False}
@@ -381,6 +406,17 @@ def _own_keys(task: Task) -> dict[str, Any]:
         reads=[_literal(asset) for asset in task.inlets],
         writes=[_literal(asset) for asset in task.outlets],
     )
+
+
+def _watcher_of(publisher: Publisher) -> WatcherDescription:
+    host = publisher.host
+    task_id, task = next(iter(host.tasks.items()))
+    return {
+        "dag_id": host.dag_id,
+        "task_id": task.copy_of or task_id,
+        "uri": publisher.watcher.asset["uri"],
+        "position": publisher.watcher.position,
+    }
 
 
 def _starts_at_once(task: Task) -> bool:

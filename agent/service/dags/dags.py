@@ -45,6 +45,7 @@ class Dag:
     limits_tasks: bool
     partitioned: str
     deadlines: tuple[DeadlineTerms, ...]
+    publishers: tuple[str, ...]
 
 
 class Dags:
@@ -102,4 +103,5 @@ class Dags:
             limits_tasks=any(step.max_active for step in blob.job.steps or ()),
             partitioned=asset["partitioned"],
             deadlines=tuple(asset["deadlines"]),
+            publishers=tuple(asset["publishers"]),
         )

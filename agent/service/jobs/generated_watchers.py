@@ -120,6 +120,8 @@ def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Seque
         settings = table.rows.projects.get(project)
         if _is_held_back(context, job):
             yield f"{job.name} does not read {source} in development; to consume its real events here, run {enable}"
+        elif watcher.feeds.of_asset:
+            yield f"{job.name} reads {source} whenever a DAG that is scheduled on its asset is enabled"
         elif job.behavior.starts_disabled or (settings is not None and runs_elsewhere(settings.config)):
             yield f"{job.name} does not read {source} until you run {enable}"
         else:

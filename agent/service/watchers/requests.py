@@ -119,7 +119,8 @@ class Watchers:
         rows = self._context.replica.table.rows
         answer = WatchEventAnswer(stop=caller.stop, invalid=invalid)
         if stored_key not in rows.requests:
-            fail, blocked = await self._obstacles(caller.run, caller.feeds)
+            is_acknowledged = caller.feeds.of_asset  # the event cannot wait in its source
+            fail, blocked = ("", "") if is_acknowledged else await self._obstacles(caller.run, caller.feeds)
             if fail or blocked:
                 return WatchEventAnswer(stop=caller.stop, fail=fail, blocked=blocked)
             request = RunRequest(

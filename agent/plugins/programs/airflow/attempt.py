@@ -26,7 +26,7 @@ class Attempt:
     """This attempt.
 
     Attributes:
-        role: `task`, `expand`, `sets`, `callbacks`, `deadline` or `partitions`.
+        role: `task`, `expand`, `sets`, `callbacks`, `deadline`, `partitions`, `publish` or `watch`.
         dag, task: what the reader has found.
         secrets: its Variables and Connections.
         hidden: its secrets, except plain Variables. prime would drop an output that contains one.

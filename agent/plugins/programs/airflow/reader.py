@@ -38,7 +38,7 @@ from prime._dag_contract import (
 )
 
 from ..reporting import Failure, job_folder
-from . import deadlines, home, importing, mounts, timetables, version2, version3
+from . import deadlines, home, importing, mounts, timetables, version2, version3, watching
 from .database.listing import keys_of
 from .mount_tree import is_within
 from .secret_files import SecretFiles, contents_of
@@ -135,12 +135,12 @@ def _read_folder(
     errors = {str(folder / file): text for file, text in bag.import_errors.items()}
     defined = _defined_assets(bag.dags.values())
     whole = (dag for dag in bag.dags.values() if not getattr(dag, "parent_dag", None))
-    dags = [_read_dag(dag, folder, defined, view.folders) for dag in whole]
+    dags = [_read_dag(dag, folder, defined, view.folders) | {"watchers": _read_watchers(dag, view)} for dag in whole]
     dags.sort(key=lambda dag: dag["dag_id"])
     for dag in dags:
         dag["schedule"]["condition"] = names.stored(dag["schedule"]["condition"])
         for task in dag["tasks"].values():
-            task |= {key: names.stored(task[key]) for key in ("inlets", "outlets", "assets")}
+            task |= {key: names.stored(task[key]) for key in ("inlets", "outlets", "assets", "watched")}
     return {"dags": dags, "errors": errors, "read": reads.places, "lacking": sorted(reads.lacking), "keys": keys}
 
 
@@ -216,6 +216,14 @@ def _read_loops(dag: Any) -> Iterator[tuple[str, dict[str, Any]]]:
     for loop in (loop for loop in map(_loop_of, dag.tasks) if loop is not None):
         ends = {"gate": loop.gate_task_id, "terminal": loop.terminal_task_id}
         yield loop.group_id, {**ends, "max_iterations": loop.max_iterations}
+
+
+def _read_watchers(dag: Any, view: mounts.View) -> list[dict[str, Any]]:
+    stored = view.asset_names().stored
+    return [
+        {"asset": stored(_definition(asset)), "position": position, **watching.described(trigger, view.stored)}
+        for asset, position, trigger in watching.watchers_in(getattr(dag.timetable, "asset_condition", None))
+    ]
 
 
 def _read_deadline(position: int, alert: Any) -> dict[str, Any]:
@@ -314,8 +322,13 @@ def _read_assets(task: Any, defined: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "inlets": [one.uri for one in inlets],
         "outlets": [one.uri for one in outlets],
-        "assets": [{field: getattr(one, field) for field in ("name", "uri", "group", "extra")} for one in whole],
+        "assets": [*map(_definition, whole)],
+        "watched": [one.uri for one in (*inlets, *outlets) if getattr(one, "watchers", None)],
     }
+
+
+def _definition(asset: Any) -> dict[str, Any]:
+    return {field: getattr(asset, field) for field in ("name", "uri", "group", "extra")}
 
 
 def _resolved(asset: Any, defined: Mapping[str, Any]) -> Any:
@@ -392,7 +405,7 @@ def _condition(given: Any, defined: Mapping[str, Any]) -> Any:
     if "Alias" in _kind(given):
         return ALIAS + given.name
     if _uri(asset := _resolved(given, defined)):
-        return None if getattr(asset, "watchers", None) else asset.uri
+        return asset.uri
     objects = getattr(given, "objects", ())
     if not (parts := [_condition(part, defined) for part in objects]) or None in parts:
         return None

@@ -78,7 +78,6 @@ class StandIn:
     def run(self) -> int:
         """Run the attempt, and return its exit code. Raises Failure."""
         attempt = self._attempt
-        record = self._attempt.record
         file = Path(self._variables["AIRFLOW__CORE__DAGS_FOLDER"], attempt.dag["file"])
         if lack := self._fatal(self._view.lack_in_file(file)):
             raise Failure(lack, attempt.dag["exit_codes"]["failed"])
@@ -88,6 +87,14 @@ class StandIn:
             return self._call_back(deadline=deadlines.order_of(attempt))
         if attempt.role == "partitions":
             return self._match_partitions()
+        if attempt.role == "watch":
+            return self._watch()
+        return self._try_task()
+
+    def _try_task(self) -> int:
+        """Start or resume a try of the task, and return the attempt's exit code. Raises Failure."""
+        attempt = self._attempt
+        record = attempt.record
         if not record.deferral:
             record.since = now().isoformat()
             record.xcom = {}
@@ -136,6 +143,17 @@ class StandIn:
         if (cause := responder.refusal or responder.cause) or code:
             raise Failure(cause or f"the import of the DAG ended with exit code {code}", max(code, 1))
         return 0
+
+    def _watch(self) -> int:
+        """Run the trigger of an asset watcher in place of a task. Its process reports its own failures."""
+        attempt = self._attempt
+        assert attempt.dag["watcher"] is not None
+        order = self._assets.local({**attempt.dag["watcher"]})
+        order |= {"assets": self._assets.local([*attempt.task["assets"]]), "hidden": attempt.hidden}
+        _responder, code = self._supervise(watch=order)
+        if code < 0:
+            raise Failure(f"the trigger's process was killed by {signal.Signals(-code).name}")
+        return code
 
     def _run_task(self) -> tuple[Responder, int]:
         """Start or resume the task, as `_supervise`. Without an agent, its questions get their answers at once."""
@@ -273,6 +291,10 @@ class StandIn:
         dag_run = self._attempt.runs.own.dag_run
         name = f"{os.environ['PRIME_RUN_ID']}/{os.environ['PRIME_INSTANCE']}/{record.failures}"
         own_id = str(uuid.uuid5(uuid.NAMESPACE_URL, name))
+        task_id = loops.airflow_id(attempt.dag, attempt.task_id)
+        if host := attempt.dag["watcher"]:  # a publisher is not in any DAG file
+            dag_run["dag_id"] = host["dag_id"]
+            task_id = host["task_id"]
         return {
             "type": "StartupDetails",
             "dag_rel_path": attempt.dag["file"],
@@ -284,7 +306,7 @@ class StandIn:
                 "dag_version_id": own_id,
                 "dag_id": dag_run["dag_id"],
                 "run_id": dag_run["run_id"],
-                "task_id": loops.airflow_id(attempt.dag, attempt.task_id),
+                "task_id": task_id,
                 "map_index": attempt.index,
                 "try_number": record.failures + 1,
             },

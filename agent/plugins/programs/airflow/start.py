@@ -16,7 +16,7 @@ from prime._dag_contract import DAG_FILE, described
 
 from .. import environment
 from ..reporting import Failure, say
-from . import assets, deadlines, kept, loops, rules
+from . import assets, deadlines, kept, loops, publishing, rules
 from .attempt import Attempt
 from .runs import now, time_of
 
@@ -84,7 +84,9 @@ def without_airflow(attempt: Attempt) -> int | None:
     kept.check_mark(attempt.dag)
     if attempt.role in ("expand", "sets"):
         return (_expand if attempt.role == "expand" else assets.start_sets)(attempt)
-    if not attempt.runs.has_agent or attempt.role == "partitions":
+    if attempt.role == "publish":
+        return publishing.publish_event(attempt)
+    if not attempt.runs.has_agent or attempt.role in ("partitions", "watch"):
         return None
     if attempt.role == "deadline":
         return deadlines.without_callback(attempt)

@@ -12,7 +12,7 @@ from typing import Any, Final
 from prime._dag_runs import time_of
 
 from ..reporting import Failure
-from . import deadlines, deferral, home, importing, partition_keys, pending_sets, variables
+from . import deadlines, deferral, home, importing, partition_keys, pending_sets, variables, watching
 from .task_process import (
     BOOKKEEPING,
     Start,
@@ -76,6 +76,8 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         del os.environ["_AIRFLOW__REEXECUTED_PROCESS"]
         _plain_log()
         start.end()
+        if watched := order.get("watch"):
+            watching.watch(instance.task.dag, watched)
         grace_s = conf.getfloat("core", "killed_task_cleanup_time", fallback=60)
         _ask("Began", tasks=instance.task.dag.task_ids, grace_s=grace_s)
         if order["infers_interval"]:
