@@ -8,7 +8,7 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -109,10 +109,12 @@ def with_agent(project: DagProject, slots: int = SLOTS) -> Iterator[AgentProcess
 
 
 @contextmanager
-def with_airflow(project: DagProject, workers: int = SLOTS, **more: str) -> Iterator[AirflowHome]:
+def with_airflow(
+    project: DagProject, workers: int = SLOTS, variables: Mapping[str, str] | None = None, **more: str
+) -> Iterator[AirflowHome]:
     """Run Airflow's own scheduler for the project, with the LocalExecutor and SQLite. All DAGs are paused.
 
-    more: further settings, as SECTION__KEY.
+    variables: further ones for its environment. more: further settings, as SECTION__KEY.
     """
     root, home = project.root, project.root.with_name("airflow")
     shutil.rmtree(home, ignore_errors=True)
@@ -124,7 +126,7 @@ def with_airflow(project: DagProject, workers: int = SLOTS, **more: str) -> Iter
         "CORE__PLUGINS_FOLDER": str(root / "plugins_of_airflow"),
         "DATABASE__SQL_ALCHEMY_CONN": f"sqlite:///{home}/airflow.db?timeout=200",
     }
-    variables = {f"AIRFLOW__{name}": value for name, value in settings.items()} | SECRETS
+    variables = {**(variables or {}), **{f"AIRFLOW__{name}": value for name, value in settings.items()}, **SECRETS}
     variables |= {
         "_AIRFLOW__SKIP_DATABASE_EXECUTOR_COMPATIBILITY_CHECK": "1",
         "AIRFLOW_CONN_FS_DEFAULT": "fs://",

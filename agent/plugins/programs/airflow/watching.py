@@ -149,7 +149,7 @@ class TriggerWatcher(Watcher):
         """Commit an event, or a failed run for it. The source no longer has it, so the log keeps what is lost."""
         key = uuid.uuid4().hex
         text, invalid = self._body_of(Event(key, {"payload": payload}))
-        body = {"epoch": self._epoch, "key": key, "body": text, "invalid": invalid}
+        body = {"epoch": self.epoch, "key": key, "body": text, "invalid": invalid}
         run = ""
         try:
             while not (run := (answer := self.outside.request("watch/event", body))["run"]):
