@@ -27,7 +27,7 @@ def watcher_run(project: DagProject) -> str | None:
 
 
 def test_each_message_is_delivered_once(tmp_path: Path) -> None:
-    three = Cluster(tmp_path / "agents")
+    three = Cluster(tmp_path)
     for member in three.members:
         member.options += OPTIONS
     with s3(free_ports(1)[0], tmp_path) as server:
