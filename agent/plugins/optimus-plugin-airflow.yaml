@@ -60,6 +60,7 @@ programs:
   - lib/prime/_dag_contract.py
   - lib/prime/_dag_runs.py
   - lib/prime/_data_report.py
+  - lib/prime/_downloads.py
   - lib/prime/_encoding.py
   - lib/prime/_files.py
   - lib/prime/_left_files.py
