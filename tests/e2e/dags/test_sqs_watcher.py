@@ -60,13 +60,15 @@ def test_each_message_is_delivered_once(tmp_path: Path) -> None:
             home = project.agent.run(second)["instances"][0]["attempts"][-1]["agent"]
             project.agent = next(one for one in three.members if one.id != home)
             carry_out(project.agent.client(), path("cluster", "agents", home, "drain"))
-            send_until_replaced(second)
+            third = send_until_replaced(second)
             for body in unsent:
                 send(body)
 
             until(lambda: len(project.marked("shipped")) >= MESSAGES, "all messages are shipped", PATIENCE_S)
             assert sorted(body for body, _run, _at in project.marked("shipped")) == expected
             assert [project.agent.run(run)["state"] for run in (first, second)] == ["success", "success"]
+            project.prime("job", "disable", "queued", "--reason", "the test has ended")
+            assert project.result(third)[0] == "success"
         finally:
             three.stop()
             for member in three.members:
