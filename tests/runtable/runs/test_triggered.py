@@ -134,6 +134,14 @@ def test_a_continuous_job_runs_only_between_its_dates(driver: Triggering) -> Non
     assert driver.wait_ms() is None
 
 
+def test_a_job_that_has_run_waits_for_a_later_start_date(driver: Triggering) -> None:
+    """Airflow's issue 45081 created an empty run every second."""
+    driver.cycle("r1")
+    driver.put("c", replace(CONTINUOUS, first_ms=driver.now_ms + HOUR_MS))
+    driver.now_ms += 60_000
+    assert (driver.wait_ms(), driver.say(driver.command("r2")).code) == (HOUR_MS - 60_000, "stale")
+
+
 def test_a_command_about_another_spec_or_job_has_no_effect(driver: Triggering) -> None:
     command = driver.command("r1")
     assert driver.say(replace(command, spec="older")).code == "stale"
