@@ -22,7 +22,7 @@ from agent.runtable.rows.model import Attempt, Gate, Instance, InstanceKind, Run
 from agent.runtable.rows.notification_rows import Event
 from agent.runtable.rows.schedule_rows import Missed, Off
 from agent.runtable.rows.triggered_rows import Triggered
-from agent.runtable.runs.triggered import WATCHER_SUFFIX, watched_by
+from agent.runtable.ticks.triggered import WATCHER_SUFFIX, watched_by
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.runtable.views.result_warnings import skip_warning

@@ -13,8 +13,9 @@ from agent.replication.replica import Replica
 from agent.runtable.commands import StartTriggered, SubmitRun
 from agent.runtable.handlers.submission import room_for_schedules
 from agent.runtable.indexes.change_list import Follower
-from agent.runtable.runs import namespace_room, triggered
+from agent.runtable.runs import namespace_room
 from agent.runtable.table import Table
+from agent.runtable.ticks import triggered
 from agent.store.errors import BlobError
 
 log: Final = logging.getLogger(__name__)

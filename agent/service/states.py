@@ -16,7 +16,7 @@ from agent.runtable import levels
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.state_rows import NO_STATE, ROW_BYTES_MAX, Shelf, StoredState, asset_key
 from agent.runtable.runs.state_hooks import shelf_for
-from agent.runtable.runs.triggered import watcher_of
+from agent.runtable.ticks.triggered import watcher_of
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, SuppressRefusal, one_line
 from agent.service.jobs.catalog import Catalog

@@ -173,8 +173,8 @@ def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]
     for deadlock in response.get("deadlocks", []):
         yield from ("", f"{first_of(deadlock['jobs'], NAMES_MAX)}: {deadlock['why']}")
         yield from (_line("note", advice) for advice in deadlock["advice"])
-    for job in response.get("failing_jobs", []):
-        yield from ("", *_failing_job(job, names))
+    for failing in response.get("failing_jobs", []):
+        yield from ("", *_failing_job(failing, names))
     for event in response.get("failed_events", []):
         yield from ("", *_event(event, names))
     for job, number in Counter(f"{one['project']}/{one['job']}" for one in response.get("failed_events", [])).items():

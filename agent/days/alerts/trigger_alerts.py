@@ -30,7 +30,7 @@ from agent.runtable.rows.notification_rows import (
     ProblemFacts,
     Told,
 )
-from agent.runtable.runs import triggered
+from agent.runtable.ticks import triggered
 from agent.service.auth.caller import ANONYMOUS
 from agent.service.jobs.catalog import Catalog
 from agent.service.submit.tick_alerts import TickAlerts

@@ -29,10 +29,10 @@ from agent.runtable.rows.model import RUN_FAILED, RUN_UNSUCCESSFUL, Origin, Run,
 from agent.runtable.rows.schedule_rows import Off, OffReason
 from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.rows.triggered_rows import Triggered
-from agent.runtable.runs.triggered import WATCHER_SUFFIX, trigger_of, watched_by
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.ticks.triggered import WATCHER_SUFFIX, trigger_of, watched_by
 from agent.runtable.views.run_progress import LATE_MS, Progress, late_from_ms, progress_of
 from agent.service.auth.reach import Reach
 from agent.service.context import Context

@@ -26,7 +26,7 @@ from agent.runtable.rows.audit import (
 )
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Origin, Run, RunState
-from agent.runtable.runs.triggered import watcher_of
+from agent.runtable.ticks.triggered import watcher_of
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, may_be_event
 from agent.service.auth.caller import Caller

@@ -16,8 +16,8 @@ from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
 from agent.lineage.job_keys import job_of
 from agent.runtable.rows.schedule_rows import OffReason
-from agent.runtable.runs import triggered
 from agent.runtable.table import Table
+from agent.runtable.ticks import triggered
 from agent.util.timestamps import moment
 
 OVERDUE_MS: Final = 600_000  # how long a job may be due without getting a run

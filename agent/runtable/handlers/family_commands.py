@@ -17,9 +17,8 @@ from agent.runtable.rows.audit import ITSELF
 from agent.runtable.rows.catalog_rows import Job, JobResources, Namespace
 from agent.runtable.rows.partition_rows import Family, FamilyChange, KeyDates, PartitionChanges, PartitionSet
 from agent.runtable.rows.tick_rows import NAMES_MAX, TickRecord
-from agent.runtable.runs import triggered
 from agent.runtable.table import Table
-from agent.runtable.ticks import awaited_ticks, codes, former_windows, key_history, schedules, stale_ticks
+from agent.runtable.ticks import awaited_ticks, codes, former_windows, key_history, schedules, stale_ticks, triggered
 from agent.util.text import listed
 
 

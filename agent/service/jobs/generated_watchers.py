@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -14,11 +14,14 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.watchers import SUFFIX, reads_remote, watcher_spec
 from agent.runtable.indexes import families
-from agent.runtable.runs.triggered import watcher_of
 from agent.runtable.table import Table
+from agent.runtable.ticks.triggered import watcher_of
 from agent.service.context import Context, Sources
 from agent.service.jobs.catalog import Catalog
 from agent.store.blobs import name_of
+from agent.util.text import listed
+
+NOTED_MAX: Final = 5  # jobs whose watchers get notes of their own in one apply
 
 
 def watcher_blob(context: Context, blob: JobBlob) -> JobBlob | None:
@@ -85,7 +88,12 @@ async def changes(context: Context, catalog: Catalog, project: str, jobs: Sequen
     """Return what applying these jobs would do to their watchers. Raises Refusal("exists") if a name is taken."""
     refuse_collisions(catalog.table, project, jobs)
     ended = await _ended(context, catalog, project, jobs)
-    return WatcherChanges(ended, tuple(_notes(context, project, jobs, ended)))
+    by_job = {job.name: notes for job in jobs if (notes := tuple(_notes(context, project, [job], ended)))}
+    shown = [note for notes in list(by_job.values())[:NOTED_MAX] for note in notes]
+    if others := list(by_job)[NOTED_MAX:]:
+        text = "more jobs whose watchers are added or removed (see `prime job list --watchers`)"
+        shown.append(f"{text}: {listed(others, NOTED_MAX)}")
+    return WatcherChanges(ended, tuple(shown))
 
 
 async def _ended(context: Context, catalog: Catalog, project: str, jobs: Sequence[JobSpec]) -> tuple[str, ...]:

@@ -16,8 +16,8 @@ from agent.lineage.job_keys import job_of
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import Edges, JobKey, awaited_jobs
 from agent.runtable.rows.catalog_rows import DependencyKind
-from agent.runtable.runs.triggered import trigger_of, watched_by
 from agent.runtable.table import Table
+from agent.runtable.ticks.triggered import trigger_of, watched_by
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.job_groups import KeyCounts, membership

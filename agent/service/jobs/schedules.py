@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
@@ -29,10 +29,10 @@ from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason, ScheduleTerms
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.rows.triggered_rows import Triggered
-from agent.runtable.runs.triggered import trigger_of, watcher_of
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.schedules import is_elsewhere, key_of, switch_of
+from agent.runtable.ticks.triggered import trigger_of, watched_by, watcher_of
 from agent.service import family_hints
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
@@ -146,8 +146,8 @@ class Schedules:
         notes = await first_ticks(replica.table, project, list(terms), self._ticks, self._catalog.windows)
         notes += take_over_notes(taken, after_ms)
         if unchanged := [name for name in jobs if name not in terms]:
-            notes = (*notes, f"already enabled: {listed(unchanged, NAMED_MAX)}")
-        return Accepted(index, names=tuple(terms), notes=notes)
+            notes = (*notes, f"already enabled: {listed(self._as_listed(project, unchanged), NAMED_MAX)}")
+        return Accepted(index, names=self._as_listed(project, terms), notes=notes)
 
     async def disable(
         self, project: str, names: Sequence[str], reason: str, caller: Caller = ANONYMOUS, *, external: bool = False
@@ -183,7 +183,11 @@ class Schedules:
         if elsewhere and not external:
             text = "already disabled, because another scheduler runs them"
             notes.append(f"{text}: {listed(elsewhere, NAMED_MAX)}")
-        return Accepted(index, names=tuple(changed), notes=tuple(notes))
+        return Accepted(index, names=self._as_listed(project, changed), notes=tuple(notes))
+
+    def _as_listed(self, project: str, names: Iterable[str]) -> tuple[str, ...]:
+        """Return some names with each watcher's job in place of the watcher."""
+        return tuple(watched_by(name, self.trigger(project, name)) or name for name in names)
 
     async def _switchable(self, project: str, names: Sequence[str]) -> dict[str, Job]:
         """Return these jobs, or their watchers. Raises Refusal unless each is applied and has a switch."""

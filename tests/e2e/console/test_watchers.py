@@ -59,6 +59,6 @@ def test_a_watcher_is_shown_and_switched_with_its_job(agent: AgentProcess, page:
     dialog.get_by_label("Reason").fill("the queue moves")
     dialog.get_by_role("button", name="Disable").click()
     expect(page.get_by_role("region", name="Watcher")).to_contain_text("Disabled")
-    shop("job", "disable", "--all", "--reason", "done")
+    assert "--watch" not in shop("job", "disable", "--all", "--reason", "done")
     page.goto("about:blank")
     shop.end()

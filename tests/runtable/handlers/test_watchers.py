@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Starts, Timetable
-from agent.runtable.runs.triggered import watcher_of
+from agent.runtable.ticks.triggered import watcher_of
 from tests.runtable.scheduling import SPEC, Scheduling
 
 ROW = Job("n", SPEC, "me", "", "", "python", 0)

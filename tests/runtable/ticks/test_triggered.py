@@ -10,8 +10,8 @@ from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import Origin, Reason
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Starts, Timetable
-from agent.runtable.runs.triggered import due_ms, has_events, watched_by, watcher_of
 from agent.runtable.table import Table
+from agent.runtable.ticks.triggered import due_ms, has_events, watched_by, watcher_of
 from tests.runtable.builders import HOUR_MS, task
 from tests.runtable.scheduling import SPEC, Scheduling
 
