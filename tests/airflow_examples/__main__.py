@@ -134,6 +134,17 @@ def answer_on_prime(client: Client) -> None:
             client.post(route, {"options": one["options"][:1]})
 
 
+def by_name(rows: Sequence[tuple[str, int, str]]) -> States:
+    """Return the states of Airflow's task instances. An item of a later iteration repeats a name, and gets a `'`."""
+    states: States = {}
+    for task, index, state in rows:
+        name = step_name(task) + (f".{index}" if index >= 0 else "")
+        while name in states:
+            name += "'"
+        states[name] = state
+    return states
+
+
 def in_airflow(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator[tuple[str, States]]:
     """Run DAGs with Airflow's scheduler. logs: gets the output of the failed tasks."""
 
@@ -144,7 +155,7 @@ def in_airflow(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator
                 rows = airflow.instances(dag, run_id)
                 if failed := sorted({task for task, _, one in rows if one == "failed"}):
                     (logs / f"{dag}.log").write_text("".join(airflow.log(dag, task) for task in failed))
-                return {RUN: state} | {step_name(task) + (f".{at}" if at >= 0 else ""): one for task, at, one in rows}
+                return {RUN: state} | by_name(rows)
         return {RUN: f"refused: {errors[dag]}"} if dag in errors else None
 
     with systems.with_airflow(project, WORKERS) as airflow:
@@ -182,9 +193,29 @@ def on_prime(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator[t
 
 
 def differences(airflow: States, prime: States) -> list[str]:
-    """Return a line for each state that differs."""
+    """Return a line for each state that differs. Of a loop's tasks, it compares how often each state occurs."""
+    looped = {task_of(name) for name in prime if "--loop" in name}
+    prime = {
+        name: state
+        for name, state in prime.items()
+        if task_of(name) not in looped or ("--loop" in name and state != "skipped")  # Airflow has no unused copies
+    }
+    airflow, prime = (with_counts(states, looped) for states in (airflow, prime))
     names = sorted(name for name in airflow | prime if airflow.get(name) != prime.get(name))
     return [f"{name}: {airflow.get(name)} in Airflow, {prime.get(name)} on prime" for name in names]
+
+
+def task_of(name: str) -> str:
+    """Return the name of an instance without its iteration and index."""
+    return re.sub(r"(--loop\d+)?(\.\d+)?'*$", "", name)
+
+
+def with_counts(states: States, tasks: set[str]) -> States:
+    """Return states in which each of some tasks has one entry for all its instances."""
+    joined = {
+        task: " ".join(sorted(state for name, state in states.items() if task_of(name) == task)) for task in tasks
+    }
+    return {name: state for name, state in states.items() if task_of(name) not in tasks} | joined
 
 
 def report(found: Mapping[str, Mapping[str, States]], minimum: int) -> bool:

@@ -60,8 +60,8 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     assert (paths["file"], "AIRFLOW_HOME" in paths["message"]) == ("dags/paths.py", True)
     assert (unset["file"], "add zone to variables" in unset["message"]) == ("dags/refused.py", True)
     assert report["airflow"] == {
-        "run": ["basics", "continuous", "made", "twice"],
-        "run_with_warnings": ["alias", "lonely", "monthly", "paths", "warned"],
+        "run": ["basics", "made", "twice"],
+        "run_with_warnings": ["alias", "continuous", "lonely", "monthly", "paths", "warned"],
         "refused": [
             "dags/hook.py",
             "dags/missing.py",
