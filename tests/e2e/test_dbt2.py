@@ -190,7 +190,7 @@ def test_p13_each_incident_is_reported_and_its_remedy_gives_the_tables_of_a_buil
     assert not shop.equals_build_from_scratch()
     (model,) = shop.problems()["outdated_models"]
     assert (model["id"], model["first"], model["last"]) == ("model.shop.orders", "2026-01-02", "2026-01-02")
-    refused = shop.typed("job", "run", "shop", "--full-refresh", code=1)
+    refused = shop.typed("job", "run", "shop", "--full-refresh", code=4)
     assert "DBT_FULL_REFRESH" in refused.err
     shop.follow_remedy()
     shop.check_all_is_well()

@@ -72,7 +72,7 @@ def _rerun_command(models: Sequence[api.OutdatedModelView], readers: Collection[
     """Return the backfill for the readers of some models. If a model may lack any day, the user chooses the days."""
     days = [day or "" for model in models for day in (model["first"], model["last"])]
     first, last = (min(days), max(days)) if all(days) else ("DAY", "DAY")
-    return shlex.join(["prime", "backfill", *sorted(readers), "--from", first, "--to", last, "--again"])
+    return shlex.join(["prime", "backfill", *sorted(readers), "--from", first, "--to", last, "--again", "--older"])
 
 
 def _why(model: api.OutdatedModelView) -> str:
