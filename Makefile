@@ -90,7 +90,7 @@ airflow-examples: setup ## run Airflow's example DAGs on its own scheduler and o
 	.venv/bin/python -m tests.airflow_examples $(ARGS)
 warehouses: setup ## test the `sql` task with the Snowflake, BigQuery, ClickHouse, Trino and Databricks drivers, on loopback
 	.venv/bin/pytest tests/warehouses/drivers.py
-dbt2: setup ## test the `dbt` task on dbt 2's preview, in a network namespace with only loopback; needs root and micromamba
+dbt-preview: setup ## test the `dbt` task on dbt 2's preview, in a network namespace with only loopback; needs root and micromamba
 	.venv/bin/python -m tests.plugins.dbt2 $(ARGS)
 helm: setup ## install the Helm chart on real Kubernetes, upgrade it, and restore it after losing all volumes; needs root
 	.venv/bin/pytest -v tests/e2e/documents/test_helm.py

@@ -28,7 +28,7 @@ from tests.plugins.real_packages import CACHE
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(1800),
-    pytest.mark.skipif(effort(short=True, long=False), reason="`make long` and `make dbt2` run it"),
+    pytest.mark.skipif(effort(short=True, long=False), reason="`make long` and `make dbt-preview` run it"),
 ]
 
 DAILY = """

@@ -1,4 +1,4 @@
-"""The dbt for the tests of the second runner: dbt 1.12's command line, or dbt 2's preview under `make dbt2`.
+"""The dbt for the second runner's tests: dbt 1.12's command line, or dbt 2's preview under `make dbt-preview`.
 
 As a program, it installs the preview and runs pytest in a network namespace that has only loopback. dbt 2 would
 otherwise try to download its drivers. Its releases are never installed, because they download their binary.
@@ -64,7 +64,7 @@ def installed() -> Installed:
         first = dbt_python("duckdb", "1.12", Path(scratch))
     if not IS_PREVIEW:
         return Installed(first, first)
-    assert [name for _index, name in socket.if_nameindex()] == ["lo"], "run the preview with `make dbt2`"
+    assert [name for _index, name in socket.if_nameindex()] == ["lo"], "run the preview with `make dbt-preview`"
     return Installed(first, _preview_python())
 
 

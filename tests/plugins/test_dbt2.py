@@ -1,4 +1,4 @@
-"""The second runner with a real dbt: 1.12's command line, or dbt 2's preview under `make dbt2`.
+"""The second runner with a real dbt: 1.12's command line, or dbt 2's preview under `make dbt-preview`.
 
 An attempt starts dbt 1.12 several times, so CI runs only some of these. `test_dbt2_events.py` has the preview's quirks.
 """
@@ -29,7 +29,7 @@ from tests.plugins.dbt2 import IS_PREVIEW, Installed, installed
 from tests.plugins.real_packages import outputs_of
 
 pytestmark = [pytest.mark.system, pytest.mark.slow, pytest.mark.no_cover, pytest.mark.timeout(900)]
-long_only = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` and `make dbt2` run it")
+long_only = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` and `make dbt-preview` run it")
 
 APPENDS = "{{ config(materialized='incremental') }} "
 BATCHED = (
