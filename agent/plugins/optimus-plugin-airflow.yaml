@@ -66,6 +66,7 @@ programs:
   - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py
+  - lib/prime/_path_patterns.py
   - lib/prime/_state.py
   - lib/prime/_stop.py
   - lib/prime/_tables.py

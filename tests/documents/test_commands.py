@@ -140,7 +140,7 @@ def test_what_a_document_tells_to_type_is_typed_by_a_test(document: Path) -> Non
     assert [
         f"{document.name}:{block.map[0] + 1}: {line}"
         for block in blocks
-        if block.map and not block.info.startswith("console")
+        if block.map and not block.info.startswith(("console", "yaml"))  # nobody types a job file's script
         for line in block.content.splitlines()
         if TYPED.match(line)
     ] == []

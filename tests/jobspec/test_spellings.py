@@ -74,7 +74,7 @@ def test_a_window_of_version_3_is_never_converted_to_another_unit(text: str) -> 
     assert text in only_error("task.window.size", text)
 
 
-@pytest.mark.parametrize("key", DATES)
+@pytest.mark.parametrize("key", [*DATES, "trigger.files.since"])
 def test_a_date_is_stored_as_iso(key: str) -> None:
     for text in ("2026/03/01", "2026-3-1", "2026.03.01", "1 Mar 2026", "March 1, 2026", "01-MAR-2026"):
         assert_same(key, text, "2026-03-01")

@@ -13,7 +13,7 @@ from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import FeedSpec, JobSpec, ResourceSpec
 from agent.jobspec.watchers import reads_remote, rejecting_spec, watcher_spec
-from prime._contract import CALL, SECRET, VALUES
+from prime._contract import CALL, DAG_ROLE, SECRET, VALUES
 
 FUNCTION = {"name": "python", "config": {VALUES: "{}"}}
 WATCH = {"function": "jobs:orders"}
@@ -150,3 +150,14 @@ def test_a_missing_secret_of_the_function_gets_a_warning() -> None:
     )
     bundle = Bundle(job=job, project="p", namespace="n", plugins=dict(BUILTIN))
     assert [problem.key for problem in event_warnings(bundle, {}, ["URL"])] == ["trigger.watch"]
+
+
+def test_the_watcher_of_an_asset_runs_the_trigger_and_waits_for_its_dags() -> None:
+    step = {"task": "airflow", "config": {DAG_ROLE: "publish"}}
+    job = {"version": 3, "name": "orders--publish", "owner": "me", "steps": {"publish": step}}
+    result = parse_job(json.dumps(job | {"trigger": {"watch": "dags:orders"}}), "job.yaml")
+    assert result.job is not None, result.problems
+    watcher = watcher_spec(result.job)
+    assert (watcher.task.name, watcher.task.config[DAG_ROLE]) == ("airflow", "watch")
+    assert watcher.feeds.of_asset
+    assert watcher.behavior.starts_disabled

@@ -22,6 +22,7 @@ PLACES = {
     "schedule.except": "schedule: {start_date: 2020-01-01, interval: '@daily', except: ['VALUE']}",
     "schedule.times": "schedule: {start_date: 2020-01-01, times: ['VALUE']}",
     "revision_since": "revision_since: 'VALUE'",
+    "trigger.files.since": "schedule: {}\ntrigger: {files: {pattern: /drop, since: 'VALUE'}}",
     "date default": "params: {x: {type: date, default: 'VALUE'}}",
     "date choices": "params: {x: {type: date, choices: ['VALUE']}}",
     "string default": "params: {x: {default: VALUE}}",

@@ -6,7 +6,8 @@ import re
 from pathlib import Path
 
 AGENT = Path(__file__).parents[2] / "agent"
-WITHOUT_A_LOOP = ("cli/", "client/", "plugins/", "project/", "store/", "testing/")  # programs, and work in threads
+# Programs, and work in threads.
+WITHOUT_A_LOOP = ("cli/", "client/", "plugins/", "project/", "store/", "testing/", "worker/artifacts/")
 OF_THE_LOOP_ITSELF = ("util/clock.py", "util/collector.py", "util/timed_loop.py")
 
 

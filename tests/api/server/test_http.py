@@ -28,7 +28,7 @@ async def test_the_head_of_every_read_can_be_asked_for_alone(tmp_path: Path) -> 
         await agent.ended(run)
         named = {"run": run, "instance": "container", "project": "p", "job": "hello", "namespace": "n"}
         named |= {"agent": agent.context.agent_id, "replay": "r-none", "pipeline": "p-none", "key": "none"}
-        named |= {"repair": "r-none", "set": "none"}
+        named |= {"repair": "r-none", "set": "none", "path": "none.txt"}
         for route in ROUTES:
             if route.method != "GET":
                 continue
