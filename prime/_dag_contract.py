@@ -234,6 +234,18 @@ def deadline_job(job: str) -> str:
     return job_name(f"{job}--deadline")
 
 
+def publisher_job(asset: str, digest: str) -> str:
+    """Return the name of the job that updates an asset for each event of the trigger with this digest."""
+    cleaned = re.sub(r"[^A-Za-z0-9]+", "_", asset).strip("_")[:100]
+    return f"{cleaned or 'asset'}-{digest}--publish"
+
+
+def trigger_digest(job: str) -> str:
+    """Return the digest in a name from `publisher_job`, or "" for any other name."""
+    found = re.fullmatch(r"\w+-([0-9a-f]{8})--publish", job)
+    return found[1] if found else ""
+
+
 def partitions_job(dag_id: str) -> str:
     """Return the name of the job that starts a DAG for each complete partition of its assets."""
     return job_name(f"{job_name(dag_id)}--partitions")

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import base64
 import json
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
 from agent.jobspec.files.airflow import AirflowConfig
-from agent.project.airflow.facts import Dag
+from agent.project.airflow.facts import Dag, Task, Watcher
 from agent.project.airflow.jobs import Translation
+from agent.project.airflow.watchers import publishers_of
 from prime._dag_contract import job_name, step_name
 
 DAILY = {"timetable": "CronDataIntervalTimetable", "crons": ["0 2 * * *"], "start": "2024-01-01T00:00:00Z"}
@@ -26,14 +28,29 @@ def dag_files(dag_id: str, major: int = 3, config: dict[str, str] | None = None,
     """The files of a DAG's job and of its companions."""
     tasks = {name: {"step": step_name(name), **task} for name, task in facts.pop("tasks", {"load": {}}).items()}
     named = {"dag_id": dag_id, "job": job_name(dag_id), "file": "dag.py", "tasks": tasks}
+    publishers = facts.pop("publishers", ())
+    return _files(msgspec.convert({**named, **facts}, Dag), major, config, publishers)
+
+
+def publisher_files(asset: str, digest: str) -> list[dict[str, Any]]:
+    """The file of the job for an asset's watcher, whose tasks run until they are released."""
+    watcher = Watcher(asset={"uri": asset, "name": asset}, position=0, classpath="queues.Trigger", digest=digest)
+    (publisher,) = publishers_of(
+        [Dag(dag_id="host", job="host", file="dag.py", tasks={"load": Task(step="load")}, watchers=(watcher,))]
+    )
+    return _files(publisher, 3, {"MOCK_DURATION_MS": "gate"}, ())
+
+
+def _files(dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str]) -> list[dict[str, Any]]:
     source = AirflowConfig(dags="dags", requirements="")
     made = Translation(
-        dag=msgspec.convert({**named, **facts}, Dag),
+        dag=dag,
         source=source,
         major=major,
         executor="mock",
         config=config or {},
         consumers={},
+        publishers=publishers,
     )
     specs = (made.spec("team"), *made.companions("team"))
     jobs = [{key: value for key, value in spec.items() if key != "files"} for spec in specs]

@@ -304,13 +304,20 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
     # A new family adopts the jobs that are named like its members.
     families = {spec.name for job in selection.changed if (spec := job.file.parsed.job) and spec.partitions}
     missing = {namespace: list[str]() for namespace in whole}
-    homes = {job["name"]: job["namespace"] for job in jobs if not (job.get("family") or job.get("watcher_of"))}
+    homes = {job["name"]: job["namespace"] for job in jobs if not _is_deleted_by_agent(job)}
     if whole:
         homes |= {family["name"]: family["namespace"] for family in applied_families(client, folder.valid_project.name)}
     for name, namespace in homes.items():
         if name not in present and namespace in missing and not split_member(name, families):
             missing[namespace].append(name)
     return {namespace: sorted(found) for namespace, found in missing.items() if found}
+
+
+def _is_deleted_by_agent(job: api.JobView) -> bool:
+    """Return whether a job is a family's member, a watcher, or the publisher of an Airflow asset watcher."""
+    from prime._dag_contract import trigger_digest
+
+    return bool(job.get("family") or job.get("watcher_of") or (job.get("trigger") and trigger_digest(job["name"])))
 
 
 def unlisted_members(client: api.Client, selection: Selection) -> list[str]:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from agent.project.airflow.facts import Dag, Task, Watcher
+from prime._dag_contract import publisher_job
 
 TASK: Final = "publish"
-_NAME_MAX: Final = 100  # characters of the asset's name in that of the job
 
 
 class Publisher(Dag, frozen=True, kw_only=True):
@@ -62,8 +61,7 @@ def _publisher(uses: Sequence[tuple[Dag, Watcher]]) -> Publisher:
     host, watcher = uses[0]
     assets = {one.asset["uri"]: one.asset for _dag, one in uses}
     uris = tuple(sorted(assets))
-    cleaned = re.sub(r"[^A-Za-z0-9]+", "_", assets[uris[0]]["name"]).strip("_")[:_NAME_MAX]
-    name = f"{cleaned or 'asset'}-{watcher.digest}--publish"
+    name = publisher_job(assets[uris[0]]["name"], watcher.digest)
     return Publisher(
         dag_id=name,
         job=name,

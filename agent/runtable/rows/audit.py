@@ -26,6 +26,8 @@ class Action(StrEnum):
 
     RUN = "run"
     CANCEL = "cancel"
+    CLEAR = "clear"
+    RETRY = "retry"
     MARK = "mark"
     LIMITS = "limits"
     NOTE = "note"

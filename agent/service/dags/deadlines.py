@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from agent.errors import Refusal
 from agent.leader.schedules.scheduler import RETRY_MS_MAX, WAIT_MAX_S, wait_for
 from agent.runtable.indexes.change_list import Follower
+from agent.runtable.rows.audit import Action
 from agent.runtable.rows.model import RUN_SUCCESSFUL, Origin
 from agent.runtable.table import Table
 from agent.service.auth.caller import Caller
@@ -39,6 +40,7 @@ OVERLAP_MS: Final = 60_000  # between the periods that two consecutive looks at 
 PAUSE_S: Final = 1.0  # between two passes
 CACHED_MAX: Final = 20_000  # runs (P12)
 CALLER: Final = Caller(principal="deadline", name="deadline")
+_CHANGES: Final = (Action.CLEAR, Action.RETRY, Action.MARK)
 
 
 class Deadline(NamedTuple):
@@ -144,7 +146,7 @@ class Deadlines:
                 if summary.finished_at_ms is None and deadline.at_ms > now_ms:
                     ahead.append(deadline.at_ms)
                 elif not _is_met(summary, deadline):  # a failed run's job waits for the deadline itself
-                    await self._start(dag, deadline)
+                    await self._start(dag, summary.run_id, deadline)
         return min(ahead, default=None)
 
     async def _deadlines(self, dag: Dag, summary: RunSummary) -> list[Deadline]:
@@ -159,11 +161,14 @@ class Deadlines:
             identity = self._identities.put(summary.run_id, identities.of_run(inputs.bundle, dag.major, run))
         return list(deadlines_of(dag, summary, identity))
 
-    async def _start(self, dag: Dag, deadline: Deadline) -> None:
-        """Start the run for a deadline, unless it has had one (P2)."""
+    async def _start(self, dag: Dag, run_id: str, deadline: Deadline) -> None:
+        """Start the run for a deadline, unless it has had one (P2), or was met before an operator changed the run."""
         digest = hashlib.sha256(deadline.run_id.encode()).hexdigest()[:32]
         key = f"deadline:{dag.project}/{dag.name}/{digest}/{deadline.position}"
         if key in self._context.replica.table.rows.requests:
+            return
+        run = await self._queries.run_or_none(run_id)
+        if run is None or any(one.at_ms > deadline.at_ms and one.parse().action in _CHANGES for one in run.audit):
             return
         missed = {"run_id": deadline.run_id, "position": deadline.position, "at": moment(deadline.at_ms).isoformat()}
         request = RunRequest(

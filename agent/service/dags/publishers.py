@@ -82,9 +82,9 @@ class Publishers:
                 continue
             publisher = row.starts.target
             place = self._catalog.job(project, publisher).namespace, publisher
-            if place not in wanted:
+            if place not in wanted and row.off is None:
                 await self._schedules.disable(project, [publisher], _NO_CONSUMER, CALLER)
-            elif self._may_enable(row.off):
+            elif place in wanted and self._may_enable(row.off):
                 await self._schedules.enable(project, [publisher], CALLER)
             if place not in served and self._is_idle(project, publisher, watcher):
                 await self._applier.delete_job(project, *place, CALLER)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -18,6 +18,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.triggered import watcher_of
 from agent.service.context import Context, Sources
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.publisher_checks import refuse_shared_triggers
 from agent.store.blobs import name_of
 from agent.util.text import listed
 
@@ -84,9 +85,12 @@ class WatcherChanges(NamedTuple):
     notes: tuple[str, ...]
 
 
-async def changes(context: Context, catalog: Catalog, project: str, jobs: Sequence[JobSpec]) -> WatcherChanges:
-    """Return what applying these jobs would do to their watchers. Raises Refusal("exists") if a name is taken."""
+async def changes(
+    context: Context, catalog: Catalog, project: str, jobs: Sequence[JobSpec], namespaces: Mapping[str, str]
+) -> WatcherChanges:
+    """Return what an apply would do to these jobs' watchers. Raises Refusal("exists") if a name or source is taken."""
     refuse_collisions(catalog.table, project, jobs)
+    refuse_shared_triggers(catalog.table, project, namespaces)
     ended = await _ended(context, catalog, project, jobs)
     by_job = {job.name: notes for job in jobs if (notes := tuple(_notes(context, project, [job], ended)))}
     shown = [note for notes in list(by_job.values())[:NOTED_MAX] for note in notes]

@@ -51,6 +51,7 @@ from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes
+from agent.service.jobs.publisher_checks import refuse_reading
 from agent.service.jobs.unchanged_jobs import kept_warnings
 from agent.service.schedules.changes import schedule_changes
 from agent.service.schedules.status import TickFinder
@@ -132,7 +133,9 @@ class JobApplier:
         before = schedules_before(self._table, project, names)
         replaced = Replaced.of(self._table, project, rows.jobs)
         index, key_notes = context.replica.applied_index, list[str]()
-        watching = await generated_watchers.changes(context, self._catalog, project, jobs)
+        watching = await generated_watchers.changes(
+            context, self._catalog, project, jobs, dict.fromkeys(names, namespace)
+        )
         pruned = names if prune_partitions else []
         if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
             await refuse_newer_keys(context, rows.blobs.values())
@@ -185,6 +188,7 @@ class JobApplier:
             raise not_found(
                 "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
             )
+        refuse_reading(self._table, project, name)
         by = caller.by(self._context.agent)
         spec = await self._catalog.applied_spec(project, name)
         window = None if spec is None else window_terms(spec, self._catalog.project(project).presets)

@@ -196,7 +196,7 @@ class Watchers:
         if attempt.stop_wanted is not None:
             return caller._replace(feeds=None, stop="the run was cancelled")
         if epoch is not None and state.decoded(self._state(caller).value).get(EPOCH) != epoch:
-            return caller._replace(feeds=None, stop=_STATE_WAS_SET)
+            return caller._replace(feeds=feeds if feeds.of_asset else None, stop=_STATE_WAS_SET)  # it has no cursor
         if switch.off is not None:
             return caller._replace(stop="the job was disabled")
         if feeds != own:

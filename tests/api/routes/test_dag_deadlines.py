@@ -50,13 +50,15 @@ async def test_p2_each_run_that_has_not_succeeded_in_time_misses_its_deadline_on
         await put(agent, "broken", FAILS, deadlines=[HOUR])
         await put(agent, "quick", {}, deadlines=[HOUR])
         await put(agent, "slow", HANGS, deadlines=[HOUR], max_active_runs=1)
-        await agent.ended(await start(agent, "quick", "in_time"))
+        await agent.ended(in_time := await start(agent, "quick", "in_time"))
         await start(agent, "slow", "running")
         await start(agent, "slow", "queued")
         await agent.ended(await start(agent, "broken", "failed"))
         assert await missed(agent, 1) == [("failed", 0)]  # that job waits for the deadline itself
 
         ahead_ms = 3_601_000
+        await agent.ok("POST", f"/api/v1/runs/{in_time}/clear", {"instances": ["load"]})
+        await agent.ended(in_time)
         agent.start("DAG deadlines")  # like a new leader, it remembers nothing
         assert await missed(agent, 3) == [("failed", 0), ("queued", 0), ("running", 0)]
         assert "broken--deadline" not in str(await agent.ok("GET", "/airflow/shop/api/v2/dags"))

@@ -62,6 +62,6 @@ def test_a_watcher_publishes_each_event_while_one_of_its_dags_is_enabled(project
     project.prime("job", "disable", "joined", "--reason", "not needed")
     file = project.root / "dags/watched.py"
     file.write_text(file.read_text().replace("schedule=[INBOX]", "schedule=None"))
-    project.prime("job", "apply")
+    project.prime("job", "apply", "--prune", "--yes")  # leaves the publisher to the leader
     watcher_in(project, "disabled")
     assert [run["state"] for run in project.runs(watcher["watcher"], 1)] == ["success"]

@@ -131,11 +131,17 @@ def _size(value: object) -> int:
     return len(text) + 5 * sum(map(text.count, "<>&"))
 
 
-def publish(attempt: Attempt, update: Update) -> None:
+def publish(attempt: Attempt, update: Update, paused: Collection[str] | None = None) -> None:
     """Start the DAGs for which one update is enough, and note it in the record for the others. Raises Failure.
 
-    A task starts a DAG once, and once more after each clear.
+    A task starts a DAG once, and once more after each clear. paused: the paused consumers, if the caller knows them.
     """
+
+    def is_paused(dag_id: str) -> bool:
+        if found := attempt.runs.is_paused(dag_id) if paused is None else dag_id in paused:
+            say(f"DAG {dag_id} is paused, so it ignores this asset update")
+        return found
+
     run = attempt.runs.own
     instance = os.environ["PRIME_INSTANCE"]
     source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
@@ -148,10 +154,11 @@ def publish(attempt: Attempt, update: Update) -> None:
         consumer = attempt.dag["consumers"][dag_id]
         events = [event for event in update["events"] if names_of(event).intersection(consumer["assets"])]
         if consumer.get("partitioned"):
-            _start_partitions(attempt, dag_id, events, source, reason)
+            if events and not is_paused(dag_id):
+                _start_partitions(attempt, dag_id, events, source, reason)
             continue
         is_due = not (varies and _assets_of([whole]).isdisjoint(consumer["assets"]))
-        is_due = is_due and not _is_paused(attempt, dag_id)
+        is_due = is_due and not is_paused(dag_id)
         _explain_keys(attempt, dag_id, events, is_due=is_due)
         if consumer["producers"]:
             counts[dag_id] = is_due
@@ -159,12 +166,6 @@ def publish(attempt: Attempt, update: Update) -> None:
             _start(attempt, dag_id, [whole], source, reason)
     if counts:
         attempt.record.update = {**whole, "counts": counts, **({"varies": True} if varies else {})}
-
-
-def _is_paused(attempt: Attempt, dag_id: str) -> bool:
-    if is_paused := attempt.runs.is_paused(dag_id):
-        say(f"DAG {dag_id} is paused, so it ignores this asset update")
-    return is_paused
 
 
 def _unpartitioned(attempt: Attempt, events: Sequence[Event]) -> Iterator[Event]:
@@ -194,8 +195,6 @@ def _explain_keys(attempt: Attempt, dag_id: str, events: Sequence[Event], *, is_
 
 def _start_partitions(attempt: Attempt, dag_id: str, events: Sequence[Event], name: str, reason: str) -> None:
     """Pass the events with keys to the job that starts a partitioned DAG. Raises Failure."""
-    if not events or _is_paused(attempt, dag_id):
-        return
     keyed = [event for event in events if "partitions" in event]
     if uris := ", ".join(sorted({event["asset"]["uri"] for event in events if "partitions" not in event})):
         cure = "call add_partitions, or start the run with a partition_key"

@@ -16,16 +16,20 @@ def publish_event(attempt: Attempt) -> int:
     """Start the DAGs that are scheduled on the assets, and return the exit code. Raises Failure."""
     if not attempt.runs.has_agent:
         raise Failure("this job starts other runs, and `prime job exec` has no agent; use `prime dev`")
-    if all(map(attempt.runs.is_paused, attempt.task["consumers"])):
+    paused = [dag_id for dag_id in attempt.task["consumers"] if attempt.runs.is_paused(dag_id)]
+    if paused == attempt.task["consumers"]:
         say("waiting, because all DAGs that are scheduled on this asset are paused")
         return attempt.wait(attempt.next_look())
     extra = {"from_trigger": True, "payload": attempt.runs.own.param("event").get("payload")}
     reported = [{"dest_asset_key": {"uri": uri}, "extra": extra} for uri in attempt.task["outlets"]]
-    update = assets.update_of(attempt, reported)
+    try:
+        update = assets.update_of(attempt, reported)
+    except Failure as failure:  # a retry would only hold up the later events
+        raise Failure(f"this event cannot be published: {failure}", attempt.dag["exit_codes"]["failed"]) from None
     for event in update["all"]:
         event["source"] = list(_NO_SOURCE)
     try:
-        assets.publish(attempt, {**update, "interval": []})
+        assets.publish(attempt, {**update, "interval": []}, paused)
     except Failure as failure:
         if not _lacks_room(failure):
             raise

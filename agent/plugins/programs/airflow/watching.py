@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final, NoReturn
 
 from prime._basics import Event, Fail
-from prime._watch import GRACE_S, Call, Watcher, body_of
+from prime._watch import GRACE_S, Call, End, Watcher, _Ending, body_of
 from prime._watch_task import Process, run_to_end
 
 from . import record
@@ -24,6 +24,7 @@ from . import record
 PAYLOAD_BYTES_MAX: Final = 48 * 1024  # leaves room for the rest of an update
 DAY_S: Final = 86_400.0
 _BEAT_S: Final = 1.0
+_CLEANUP_S: Final = 5.0  # the end of a planned stop's grace period
 _ROOM_S: Final = 1.0  # between two requests for room
 
 
@@ -91,7 +92,19 @@ class TriggerWatcher(Watcher):
         self._loop = asyncio.new_event_loop()
         self._began_s = self.outside.monotonic()
         self._has_yielded = False
+        self._has_event = False  # that is not committed yet
+        self._failure: End | None = None  # it waits for the trigger to finish
         asyncio.set_event_loop(self._loop)
+
+    def run(self, load: Callable[[], Call]) -> End:
+        """Watch until the attempt must end."""
+        end = super().run(load)
+        return self._failure or end
+
+    def supervise(self) -> End | None:
+        """Report the status, and return an end that the loop cannot reach by itself. Raises RequestFailed."""
+        end = super().supervise()
+        return end and (self._failure or end)
 
     def _consume(self, call: Call) -> None:
         self._has_yielded = False
@@ -109,30 +122,40 @@ class TriggerWatcher(Watcher):
         self._end_if_stopping()
         self._silent_since_s = self.outside.monotonic()
         trigger: Any = create({})
-        beating = asyncio.create_task(self._beat())
+        reading = asyncio.create_task(self._read(trigger))
+        while not (await asyncio.wait([reading], timeout=_BEAT_S))[0]:
+            self._beat()
+            if self._stops_within(_CLEANUP_S) and not self._has_event:
+                reading.cancel()
         try:
-            async for event in trigger.run():
-                self._has_yielded = True
-                await asyncio.to_thread(self._publish, event.payload)
-                await asyncio.to_thread(self._await_room)
-                if self._is_out_of_time():
-                    break
-        finally:
-            beating.cancel()
             await trigger.cleanup()
+        except Exception as error:  # Airflow ignores it too
+            self.outside.log(f"warning: the trigger's cleanup failed: {type(error).__name__}: {error}")
+        if not reading.cancelled():
+            reading.result()
 
-    async def _beat(self) -> None:
-        """Show that the event loop responds, which is all that an idle trigger reveals."""
-        while True:
-            await asyncio.sleep(_BEAT_S)
-            now_s = self._silent_since_s = self._checked_s = self.outside.monotonic()
-            is_recovering = self._expires_s - self._began_s < DAY_S  # the run's success will resolve an alert
-            if is_recovering or now_s >= self._expires_s + DAY_S:  # otherwise, wait for the trigger to finish
-                self._stop_if_expired()
+    async def _read(self, trigger: Any) -> None:
+        async for event in trigger.run():
+            self._has_yielded = self._has_event = True
+            await asyncio.to_thread(self._publish, event.payload)
+            self._has_event = False
+            try:
+                await asyncio.to_thread(self._await_room)
+            except _Ending as ending:  # the trigger may have acknowledged more events, so let it finish
+                self._failure = ending.end
+                self._plan_stop(ending.end.message)
+            if self._stops_within(GRACE_S / 2):  # a later stop might interrupt the next event
+                break
 
-    def _is_out_of_time(self) -> bool:
-        """Return whether a planned stop should happen now, because it might otherwise interrupt the next event."""
-        return self._stop is not None and self.outside.monotonic() >= self._stop.latest_s - GRACE_S / 2
+    def _beat(self) -> None:
+        """Note that the event loop responds, which is all that an idle trigger reveals."""
+        now_s = self._silent_since_s = self._checked_s = self.outside.monotonic()
+        is_recovering = self._expires_s - self._began_s < DAY_S  # the run's success will resolve an alert
+        if is_recovering or now_s >= self._expires_s + DAY_S:  # otherwise, wait for the trigger to finish
+            self._stop_if_expired()
+
+    def _stops_within(self, seconds: float) -> bool:
+        return self._stop is not None and self.outside.monotonic() >= self._stop.latest_s - seconds
 
     def _await_room(self) -> None:
         """Wait until another event has room. A stop ends the wait, so that the trigger can finish its batch."""

@@ -112,9 +112,10 @@ class WarningPlan:
         parsed = await self._parse([preview.file for preview in planned])
         blobs = {blob.job.name: blob for blob in parsed}
         refuse_foreign_names(catalog.table, project, blobs, self._caller.rights, Role.VIEWER)
-        watching = await generated_watchers.changes(self._context, catalog, project, [blob.job for blob in parsed])
-        replaced = Replaced.of(catalog.table, project, blobs)
         namespaces = {blob.job.name: preview.namespace for blob, preview in zip(parsed, planned, strict=True)}
+        jobs = [blob.job for blob in parsed]
+        watching = await generated_watchers.changes(self._context, catalog, project, jobs, namespaces)
+        replaced = Replaced.of(catalog.table, project, blobs)
         rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces)
         if planned:
             catalog = await self._catalog_after(planned, parsed, settings)

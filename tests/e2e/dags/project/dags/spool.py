@@ -24,3 +24,6 @@ class Spool(BaseEventTrigger):
             number = await self.asset_state_store.aget("read", 0) + 1
             await self.asset_state_store.aset("read", number)
             yield TriggerEvent({"number": number, "content": payload})
+
+    async def cleanup(self):
+        raise OSError("already closed")
