@@ -47,7 +47,7 @@ BATCH_SIZE_MAX: Final = 400
 ONLY_COMPARES: Final = "PRIME_ONLY_COMPARE"  # a `with.batch` test asks the `sql` task for the rows of COMPARE
 RUNS_ONCE: Final = "PRIME_RUNS_ONCE"  # an `sql` task has no ticks or retries, so it may not be idempotent
 ARTIFACTS: Final = "PRIME_ARTIFACTS"  # one pattern per line, if the worker collects them in the working directory
-WORKDIR: Final = "PRIME_WORKDIR"  # the job has `workdir: shared`, so the task starts in $WORKSPACE
+WORKDIR: Final = "PRIME_STARTS_IN_WORKSPACE"  # the job has `workdir: shared`
 COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its task reports a hash
 
 # -- files -------------------------------------------------------------------------------------------------------------

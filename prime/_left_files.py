@@ -21,7 +21,7 @@ class LeftFiles:
     def __init__(self) -> None:
         self._root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
         self._process = os.getpid()
-        self._is_shared = "PRIME_WORKDIR" in os.environ  # `_contract.WORKDIR`; scripts load this file on its own
+        self._is_shared = "PRIME_STARTS_IN_WORKSPACE" in os.environ  # `_contract.WORKDIR`; scripts load only this file
         self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")  # `_contract.ARTIFACTS`
         self._before = {} if self._is_shared else dict(_walk(self._root))
 

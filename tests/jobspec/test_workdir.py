@@ -41,6 +41,11 @@ def tried(made: Bundle) -> Trial:
     return try_bundle(made, at=AT, secrets=Masked(), assets={}, executor=lambda planned: planned.executor)
 
 
+def test_a_job_can_use_its_own_prime_workdir_variable() -> None:
+    made = bundle({"steps": {"b": {"task": "python"}}})
+    assert WORKDIR not in attempt_environment(made, "b", AT, "b", {"PRIME_WORKDIR": "/srv/prime"})
+
+
 def test_shell_python_and_container_tasks_start_in_the_workspace() -> None:
     made = bundle(
         SHARED
