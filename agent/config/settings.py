@@ -437,10 +437,6 @@ class AgentConfig:
     def _volume_faults(self) -> Iterator[Fault]:
         for reason in offered_volumes.reasons_against(self.docker_volumes, self.data_dir):
             yield Fault(("docker_volumes",), reason)
-        if docker_volumes.named_by(self.labels):
-            yield Fault(
-                ("labels",), f"labels that begin with {docker_volumes.LABEL_PREFIX} are set by --docker-volumes"
-            )
 
     def _backup_faults(self) -> Iterator[Fault]:
         if self.backup_every_s < 1:

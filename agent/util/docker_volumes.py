@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 EXECUTOR: Final = "docker"
 NAME: Final = re.compile(r"[a-z0-9]([-_a-z0-9]{0,61}[a-z0-9])?")
 NAME_EXPECTED: Final = "a name of 1 to 63 lowercase letters, digits and inner '-' or '_'"
-LABEL_PREFIX: Final = "docker-volume/"
+_LABEL_PREFIX: Final = "docker-volume="  # no name in the `labels` setting can contain "=", so they never collide
 _READ_ONLY: Final = ":ro"
 
 
@@ -47,10 +47,10 @@ class Volume(NamedTuple):
 
 def label_of(volume: str) -> tuple[str, str]:
     """Return the name and value of the label of an agent that offers a volume."""
-    return f"{LABEL_PREFIX}{volume}", "yes"
+    return f"{_LABEL_PREFIX}{volume}", "yes"
 
 
 def named_by(labels: Iterable[tuple[str, str]]) -> list[str]:
     """Return the volumes that these labels stand for."""
-    volumes = ((label[0].removeprefix(LABEL_PREFIX), label) for label in labels)
+    volumes = ((label[0].removeprefix(_LABEL_PREFIX), label) for label in labels)
     return [volume for volume, label in volumes if label == label_of(volume)]

@@ -13,6 +13,7 @@ from agent.errors import ConfigError
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.agent_rows import Agent
+from agent.util import docker_volumes
 from tests.api.harness import Prime, in_loop, prime
 
 JOBS = "/api/v1/projects/p/namespaces/n/jobs"
@@ -78,6 +79,12 @@ async def test_a_test_does_not_wait_for_a_volume_and_needs_none_for_mocked_steps
 def test_an_agent_rejects_a_folder_that_is_relative_or_overlaps_its_data(folder: str) -> None:
     with pytest.raises(ConfigError):
         AgentConfig(data_dir=Path("/var/lib/prime"), docker_volumes=(("archive", folder),))
+
+
+def test_an_agents_own_labels_offer_no_volume() -> None:
+    own = (("docker-volume/archive", "yes"),)
+    labels = AgentConfig(data_dir=Path(), executors=("docker",), labels=own).all_labels
+    assert (labels, docker_volumes.named_by(labels.items())) == (dict(own), [])
 
 
 def test_an_agent_rejects_a_link_to_its_data(tmp_path: Path) -> None:
