@@ -9,7 +9,8 @@ from __future__ import annotations
 import sys
 from datetime import date, datetime, time, timedelta, timezone
 
-from prime._basics import Event, Fail, File, Skip
+from prime._basics import Event as Event  # not in `__all__`: a star import would replace the user's own `Event`
+from prime._basics import Fail, File, Skip
 
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this package
 if TYPE_CHECKING:
@@ -44,7 +45,6 @@ else:
 
 __all__ = [
     "Client",
-    "Event",
     "Fail",
     "File",
     "Job",

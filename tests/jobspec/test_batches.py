@@ -193,6 +193,12 @@ def test_run_day_fails_only_in_a_batch():
     assert prime.Run(batch.end, batch.start, batch.end).day == date(2026, 2, 28)
 
 
+def test_a_star_import_keeps_the_users_own_event():
+    names = {"Event": "own"}
+    exec("from prime import *", names)
+    assert (names["Event"], names["Run"]) == ("own", prime.Run)
+
+
 def test_a_function_or_subclass_can_keep_its_own_days_and_ticks():
     run = prime.Run.of("2026-02-28")
     run.days, run.ticks = 7, ["a", "b"]

@@ -26,7 +26,7 @@ _JOB_YAML_KEYS: Final = re.compile(r"(, \w+: Any = \.\.\.)+$")
 def names(_now: str) -> str:
     """Return a section for each public name, functions first."""
     blocks: list[str] = []
-    for name in sorted(prime.__all__, key=str.swapcase):
+    for name in sorted([*prime.__all__, "Event"], key=str.swapcase):
         definitions = _definitions(name)
         blocks += [f"## prime.{name}", *_described(definitions)]
         for method in _methods(definitions[0]):
