@@ -36,9 +36,10 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
     finder = context.service.data_days
     rows = (*(trouble.row for trouble in found.troubles), *found.next)
     days = await finder.of_jobs(row.key for row in rows)
-    data = await finder.of_runs([*(run for run, _median_ms in found.running), *(one.run for one in found.failures)])
+    failed = [one.run for one in (*found.failures, *found.failures_by_params)]
+    data = await finder.of_runs([*(run for run, _median_ms in found.running), *failed])
     outdated = found.changes != context.service.overviews.changes
-    labels = await context.service.run_labels.of([failed.run for failed in found.failures])
+    labels = await context.service.run_labels.of(failed)
     return b.OverviewAnswer(
         counts={state.value: count for state, count in found.counts.items()},
         recently_failed=found.recently_failed,
@@ -47,7 +48,8 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
         activity=list(map(_step, found.steps)),
         running=[_active(run, median_ms, data[run.id]) for run, median_ms in found.running],
         next=[_next(row, days) for row in found.next],
-        failures=[_failed(failed, data[failed.run.id], labels[failed.run.id]) for failed in found.failures],
+        failures=[_failed(one, data[one.run.id], labels[one.run.id]) for one in found.failures],
+        failures_by_params=[_failed(one, data[one.run.id], labels[one.run.id]) for one in found.failures_by_params],
         open_ticks=found.open_ticks,
         outdated=outdated,
         families=[

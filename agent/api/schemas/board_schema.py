@@ -185,12 +185,9 @@ class NextTickView(View, frozen=True):
 class FailedJobView(View, frozen=True):
     """The failures of a job in the last 24 hours. `run` is the newest.
 
-    On-demand runs have an entry for each set of params.
-
     - `output`, `exception`, `why_text`: as in `TroubleView`.
     - `name`, `params`, `params_omitted`: as in `RunView`.
-    - `recovered`: it is well, and none of these ticks is missing or dismissed. For on-demand runs with params: a run
-      with the same values has since succeeded.
+    - `recovered`: it is well, and none of these ticks is missing or dismissed.
     - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
     """
 
@@ -229,6 +226,8 @@ class OverviewAnswer(View, frozen=True):
     - `attention`: the jobs that need attention, the most urgent first; at most 50 of `attention_count`.
     - `activity`: the last 24 hours and the next 6.
     - `running`, `next`, `failures`: at most 8 each.
+    - `failures_by_params`: like `failures`, but on-demand runs have an entry for each set of params, which is
+      `recovered` once a run with the same values has succeeded.
     - `open_ticks`: their number. Each job that has one needs attention.
     - `outdated`: the same as `meta.outdated`.
     - `families`: with `grouped`, the 50 most urgent job families.
@@ -246,6 +245,7 @@ class OverviewAnswer(View, frozen=True):
     outdated: bool
     meta: MetaView
     families: list[FamilyStateView] = []
+    failures_by_params: list[FailedJobView] = []
 
 
 class GridQuery(ReadQuery, frozen=True):

@@ -596,7 +596,7 @@ const next = (data) =>
 const failures = (data) =>
   section(
     "Failures in the last 24 hours",
-    data.failures.map((one) =>
+    (data.failures_by_params ?? data.failures).map((one) =>
       el(
         "li",
         { key: one.run },

@@ -7,7 +7,7 @@ import heapq
 import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice, product
 from typing import Final, NamedTuple
 
@@ -67,7 +67,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class FailedJob:
-    """The failures of a job in the last day; on demand, only those with the same params. run: the newest."""
+    """The failures of a job in the last day, or only those with the same params. run: the newest."""
 
     run: Run
     count: int
@@ -96,6 +96,7 @@ class Overview:
     running: list[tuple[Run, int | None]]
     next: list[JobRow]
     failures: list[FailedJob]
+    failures_by_params: list[FailedJob]
     open_ticks: int
     changes: tuple[int, int]
     families: list[JobRow]
@@ -178,7 +179,7 @@ class Overviews:
             await self._steps(_scheduled(jobs), part, now_ms),
             self._running(part, board),
             heapq.nsmallest(LISTED_MAX, _scheduled(rows), key=_next_ms),
-            await self._failures(part, now_ms, board),
+            *await self._failures(part, now_ms, board),
             sum(row.open_ticks for row in rows),
             changes,
             heapq.nsmallest(ATTENTION_MAX, (row for row in rows if row.keys), key=lambda row: URGENCY[row.state]),
@@ -265,25 +266,31 @@ class Overviews:
         rows = [board.get((run.project, run.job)) for run in runs]
         return [(run, row.median_ms if row is not None else None) for run, row in zip(runs, rows, strict=True)]
 
-    async def _failures(self, part: _Part, now_ms: int, board: Board) -> list[FailedJob]:
-        """Return the failures of the last day by job and params, the newest first."""
+    async def _failures(self, part: _Part, now_ms: int, board: Board) -> tuple[list[FailedJob], list[FailedJob]]:
+        """Return the failures of the last day by job, and by job and params. The newest come first."""
         selection = part.runs(RunState.FAILED, now_ms - PAST_MS)
         runs = (await self._queries.page(selection, FAILURES_MAX)).runs
         params = await self._recoveries.params_of(runs)
-        listed = _grouped(runs, params)
-        succeeded = await self._succeeded_since([failed[0] for failed in listed], params, selection)
-        endings = self._problems.endings
-        found = []
-        await endings.read([RunEnd.of(failed[0]) for failed in listed], LISTED_MAX, PATIENCE_S)
-        for failed in listed:
-            row = board.get((failed[0].project, failed[0].job))
-            ending = endings.get(RunEnd.of(failed[0])) or Ending()
-            is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
-            dismissed = is_well and any(map(self._is_dismissed, failed))
-            why = why_failed(failed[0])
-            recovered = failed[0].id in succeeded if params[failed[0].id] else is_well and not dismissed
-            found.append(FailedJob(failed[0], len(failed), why, recovered, dismissed, ending.output, ending.exception))
-        return found
+        groups = _grouped(runs, params)
+        newest = [failed[0] for failed in groups]  # they include each job's newest
+        succeeded = await self._succeeded_since(newest, params, selection)
+        await self._problems.endings.read([RunEnd.of(run) for run in newest], LISTED_MAX, PATIENCE_S)
+        by_job = [self._failed_job(failed, board) for failed in _grouped(runs, dict.fromkeys(params, ()))]
+        by_params = []
+        for failed in groups:
+            entry = self._failed_job(failed, board)
+            by_params.append(replace(entry, recovered=entry.run.id in succeeded) if params[entry.run.id] else entry)
+        return by_job, by_params
+
+    def _failed_job(self, failed: list[Run], board: Board) -> FailedJob:
+        """Return the entry for some failed runs of a job. It counts as recovered if the job is well again."""
+        run = failed[0]
+        row = board.get((run.project, run.job))
+        ending = self._problems.endings.get(RunEnd.of(run)) or Ending()
+        is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
+        dismissed = is_well and any(map(self._is_dismissed, failed))
+        recovered = is_well and not dismissed
+        return FailedJob(run, len(failed), why_failed(run), recovered, dismissed, ending.output, ending.exception)
 
     async def _succeeded_since(self, runs: list[Run], params: dict[str, Params], recent: RunFilter) -> set[str]:
         """Return the IDs of the failed runs whose params have since succeeded."""

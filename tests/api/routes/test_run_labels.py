@@ -84,7 +84,7 @@ async def test_a_search_reports_the_runs_whose_params_are_gone(tmp_path: Path) -
 async def test_a_failure_is_recovered_only_by_a_later_success_with_its_params(tmp_path: Path) -> None:
     async def failures() -> list[tuple[str, int, bool]]:
         await agent.replica.history_settled()
-        found = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures"]
+        found = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures_by_params"]
         return [(one["params"]["customer"], one["count"], one["recovered"]) for one in found]
 
     async with prime(tmp_path) as agent:
@@ -96,6 +96,8 @@ async def test_a_failure_is_recovered_only_by_a_later_success_with_its_params(tm
         await apply(agent)
         await run(agent, customer="south")
         assert await failures() == [("north", 2, False), ("east", 1, False)]
+        by_job = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures"]
+        assert [(one["count"], one["recovered"]) for one in by_job] == [(3, True)]
         await apply(agent, params={**PARAMS, "added": {"default": "by the fix"}})
         await run(agent, customer="north")
         assert await failures() == [("north", 2, True), ("east", 1, False)]
