@@ -1,4 +1,4 @@
-"""Backfills of days whose results a full tick record has forgotten."""
+"""Backfills and repairs of days whose results a full tick record has forgotten."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Ranges, Span, TickState
+from agent.util.timestamps import moment
 from tests.days.oracle import DAY, LOAD
 from tests.days.project import FIRST_MS, Project
 from tests.days.warehouse.timetables import HOUR
@@ -34,7 +35,8 @@ def among_failures(record):
 @pytest.mark.parametrize(
     ("forget", "is_loaded"), [(as_in_0_28, True), (among_failures, True), (among_successes, False)]
 )
-def test_a_backfill_loads_a_forgotten_day_only_if_it_may_be_missing(forget, is_loaded):
+@pytest.mark.parametrize("is_named", [False, True])
+def test_a_backfill_or_named_tick_loads_a_forgotten_day_only_if_it_may_be_missing(forget, is_loaded, is_named):
     async def story(project):
         await project.apply()
         await project.backfill(0, 0)
@@ -43,7 +45,9 @@ def test_a_backfill_loads_a_forgotten_day_only_if_it_may_be_missing(forget, is_l
         ((path, record),) = table.rows.records.items()
         table.put_record(path, forget(record))
 
-        assert await project.backfill(1, 2) == ([("load", SECOND)] if is_loaded else [])
+        tick = {"project": path.partition("/")[0], "job": "load", "scheduled_at": moment(SECOND_TICK_MS).isoformat()}
+        loaded = await (project.repair(ticks=[tick]) if is_named else project.backfill(1, 2))
+        assert loaded == ([("load", SECOND)] if is_loaded else [])
         assert all("duplicated" in tick["why"] for tick in project.plan["ticks"])
         assert await project.problems() == (0, 0)
 

@@ -82,7 +82,7 @@ class Dangers:
             if self._rules.all_listed:  # there, the name of a job only chooses it
                 option = self._planning.plan.option_for(tick.key, tick.tick_ms)
             risks.append(Risk(LeftOut.NAMED, "its job has `on_stale: ignore`", option))
-        if tick.repeats_success and not self._may_repeat(case.job) and not self._must_backfill(case):
+        if tick.repeats_success and not self._may_repeat(case.job) and not self._must_load(case):
             risks.append(Risk(LeftOut.STALE, _why_repeated(tick.state), "--stale"))
         if self.is_overtaken(case):  # a later tick has run, and this one could overwrite its data
             risks.append(Risk(LeftOut.OLDER, _OLDER, "--older"))
@@ -124,9 +124,10 @@ class Dangers:
         """
         return self._rules.stale or job.gets_backfilled_input or job.is_build
 
-    def _must_backfill(self, case: Candidate) -> bool:
-        """Return whether a backfill must run a forgotten tick, because it could otherwise succeed without its data."""
-        return self._rules.is_backfill and may_hide_missing(self._table, case.job.key, case.tick.tick_ms)
+    def _must_load(self, case: Candidate) -> bool:
+        """Return whether a forgotten tick may be missing, and the request is a backfill or names that tick."""
+        is_requested = self._rules.is_backfill or self._planning.is_named(case.tick)
+        return is_requested and may_hide_missing(self._table, case.job.key, case.tick.tick_ms)
 
     def why_only_if_named(self, case: Candidate) -> RiskKind | None:
         """Return why a tick runs only if the request names it, or None if it needs no naming."""
