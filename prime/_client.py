@@ -233,42 +233,49 @@ class Client:
         return target.written
 
     def add_partitions(
-        self, name: str, keys: Iterable[Any], *, reactivate: bool = False, namespace: str = ""
+        self, name: str, keys: Iterable[Any], *, reactivate: bool = False, namespace: str = "", partial: bool = False
     ) -> list[str]:
         """Add keys to a partition set, and return those that were added. Repeating a call changes nothing.
 
-        If some keys or dates are invalid, this adds the valid ones and then raises RequestFailed.
+        If some keys are invalid, this adds the valid ones and then raises RequestFailed.
 
         Args:
             keys: strings, integers or UUIDs, or a dict that maps each to its first day of data.
             reactivate: also restore removed keys.
             namespace: defaults to the task's namespace, then the only one that has the set.
+            partial: also add the valid keys if some dates are unreadable. By default, nothing is added then.
         """
         if isinstance(keys, str | bytes):
             raise TypeError(f"keys: expected a list or a dict, got a string; write [{keys!r}]")
         _warn_about_table(keys)
         days = keys.items() if isinstance(keys, Mapping) else ((key, None) for key in keys)
         add = [{"key": _partition_key(key), "from": _day(day)} for key, day in days]
-        return list(self._change_partitions(name, namespace, {"add": add, "reactivate": reactivate})["added"])
+        body = {"add": add, "reactivate": reactivate}
+        return list(self._change_partitions(name, namespace, body, partial=partial)["added"])
 
-    def remove_partitions(self, name: str, keys: Mapping[Any, str | date], *, namespace: str = "") -> list[str]:
+    def remove_partitions(
+        self, name: str, keys: Mapping[Any, str | date], *, namespace: str = "", partial: bool = False
+    ) -> list[str]:
         """Stop running keys after their last day, and return those that changed.
 
-        If some dates are invalid or a key is misspelled, this removes the other keys and then raises RequestFailed.
+        If a key is misspelled, this removes the other keys and then raises RequestFailed.
 
         Args:
             keys: maps each key to its last day of data, inclusive.
+            partial: as for `add_partitions`.
         """
         if not hasattr(keys, "items") or None in keys.values():
             raise TypeError('keys: expected a dict with the last day of each key, such as {"acme": "2026-03-31"}')
         remove = [{"key": _partition_key(key), "to": _day(day)} for key, day in keys.items()]
-        return list(self._change_partitions(name, namespace, {"remove": remove})["removed"])
+        return list(self._change_partitions(name, namespace, {"remove": remove}, partial=partial)["removed"])
 
     def partitions(self, name: str, *, namespace: str = "") -> list[dict[str, Any]]:
         """Return a set's keys, including removed ones, as dicts with `key`, `from`, `to` and `active`."""
         return list(self.request(f"{self._set_path(name, namespace)}?consistent=true")["keys"])
 
-    def _change_partitions(self, name: str, namespace: str, body: _Json) -> Any:
+    def _change_partitions(self, name: str, namespace: str, body: _Json, *, partial: bool) -> Any:
+        if partial:  # older agents reject the key
+            body = {**body, "partial": True}
         response = self.request(self._set_path(name, namespace), body, key=str(uuid.uuid4()))
         sys.stderr.writelines(f"{note}\n" for note in response["notes"])
         return response
@@ -441,7 +448,7 @@ def _partition_key(key: object) -> str:
 
 
 def _day(value: object) -> str | None:
-    """Return a key's date as a string. If it is not a date, such as NaN or NaT, the agent rejects only that key."""
+    """Return a key's date as a string. If it is not a date, such as NaN or NaT, the agent names the key."""
     if isinstance(value, datetime):
         return value.isoformat()[: len("YYYY-MM-DD")]  # pandas.NaT has no `date()`
     return None if value is None else str(value)

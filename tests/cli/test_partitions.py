@@ -8,7 +8,7 @@ import pytest
 
 from agent.cli.assistant.tools import Tools
 from agent.client.client import Client as AgentClient
-from prime import Client
+from prime import Client, RequestFailed
 from tests.cli.terminal import prime
 from tests.plugins.attempts import write
 
@@ -208,7 +208,12 @@ def test_a_weekly_fan_in_gets_none_for_omitted_days(project, agent):
     client = Client(project.name, agent.url)
     with pytest.raises(TypeError):
         client.add_partitions("customers", "acme")
-    client.add_partitions("customers", {7: "2024-01-05", "acme": None, "later": "2024-01-20"})
+    with pytest.raises(RequestFailed):
+        client.add_partitions("customers", {7: "2024-01-05", "bad": "soon"}, partial=True)
+    assert client.add_partitions("customers", {7: "2024-01-05", "acme": None, "later": "2024-01-20"}) == [
+        "acme",
+        "later",
+    ]
     assert client.remove_partitions("customers", {"acme": "2024-01-02"}) == ["acme"]
     project("backfill --from 2024-01-01 --to 2024-01-07 --yes --wait")
     (weekly,) = project.names("run list weekly")

@@ -136,14 +136,21 @@ def test_a_misspelled_removal_fails_after_removing_the_other_keys(typed):
         assert shop.change(remove=[{"key": key, "to": date(3)} for key in (typed, "new-york")])["removed"]
 
 
-def test_a_bad_date_rejects_only_its_own_key():
+def test_a_bad_date_rejects_the_whole_request_by_default():
+    with shop_with(LOAD, keys=[], loaded=False) as shop:
+        with pytest.raises(Refused, match=r"globex.*soon") as raised:
+            shop.change(add=[{"key": "acme"}, {"key": "globex", "from": "soon"}])
+        assert (raised.value.code, active(shop)) == ("invalid", {})
+
+
+def test_with_partial_a_bad_date_rejects_only_its_own_key():
     days = {"a": "2026/03/01", "b": "2026-03-02 10:00:00", "empty": "", "pandas": "NaT", "unclear": "01/03/2026"}
     with shop_with(LOAD, keys=[], loaded=False) as shop:
         with pytest.raises(Refused, match=r"empty.*pandas.*NaT.*unclear.*01/03/2026"):
-            shop.change(add=[{"key": key, "from": day} for key, day in days.items()])
+            shop.change(add=[{"key": key, "from": day} for key, day in days.items()], partial=True)
         assert active(shop) == {"a": date(1), "b": date(2)}
         with pytest.raises(Refused, match="soon"):
-            shop.change(remove=[{"key": "a", "to": "soon"}, {"key": "b", "to": "3 March 2026"}])
+            shop.change(remove=[{"key": "a", "to": "soon"}, {"key": "b", "to": "3 March 2026"}], partial=True)
         assert [*active(shop)] == ["a"]
 
 

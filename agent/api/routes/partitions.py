@@ -40,17 +40,20 @@ class RemovedKeyBody(s.Request, frozen=True):
 class PartitionsBody(s.Request, frozen=True):
     """Changes to a set.
 
-    If some keys or dates are invalid, the others are stored, and the error is `invalid_partitions`.
+    If some keys are invalid, the others are stored, and the error is `invalid_partitions`.
 
     - `forget`: keys to delete together with their history. This requires the `user` role. To forget a key that was
       deleted from a fixed list, name its job in place of the set.
     - `reactivate`: whether `add` also brings back removed keys.
+    - `partial`: whether an unreadable date rejects only its own key. Otherwise nothing is stored, and the error is
+      `invalid`.
     """
 
     add: Annotated[list[AddedKeyBody], _KEYS] = msgspec.field(default_factory=list)
     remove: Annotated[list[RemovedKeyBody], _KEYS] = msgspec.field(default_factory=list)
     forget: Annotated[list[str], _KEYS] = msgspec.field(default_factory=list)
     reactivate: bool = False
+    partial: bool = False
 
 
 class PartitionsChangedView(s.View, frozen=True):
@@ -163,7 +166,7 @@ async def change_as(who: Caller, request: web.Request, sent: PartitionsBody) -> 
     service = context_of(request).service
     add = {one.key: one.first for one in sent.add}
     remove = {one.key: one.last for one in sent.remove}
-    wanted = KeyRequest(add, remove, sent.forget, sent.reactivate)
+    wanted = KeyRequest(add, remove, sent.forget, sent.reactivate, sent.partial)
     done = await service.partition_sets.change(info["project"], info["namespace"], info["set"], wanted, who)
     index = service.context.replica.applied_index
     return PartitionsChangedView(

@@ -113,7 +113,7 @@ def add(
     target = _Set(client, project_name(project), namespace, name)
     day = target.day(first) if first else None
     added: list[api.AddedKeyBody] = [{"key": row.key, "from": row.day or day} for row in rows]
-    response = target.change({"add": added, "reactivate": reactivate})
+    response = target.change({"add": added, "reactivate": reactivate}, rows)
     _warn_about_files(name, (key for key in given["keys"] if key in response["added"]))
     formatting.output(response, _summary("added", response["added"]))
 
@@ -155,7 +155,7 @@ def remove(
     removed: list[api.RemovedKeyBody] = [{"key": row.key, "to": row.day or day} for row in rows]
     if undated := [one["key"] for one in removed if not one["to"]]:
         formatting.note(f"note: {listed(undated)}: not removed, because the file gives no last day")
-    response = target.change({"remove": [one for one in removed if one["to"]]})
+    response = target.change({"remove": [one for one in removed if one["to"]]}, rows)
     formatting.output(response, _summary("removed", response["removed"]))
 
 
@@ -206,8 +206,10 @@ class _Set:
 
         return resolved(day, zones).isoformat()
 
-    def change(self, body: api.PartitionsBody) -> api.PartitionsChangedView:
+    def change(self, body: api.PartitionsBody, rows: Iterable[KeyRow] = ()) -> api.PartitionsChangedView:
         """Send a change, and print its notes. It is safe to repeat at another agent."""
+        if any(row.day for row in rows):  # a bad date in a file must not block the other keys
+            body = {**body, "partial": True}
         response = self._client.post(self.url, body, key=str(uuid.uuid4()), read_s=APPLY_S)
         show_applied(response)
         return response

@@ -46,13 +46,14 @@ _YEARS: Final = range(1970, 9000)
 class KeyRequest:
     """Keys to add with their first days, to remove with their last days, and to forget, in that order.
 
-    The days are still unparsed, so that a bad one rejects only its own key.
+    The days are still unparsed. With `partial`, an unreadable one rejects only its own key.
     """
 
     add: Mapping[str, str | None]
     remove: Mapping[str, str]
     forget: Sequence[str]
     reactivate: bool
+    partial: bool
 
 
 @dataclass(slots=True)
@@ -82,6 +83,8 @@ class PartitionSets:
             raise Refusal("invalid_name", f"invalid set name {name!r}: use up to 64 letters, digits, _, - and .", 422)
         if request.forget:
             caller.rights.require(Role.USER, project, namespace)
+        if not request.partial:
+            await _refuse_unreadable_days(request)
         if request.forget and fixed_lists.family_with_list(self._catalog.table, project, namespace, name):
             async with self._turn:
                 result = await retry_on("stale", lambda: self._forget_unlisted(project, name, request.forget, caller))
@@ -135,6 +138,21 @@ class PartitionSets:
         if result.forgotten:
             await self._context.propose(await expansion.command())
         return result
+
+
+async def _refuse_unreadable_days(request: KeyRequest) -> None:
+    """Raise Refusal("invalid") for the first day of a request that is not a date."""
+    days = [(key, text) for key, text in (*request.add.items(), *request.remove.items()) if text is not None]
+    async for key, text in in_slices(days):
+        try:
+            date_forms.parse(text.strip())
+        except ValueError as error:
+            hint = "correct it, or set `partial` to store the other keys anyway"
+            raise Refusal("invalid", _invalid_day(key, text, error), 400, hint=hint) from error
+
+
+def _invalid_day(key: str, text: str, error: ValueError) -> str:
+    return f"{shorten(key)} has the invalid date {shorten(text)}: {error}"
 
 
 def _checked(name: str, result: KeyResult, rejected: Sequence[str]) -> KeyResult:
@@ -250,7 +268,7 @@ class _SetEdit:
         try:
             return _day_of(text).isoformat()
         except ValueError as error:
-            self._result.rejected.append(f"{shorten(key)} has the invalid date {shorten(text)}: {error}")
+            self._result.rejected.append(_invalid_day(key, text, error))
             return None
 
     def _note(self, text: str, key: str) -> None:
