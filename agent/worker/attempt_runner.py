@@ -106,7 +106,7 @@ class AttemptRunner:
         self._states = RunStates(replica, renderer)
         self._ledgers = RunLedgers(replica, renderer, reporter)
         self.hashes = DataHashes(replica, renderer, preparer)
-        self._artifacts = ArtifactCollector(replica, renderer, reporter.values, settings)
+        self._artifacts = ArtifactCollector(replica, renderer, reporter.values, workspaces, settings)
         self._conditions = Conditions(replica, renderer)
         self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)

@@ -7,6 +7,7 @@ import logging
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 from agent.replication.replica import Replica
@@ -70,6 +71,11 @@ class Workspaces:
                 attempt.workspace = self.disk.files(name)
             elif instance.plan.needs_files:
                 raise WorkspaceLost(self._gone(name))
+
+    def folder_of(self, run: Run) -> Path | None:
+        """Return the folder that a run has on this agent, even if an earlier process has opened it."""
+        workspace = run.workspace
+        return self.disk.files(workspace.name) if workspace is not None and workspace.agent == self.agent_id else None
 
     async def close(self, attempt: LocalAttempt, run: Run) -> None:
         """Make durable what an attempt has written, if later instances may need it. Raises WorkspaceLost."""

@@ -61,9 +61,27 @@ steps:
   fetch: {task: shell, secrets: [API_TOKEN], config: {SCRIPT: 'echo "$API_TOKEN" > raw.txt; echo 1 > rows.csv'}}
   copy: {task: shell, after: [fetch], artifacts: [copy.txt], config: {SCRIPT: cp -p raw.txt copy.txt}}
 """,
+    "jobs/rotated/job.yaml": """
+version: 3
+name: rotated
+behavior: {workspace: true}
+artifacts: [copy.txt]
+steps:
+  fetch: {task: shell, secrets: [ROTATED], config: {SCRIPT: 'echo "$ROTATED" > "$WORKSPACE/raw.txt"'}}
+  copy: {task: shell, after: [fetch], config: {SCRIPT: 'cp "$WORKSPACE/raw.txt" copy.txt; exit 1'}}
+""",
+    "jobs/large/job.yaml": """
+version: 3
+name: large
+artifacts: [rows]
+steps:
+  few: {task: shell, config: {SCRIPT: echo 1 > rows}}
+  many: {task: shell, config: {SCRIPT: head -c 1500000 /dev/zero > rows}}
+""",
     "jobs/waits/job.yaml": """
 version: 3
 name: waits
+workdir: shared
 files: [logs]
 artifacts: ["*.txt", logs]
 task:
@@ -92,11 +110,14 @@ class Shop:
 
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    agent = AgentProcess(tmp_path_factory.mktemp("agent") / "data", "--executors", "process", "--tests")
+    agent = AgentProcess(
+        tmp_path_factory.mktemp("agent") / "data", "--executors", "process", "--tests", "--values-max", "2Mi"
+    )
     agent.start()
     one = Shop(agent, tmp_path_factory.mktemp("shop"))
     write(one.folder, FILES)
     one.prime("secret", "set", "API_TOKEN", stdin=TOKEN)
+    one.prime("secret", "set", "ROTATED", stdin="the-first-value")
     one.prime("job", "apply")
     yield one
     agent.leave()
@@ -146,6 +167,21 @@ def test_in_a_workdir_each_step_keeps_what_it_wrote_without_the_secrets_of_other
     shop.prime("run", "download", run["id"], "--dir", tmp_path)
     assert contents(tmp_path) == {"fetch/rows.csv": "1\n", "copy/copy.txt": "***\n"}
     assert "deleted_files" not in run["instances"][-1]["attempts"][-1]["facts"]
+
+
+def test_a_workspace_remembers_a_secret_that_was_rotated(shop: Shop, tmp_path: Path) -> None:
+    shop.prime("job", "run", "rotated", "--wait", code=1)
+    shop.prime("secret", "set", "ROTATED", stdin="the-second-value")
+    shop.prime("run", "retry", "rotated")
+    shop.prime("run", "wait", "rotated", code=1)
+    shop.prime("run", "download", "rotated", "--dir", tmp_path, "--attempt", "2")
+    assert contents(tmp_path) == {"copy/copy.txt": "***\n"}
+
+
+def test_a_download_fails_if_some_artifacts_could_not_be_stored(shop: Shop, tmp_path: Path) -> None:
+    shop.prime("job", "run", "large", "--wait")
+    assert "many" in shop.prime("run", "download", "large", "--dir", tmp_path, code=4).err
+    assert contents(tmp_path) == {"few/rows": "1\n"}
 
 
 def test_a_cancelled_attempt_keeps_them_also_after_a_restart_of_its_agent(shop: Shop) -> None:

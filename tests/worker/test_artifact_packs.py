@@ -5,14 +5,15 @@ from __future__ import annotations
 import base64
 import io
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from agent.worker.artifacts import packer as packers
-from agent.worker.artifacts.packer import Packer
-from agent.worker.artifacts.search import UNREADABLE, Root, Search, SearchCutShort
+from agent.worker.artifacts.packer import Packer, packed
+from agent.worker.artifacts.search import UNREADABLE, Match, Root, Search, SearchCutShort
 from executors.privileges import User
 from prime._downloads import DownloadFolder
 from prime._path_patterns import PathPatterns
@@ -90,6 +91,19 @@ def test_text_is_masked_and_other_files_with_a_secret_are_omitted(tmp_path: Path
     assert b"***" in pack.files["encoded.txt"]
 
 
+def test_the_secret_of_a_step_that_starts_during_the_packing_is_masked(tmp_path: Path) -> None:
+    secrets = set[str]()
+
+    def matches() -> Iterator[Match]:
+        secrets.add(SECRET)
+        write(tmp_path, {"late.txt": SECRET})
+        return Search(PathPatterns.of(["*"]), None, lambda: None).matches([Root(tmp_path, (), "")])
+
+    data = io.BytesIO()
+    packed(partial(Packer, data, user=None, room_bytes=2**30, check=lambda: None), matches, secrets.copy)
+    assert data.getvalue() == b"***"
+
+
 def test_names_that_would_control_a_terminal_or_collide_are_omitted(tmp_path: Path) -> None:
     names = ("a/\x1b[2Jx", "a/line\nbreak", "a/\u202egpj.exe", os.fsdecode(b"a/\xff"), "a/été 1.csv", "a/x", "b/x/y")
     write(tmp_path, dict.fromkeys(names, "1"))
@@ -108,6 +122,20 @@ def test_files_beyond_a_limit_are_omitted_and_smaller_ones_still_fit(
     pack = Pack(tmp_path, room_bytes=10)
     assert ([*pack.files], len(pack.omitted), pack.packer.manifest.more_omitted) == (["c000", "c001"], 100, 10)
     assert len(pack.packer.limits_reached) == 3
+
+
+def test_a_large_folder_does_not_crowd_out_the_file_beside_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(packers, "FILES_MAX", 2)
+    write(tmp_path, {"logs/1": "", "logs/2": "", "report.txt": ""})
+    assert Pack(tmp_path).files.keys() == {"report.txt", "logs/1"}
+
+
+def test_a_search_that_was_cut_short_is_listed_as_an_omission() -> None:
+    def matches() -> Iterator[Match]:
+        raise SearchCutShort("too many")
+
+    packer = packed(partial(Packer, io.BytesIO(), user=None, room_bytes=0, check=lambda: None), matches, set)
+    assert [one.reason for one in packer.manifest.omitted] == ["too many"]
 
 
 def test_a_file_that_is_being_read_when_the_time_ends_is_omitted(tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -24,7 +25,7 @@ from agent.jobspec.artifacts import patterns_of
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.file_archive import OWN_PREFIX
-from agent.jobspec.workdir import has_workdir, starts_in_workdir
+from agent.jobspec.workdir import starts_in_workdir
 from agent.rendering.external_secrets import ExternalSecret
 from agent.rendering.renderer import Renderer, SealedSecrets
 from agent.rendering.task_outputs import outputs_of_run
@@ -33,12 +34,13 @@ from agent.runtable.rows.model import Run, policy_of
 from agent.security.keyring import SecretError
 from agent.store.errors import StoreError
 from agent.util.files import open_if
-from agent.util.recent import Recent
 from agent.util.value_file import Held, Kind
-from agent.worker.artifacts.packer import Packer
+from agent.worker.artifacts.packer import Packer, packed
 from agent.worker.artifacts.search import Match, Root, Search, SearchCutShort, State
 from agent.worker.attempt import LocalAttempt
 from agent.worker.start.preparation import Settings
+from agent.worker.start.workspace_secrets import recorded_secrets
+from agent.worker.workspaces import Workspaces
 from executors.errors import NoUser
 from executors.privileges import User, look_up, user_of_namespace
 from prime._contract import COPY_FOLDER
@@ -50,13 +52,12 @@ COLLECT_S: Final = 300.0  # for the search and the packing, and again for the re
 PACKING_MAX: Final = 2  # attempts at a time, so that threads stay free for other work on the disk
 _BEFORE_FILE: Final = f"{OWN_PREFIX}before"  # in the attempt's directory: the matches before its start
 _BEFORE_BYTES_MAX: Final = 32 * 1024 * 1024
-_KNOWN_SECRETS_MAX: Final = 4096  # instances
 _WORKDIR: Final = "$WORKSPACE"  # the place of the shared working directory
 
 
 @dataclass(frozen=True, slots=True)
 class Collected:
-    """The result of a collection. value_id: "" if nothing was stored. paths: those of the stored files."""
+    """The result of a collection. value_id: "" if no file matches. paths: those of the stored files."""
 
     value_id: str = ""
     paths: Collection[str] = ()
@@ -79,13 +80,15 @@ class _Clock:
 class ArtifactCollector:
     """The collector of one worker."""
 
-    def __init__(self, replica: Replica, renderer: Renderer, values: Values, settings: Settings) -> None:
+    def __init__(
+        self, replica: Replica, renderer: Renderer, values: Values, workspaces: Workspaces, settings: Settings
+    ) -> None:
         self._replica = replica
         self._renderer = renderer
         self._values = values
+        self._workspaces = workspaces
         self._settings = settings
         self._packing = asyncio.Semaphore(PACKING_MAX)
-        self._secrets_of_others = Recent[tuple[str, str, int], frozenset[str]](_KNOWN_SECRETS_MAX)
 
     async def note_files(self, attempt: LocalAttempt, run: Run, bundle: Bundle) -> None:
         """Record the files that match before an attempt starts. The record outlives a restart. Raises OSError."""
@@ -118,12 +121,16 @@ class ArtifactCollector:
                 return collected
         except (SecretError, SpecError, PluginError, NoUser, ValueError) as error:  # a message could quote a secret
             log.warning("artifacts cannot be checked", extra={**attempt.fields(), "error": type(error).__name__})
-            return Collected(warnings=("artifacts were not stored: the task's secrets or user cannot be read",))
+            return self._not_stored(value_id, "the task's secrets or user cannot be read")
         except (StoreError, OSError) as error:
-            cause = error.strerror if isinstance(error, OSError) else error
-            return Collected(warnings=(f"artifacts were not stored: {cause}",))
+            return self._not_stored(value_id, str(error.strerror if isinstance(error, OSError) else error))
         warning = "artifacts are not on a majority of the agents yet, because too few are reachable"
         return Collected(value_id, collected.paths, (*collected.warnings, warning))
+
+    def _not_stored(self, value_id: str, cause: str) -> Collected:
+        """Return a result whose artifacts readers find to be gone, so that a download does not look complete."""
+        self._values.local.remember([value_id], cause)
+        return Collected(value_id, warnings=(f"artifacts were not stored: {cause}",))
 
     async def _store(self, attempt: LocalAttempt, run: Run, bundle: Bundle, new: Held) -> tuple[Held | None, Collected]:
         """Pack the files and store them on this agent, unless none matches."""
@@ -139,14 +146,20 @@ class ArtifactCollector:
 
         if await asyncio.to_thread(_is_empty, changed(_Clock().check)):
             return None, Collected()
-        secrets = await self._secrets(attempt, run, bundle)
+        own_secrets = await self._secrets(attempt, run)
+        workspace = self._workspaces.folder_of(run)
+
+        def secrets() -> set[str]:
+            return own_secrets | (recorded_secrets(workspace, self._renderer.keyring) if workspace else set())
+
         with tempfile.TemporaryFile(dir=self._settings.attempts.parent) as pack:
             async with self._packing:
                 clock = _Clock()
                 room_bytes = await self._values.local.spare_bytes()
-                packer = Packer(pack, secrets, user, room_bytes, clock.check)
+                new_packer = partial(Packer, pack, user=user, room_bytes=room_bytes, check=clock.check)
                 try:
-                    size = await asyncio.to_thread(_pack, packer, changed(clock.check))
+                    packer = await asyncio.to_thread(packed, new_packer, partial(changed, clock.check), secrets)
+                    size = await asyncio.to_thread(packer.finish)
                 finally:
                     clock.cancelled.set()
             held = await self._values.store(msgspec.structs.replace(new, size=size), _reader(pack))
@@ -178,8 +191,9 @@ class ArtifactCollector:
 
         roots = [own("out", "out")]
         if starts_in_workdir(bundle, spec):
-            shared = attempt.workspace
-            roots.append(Root(shared, (), _WORKDIR) if shared else own(_WORKDIR, "workspace"))
+            shared = self._workspaces.folder_of(run)
+            roots += [Root(shared, (), _WORKDIR)] if shared else []
+            roots.append(own("workspace", "workspace"))  # of a hook that runs after the shared one was lost
         elif attempt.executor == "process" and bundle.plugins[spec.name].origin:  # it starts in `in/`, or in a copy
             roots += [own("in", COPY_FOLDER, "in"), own("in", "in")]
         elif attempt.executor == "process":  # its `files` are in `in/`, so many scripts change to that folder
@@ -203,30 +217,24 @@ class ArtifactCollector:
                 return {os.fsdecode(place.encode("latin-1")): state for place, state in noted.items()}
         return {}
 
-    async def _secrets(self, attempt: LocalAttempt, run: Run, bundle: Bundle) -> set[str]:
-        """Return the values that an attempt may have written. In a `workdir`, it can read the files of other steps."""
+    async def _secrets(self, attempt: LocalAttempt, run: Run) -> set[str]:
+        """Return the secret values that an attempt has received."""
         current = self._renderer.secrets(self._replica.table, run.project, run.namespace)
         at_start = {name: one for name, one in attempt.sealed.items() if isinstance(one, ExternalSecret)}
         current = {**current, **at_start}  # their source may not respond now
         outputs = outputs_of_run(run)
 
-        async def read_by(name: str, sealed: SealedSecrets = current) -> frozenset[str]:
+        async def read_by(sealed: SealedSecrets) -> frozenset[str]:
             read = self._renderer.secrets_read_by
-            return await self._renderer.in_thread(run.project, read, run, name, sealed, outputs)
+            return await self._renderer.in_thread(run.project, read, run, attempt.instance, sealed, outputs)
 
         secrets = {*(attempt.masked or ())}
         if self._settings.callback_host(attempt.executor):  # with it, a reader could ask for the attempt's secrets
             secrets.add(attempt.capability)
         if attempt.reads_secrets:
-            secrets |= await read_by(attempt.instance)
+            secrets |= await read_by(current)
             if attempt.sealed and attempt.sealed != current:
-                secrets |= await read_by(attempt.instance, attempt.sealed)
-        for other in run.instances if has_workdir(bundle) else ():
-            has_process = not other.plan.is_generated and other.plan.at_once is None
-            if has_process and (other.attempts or other.kept) and other.plan.name != attempt.instance:
-                key = run.id, other.plan.name, len(other.attempts)
-                known = self._secrets_of_others.get(key)
-                secrets |= self._secrets_of_others.put(key, await read_by(key[1]) if known is None else known)
+                secrets |= await read_by(attempt.sealed)
         return secrets
 
 
@@ -249,16 +257,6 @@ def _is_empty(matches: Iterator[Match]) -> bool:
         return next(matches, None) is None
     except SearchCutShort:  # the packing meets the same limit, and warns
         return False
-
-
-def _pack(packer: Packer, matches: Iterator[Match]) -> int:
-    """Write a pack, and return its size. Raises OSError."""
-    try:
-        for match in matches:
-            packer.add(match)
-    except SearchCutShort as error:
-        packer.limits_reached.add(str(error))
-    return packer.finish()
 
 
 def _reader(pack: IO[bytes]) -> Callable[[int, int], bytes]:

@@ -42,7 +42,8 @@ class Packer:
     def __init__(
         self, pack: IO[bytes], secrets: Collection[str], user: User | None, room_bytes: int, check: Callable[[], None]
     ) -> None:
-        """check: see `Search`."""
+        """pack: it is emptied. check: see `Search`."""
+        pack.truncate(pack.seek(0))
         self._pack = pack
         self._user = user
         self._room_bytes = room_bytes
@@ -68,6 +69,11 @@ class Packer:
         else:
             self._paths.add(match.path)
             self.manifest.files.append(PackedFile(match.path, start, self._pack.tell() - start, is_masked))
+
+    def omit_rest(self, limit: str) -> None:
+        """Note that the search has ended early."""
+        self.limits_reached.add(limit)
+        self._omit("the rest", limit)
 
     def finish(self) -> int:
         """Complete the pack, and return its size. Raises OSError."""
@@ -150,6 +156,25 @@ class Packer:
 
     def _is_readable_file(self, status: os.stat_result) -> bool:
         return stat.S_ISREG(status.st_mode) and may_read(self._user, status)
+
+
+def packed(
+    new_packer: Callable[[set[str]], Packer], matches: Callable[[], Iterator[Match]], secrets: Callable[[], set[str]]
+) -> Packer:
+    """Return a packer with all matches. Raises OSError, and what `secrets` raises.
+
+    A step that starts meanwhile can write another secret into a shared folder. The packing then starts over.
+    """
+    while True:
+        sought = secrets()
+        packer = new_packer(sought)
+        try:
+            for match in matches():
+                packer.add(match)
+        except SearchCutShort as error:
+            packer.omit_rest(str(error))
+        if secrets() <= sought:
+            return packer
 
 
 class _Digest:

@@ -96,7 +96,7 @@ class Search:
     _entries_left: int = ENTRIES_MAX
 
     def matches(self, roots: Sequence[Root]) -> Iterator[Match]:
-        """Yield the matches below each root, in order of name. Raises SearchCutShort, OSError."""
+        """Yield the matches below each root. Raises SearchCutShort, OSError."""
         for root in roots:
             with ExitStack() as opened:
                 try:
@@ -111,7 +111,8 @@ class Search:
     def _in_folder(self, folder: int, path: str, place: str, patterns: PathPatterns) -> Iterator[Match]:
         """path: that of the folder, with a final slash unless it is a root."""
         with os.scandir(folder) as entries:
-            names = sorted(entry.name for entry in islice(entries, self._entries_left + 1))
+            found = sorted(islice(entries, self._entries_left + 1), key=_files_first)
+        names = [entry.name for entry in found]
         self._entries_left -= len(names)
         if self._entries_left < 0:
             raise SearchCutShort(f"the patterns cover more than {ENTRIES_MAX} files and folders")
@@ -148,6 +149,11 @@ class Search:
                 yield from self._in_folder(folder, f"{match.path}/", match.place, patterns)
             else:
                 yield match._replace(obstacle=UNREADABLE)
+
+
+def _files_first(entry: os.DirEntry[str]) -> tuple[bool, str]:
+    """Return an entry's sort key. A large folder of logs must not crowd out the report beside it."""
+    return entry.is_dir(follow_symlinks=False), entry.name
 
 
 def _can_enter(folder: int) -> bool:
