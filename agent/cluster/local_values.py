@@ -18,7 +18,7 @@ from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.dependencies import JobKey
 from agent.store.errors import NoRoom
 from agent.store.upload_uses import UploadUses
-from agent.store.value_eviction import Demand, DemandOf, Needs, Rank, demands, evicted, evicted_artifacts, rank_of
+from agent.store.value_eviction import Demand, DemandOf, Needs, Rank, demands, evicted, rank_of, surplus
 from agent.store.values import Opener, ValueStore, crc32c_of
 from agent.util.notify import Notify
 from agent.util.pacing import in_slices
@@ -32,10 +32,12 @@ CHECK_S: Final = 2.0  # between two checks of the limits
 RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
 SPARE_MAX: Final = 5000  # P12: spare files can be tiny, and `ListValues` names every file
 ARTIFACTS_MAX: Final = 10_000  # values, each with the files of one attempt
+UPLOADS_MAX: Final = 10_000  # of finished runs
 UNCLAIMED_MS: Final = 3_600_000  # how long an upload waits for a run that names it
 CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
 CURE: Final = "raise that, lower the --parallel of a backfill, or give the job a store"
 ARTIFACT_LIMITS: Final = f"within the limits for artifacts (half of values-max, and {ARTIFACTS_MAX} attempts)"
+UPLOAD_LIMITS: Final = f"within the limits for uploads (half of values-max, and {UPLOADS_MAX} files)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,19 +251,42 @@ class LocalValues:
     def _surplus_artifacts(self, *new: Held) -> list[Held]:
         """Return the artifacts that exceed the limits of their class. Those in `new` can be among them."""
         pool = [held for held in (*self.held.values(), *new) if held.kind is Kind.ARTIFACT]
-        counted = pool + [held for held in self._coming.values() if held.kind is Kind.ARTIFACT]
-        beyond_half = sum(held.size for held in counted) - self.limits.bytes_max // 2
-        found = evicted_artifacts(pool, beyond_half, lambda held: held.size)
-        ids = {held.id for held in found}
-        rest = (held for held in pool if held.id not in ids)
-        return found + evicted_artifacts(rest, len(counted) - len(found) - ARTIFACTS_MAX, lambda _held: 1)
+        coming = [held for held in self._coming.values() if held.kind is Kind.ARTIFACT]
+        return surplus(pool, coming, self.limits.bytes_max // 2, ARTIFACTS_MAX)
+
+    async def _surplus_uploads(self) -> list[Held]:
+        """Return the uploads of finished runs that exceed the limits of their class."""
+        claimed = [held for held in self.held.values() if held.kind is Kind.UPLOAD and not held.is_unclaimed]
+        limits = self.limits.bytes_max // 2, UPLOADS_MAX
+        if not surplus(claimed, (), *limits):
+            return []
+        needs = await self.needs()
+        return surplus([held for held in claimed if not needs(held)], (), *limits)
+
+    async def _surplus_spent(self, new: Held) -> list[Held]:
+        """Return the spent values that keep artifacts and new uploads out of the last tenth of `values-max`.
+
+        Spent values stay until their room is needed, so a busy cluster's store is full of them most of the time.
+        """
+        values = [*self.held.values(), *self._coming.values(), new]
+        higher = [held for held in values if rank_of(held) > Rank.UNCLAIMED]
+        beyond_max = sum(held.size for held in values) - self.limits.bytes_max
+        size = min(beyond_max, sum(held.size for held in higher) - self.limits.bytes_max * 9 // 10)
+        if size <= 0 or len(higher) == len(values):
+            return []
+        needs = await self.needs()
+        wanted = await demands((held for held in self.held.values() if not needs(held)), size, self.demand)
+        spent = [held for held in self.held.values() if wanted.get(held.id) is Demand.SPENT]
+        return evicted(spent, size, await self.needs(), None, wanted)  # runs have begun meanwhile
 
     async def _make_room(self, new: Held) -> None:
         """Delete values so that a new one fits. Raises NoRoom if that cannot make enough room, and OSError."""
         if new.kind is Kind.ARTIFACT:
-            if new in (surplus := self._surplus_artifacts(new)):
+            if new in (too_many := self._surplus_artifacts(new)):
                 raise NoRoom(f"there was no room for its {new.size} bytes {ARTIFACT_LIMITS}")
-            await self.remove(surplus, f"it was deleted to make room {ARTIFACT_LIMITS}")
+            await self.remove(too_many, f"it was deleted to make room {ARTIFACT_LIMITS}")
+        if self.used_bytes + new.size > self.limits.bytes_max:
+            await self.remove(await self._surplus_spent(new), "it was deleted to make room in values-max")
         coming = sum(held.size for held in self._coming.values())
         on_disk = coming + new.size - await self.spare_bytes()
         beyond_max = self.used_bytes + new.size - self.limits.bytes_max
@@ -297,9 +322,13 @@ class LocalValues:
             await self.remove(evicted(self.held.values(), lacking, Needs()), f"{cause} on the disk of an agent")
 
     async def expire(self) -> None:
-        """Delete the expired values that no unfinished run needs, and surplus spare files. Raises OSError."""
+        """Delete the expired values that no unfinished run needs, and surplus files. Raises OSError."""
         spare = sorted((held for held in self.held.values() if held.spare), key=lambda held: held.at_ms)
         await self.remove(spare[:-SPARE_MAX], f"the agents keep only the newest {SPARE_MAX} such files")
+        if uploads := await self._surplus_uploads():
+            async with self._evicting:
+                unchanged = [held for held in uploads if self.held.get(held.id) is held]  # no run has claimed it again
+                await self.remove(unchanged, f"it was deleted to make room {UPLOAD_LIMITS}")
         oldest_ms = self.oldest_ms
         suspects = (held for held in self.held.values() if held.at_ms < oldest_ms or not held.run)
         if old := [*filter(self.has_expired, suspects)]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -111,6 +111,18 @@ def evicted_artifacts(artifacts: Iterable[Held], amount: int, weight: Callable[[
     return found
 
 
+def surplus(pool: Sequence[Held], others: Sequence[Held], bytes_max: int, count_max: int) -> list[Held]:
+    """Return the values of a pool that exceed the limits of their class, in the order of `evicted_artifacts`.
+
+    others: they count towards the limits too, but cannot be deleted.
+    """
+    counted = [*pool, *others]
+    found = evicted_artifacts(pool, sum(held.size for held in counted) - bytes_max, lambda held: held.size)
+    ids = {held.id for held in found}
+    rest = (held for held in pool if held.id not in ids)
+    return found + evicted_artifacts(rest, len(counted) - len(found) - count_max, lambda _held: 1)
+
+
 def _evicted_uploads(values: Iterable[Held], size: int, is_needed: Callable[[Held], bool], new: Held) -> list[Held]:
     """Return the oldest uploads of finished runs in a new upload's namespace. They would else block it for weeks."""
     found = []
@@ -133,12 +145,10 @@ def evicted(
 
     They give way by rank. New artifacts compete with the stored ones, so `new` itself can be in the result.
 
-    new: the value for which the room is. An unclaimed upload displaces only its namespace's old uploads.
+    new: the value for which the room is. An unclaimed upload displaces artifacts and its namespace's old uploads.
     wanted: the result of `demands`.
     """
     highest = Rank.ORDINARY if new is None else rank_of(new)
-    if new is not None and highest is Rank.UNCLAIMED:
-        return _evicted_uploads(values, size, is_needed, new)
     ranked = defaultdict[Rank, list[Held]](list)
     for held in values:
         ranked[rank_of(held)].append(held)
@@ -146,6 +156,8 @@ def evicted(
         return evicted_artifacts([*ranked[Rank.ARTIFACT], new], size, lambda held: held.size)
     found = evicted_artifacts(ranked[Rank.ARTIFACT], size, lambda held: held.size)
     size -= sum(held.size for held in found)
+    if new is not None and highest is Rank.UNCLAIMED:
+        return found + _evicted_uploads(ranked[Rank.ORDINARY], size, is_needed, new)
     unused = [held for held in ranked[Rank.UNCLAIMED] if not is_needed(held)] + ranked[Rank.SPARE]
     for held in sorted(unused, key=lambda held: (rank_of(held), held.at_ms)):
         if size > 0:

@@ -9,7 +9,7 @@ from agent.cluster import local_values
 from agent.cluster.local_values import MIB, UNCLAIMED_MS, ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
-from agent.store.value_eviction import Needs, evicted, evicted_artifacts
+from agent.store.value_eviction import Demand, Needs, evicted, evicted_artifacts
 from agent.store.values import ValueStore
 from agent.util.value_file import Held, Kind
 from tests.cluster.replicas import cluster
@@ -44,7 +44,7 @@ def test_values_give_way_by_class_and_displace_no_higher_class():
     assert evicted(stored, 10, Needs(), value("new")) == [files]
     assert evicted(stored, 99, Needs(), value("new")) == [files, unclaimed, sql, returned]
     assert evicted(stored, 99, Needs(), value("new", spare=True)) == [files, unclaimed, sql]
-    assert evicted(stored, 99, Needs(), value("new", run="", kind=Kind.UPLOAD)) == []
+    assert evicted(stored, 99, Needs(), value("new", run="", kind=Kind.UPLOAD)) == [files]
     assert evicted(stored, 99, Needs(), new := artifact("new", age_ms=-1)) == [files, new]
     assert evicted(stored, 30, lambda held: held is unclaimed) == [files, sql, returned]
 
@@ -70,6 +70,41 @@ async def test_a_frequent_job_evicts_only_its_own_artifacts(tmp_path, monkeypatc
             await put(values, artifact("more than half", 501))
         assert values.local.stored == [*others, *own[-kept:]]
         assert [*values.local.sizes] == [*values.local.of_jobs] == [("p", "a"), ("p", "b")]  # these pace backfills
+
+
+@in_virtual_time
+async def test_spent_values_leave_a_tenth_of_a_full_store_to_artifacts_and_uploads(tmp_path):
+    async def demand(held):
+        return Demand.SPENT if held.job == "busy" else Demand.OPEN
+
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1], bytes_max=1000)
+        values.local.demand = demand
+        wanted = await put(values, value("wanted", 100, 999))
+        for age in range(18):
+            await put(values, value(f"spent {age}", 50, 99 - age, "busy"))
+        assert values.local.used_bytes == 1000
+        report = await put(values, artifact("report", 40, job="monthly"))
+        upload = await put(values, value("upload", 40, run="", kind=Kind.UPLOAD))
+        for number in range(20):
+            await put(values, value(f"later {number}", 50, job="busy"))
+        assert {wanted, report, upload} <= {*values.local.stored}
+        returned = {held for held in values.local.stored if held.kind is Kind.RESULT}
+        for number in range(20):
+            await put(values, artifact(f"log {number}", 10, -number))
+        assert returned <= {*values.local.stored}
+
+
+@pytest.mark.parametrize(("size", "kept"), [(100, 4), (1, 7)])
+@in_virtual_time
+async def test_the_uploads_of_finished_runs_are_bounded(tmp_path, monkeypatch, size, kept):
+    monkeypatch.setattr(local_values, "UPLOADS_MAX", 8)
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1], bytes_max=1000)
+        other = await put(values, value("monthly", 1, 99, "other", kind=Kind.UPLOAD))
+        own = [await put(values, value(str(age), size, age, kind=Kind.UPLOAD)) for age in range(9, 0, -1)]
+        await values.local.expire()
+        assert values.local.stored == [other, *own[-kept:]]
 
 
 @in_virtual_time
