@@ -130,6 +130,8 @@ def test_the_outputs_of_a_skipped_step_are_false(expression: str, expected: bool
     [
         "{{ not .params.untyped }}",
         "{{ not .params.who }}",
+        "{{ .params.since }}",
+        "{{ not .params.since }}",
         "{{ and .params.untyped true }}",
         "{{ if .params.untyped }}true{{ else }}false{{ end }}",
         "{{ and false .params.unknown }}",
@@ -156,6 +158,7 @@ def test_a_condition_that_cannot_work_is_rejected_at_apply(when: str) -> None:
         ("{{ not .tasks.check.outputs.kind }}", Code.OTHER),
         ("{{ .tasks.check.outputs.chnaged }}", Code.NO_OUTPUT),
         ("{{ gt .params.count 0 }}", Code.OTHER),
+        ("{{ gt .params.who 0 }}", Code.OTHER),
         ('{{ eq .params.who "ann" }}', Code.OTHER),
     ],
 )

@@ -50,6 +50,14 @@ def test_a_name_is_one_short_line_or_none(template: str, customer: str, name: st
     assert run_name(bundle(template, customer=customer), NOW) == name
 
 
+def test_a_file_is_known_by_its_name_and_an_omitted_one_prints_nothing() -> None:
+    keys = {"params": {"sheet": {"type": "file", "required": False}}}
+    named = "load {{ .params.sheet.name }}{{ if .params.sheet }}!{{ end }}"
+    assert run_name(bundle(named, keys), NOW) == "load"
+    assert run_name(bundle(named, keys, sheet={"name": "a.csv"}), NOW) == "load a.csv!"
+    assert [one.severity for one in run_name_problems(bundle("{{ .params.sheet.path }}", keys), NOW)] == ["error"]
+
+
 def test_a_member_is_named_by_its_key() -> None:
     family = bundle("{{ .partition }}", {"partitions": ["eu", "us"]})
     assert run_name(replace(family, job=member_spec(family.job, "us")), NOW) == "us"

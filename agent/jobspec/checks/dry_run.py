@@ -30,6 +30,7 @@ from agent.jobspec.render.conditions import is_met
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import http_problems
 from agent.jobspec.render.launch import launch
+from agent.jobspec.render.printed_params import misread_files
 from agent.jobspec.render.run_names import run_name_problems
 from agent.jobspec.template import Budget
 from agent.jobspec.ticks import schedule_of
@@ -85,6 +86,7 @@ def try_bundle(
     except PluginError as error:
         return Trial((Problem(spec_file(bundle.job), 1, 1, "hooks", str(error)),), (), ())
     problems = [*_workspace_problems(bundle, planned), *volume_problems(bundle.job, planned, spec_file(bundle.job))]
+    problems += misread_files(bundle.job, assets)
     missing: list[Problem] = []
     warnings: list[Problem] = []
     for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at), *artifact_problems(bundle)):

@@ -27,6 +27,8 @@ _UNREADABLE: Final = {
     ITEM: ("cannot read .item, because it is evaluated once for all items", "filter the `for_each` list instead"),
 }
 _INSTEAD_OF_STRING: Final = 'declare the param with `type: boolean`, or compare the string, as in `eq VALUE "yes"`'
+_IS_SET: Final = "to test whether an optional param is set, write `ne .params.NAME nil`"
+_ANY_DAY: Final = "2000-01-01"
 
 
 class _Invalid(Exception):
@@ -67,10 +69,13 @@ def is_met(
         _check_names(bundle, text, key, tasks)
         if outputs is not None:
             _check_required_params(bundle, text)
-        return _result(bundle, text, key, context, tasks, budget)
+        result = _result(bundle, text, key, context, tasks, budget)
+        if outputs is None:
+            _check_with_texts_set(bundle, text, key, context, budget)
     except _Invalid as error:
         problem = Problem(spec_file(bundle.job), 1, 1, key, str(error), code=error.code, hint=error.hint)
         raise SpecError([problem]) from error
+    return result
 
 
 def _params(bundle: Bundle) -> dict[str, object]:
@@ -123,6 +128,26 @@ def _result(
     if value is None and _reads_optional_param(bundle, text):
         return False
     return bool(value) if _is_file_or_list(bundle, value) else _as_boolean(value)
+
+
+def _check_with_texts_set(
+    bundle: Bundle, text: str, key: str, context: Mapping[str, object], budget: Budget | None
+) -> None:
+    """Reject a condition that works only as long as its text params are omitted. No run could ever set them."""
+    declared, given = bundle.job.params, params_context(bundle)
+    texts = [name for name, param in declared.items() if param.type in _TEXTS and not param.multiple]
+    samples = {name: "true" if declared[name].type is ParamType.STRING else _ANY_DAY for name in {*texts} - {*given}}
+    if not reads_params(paths_read(text), {*samples}):
+        return
+    try:
+        with_samples = {**context, "params": _params(bundle) | samples}
+        value = evaluate(text, with_samples, name=key, budget=budget, dialect=CONDITION)
+    except TemplateError as error:
+        if error.message.endswith(STRING_AS_TRUTH):
+            raise _Invalid(str(error), f"{_IS_SET}; otherwise {_INSTEAD_OF_STRING}") from error
+    else:
+        if value == _ANY_DAY:
+            raise _Invalid("a date or time cannot be used as true or false", _IS_SET)
 
 
 def _is_file_or_list(bundle: Bundle, value: object) -> bool:

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.intervals import interval_of
+from agent.jobspec.jobspec import JobSpec, ParamType
 from agent.jobspec.partitions import rendered_key
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.render.template_context import params_context, reads_params, system_variables
 from agent.jobspec.template import Budget, TemplateError, parse
-from agent.jobspec.template.dialects import ENVIRONMENT
+from agent.jobspec.template.dialects import ENVIRONMENT, Absent
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import SECRET_ROOTS
 from agent.jobspec.yaml_document import nearest
@@ -23,6 +24,17 @@ KEY: Final = "run_name"
 STEPS_MAX: Final = 1000
 CHARACTERS_MAX: Final = 200
 _READABLE: Final = "use .params.NAME, .partition, or a date such as .START_DATE"
+
+
+class _NoFile(Absent):
+    """An omitted file param. It is false, and its fields print nothing."""
+
+    def __getitem__(self, name: str) -> Any:
+        return None
+
+
+def _files(job: JobSpec) -> list[str]:
+    return [name for name, param in job.params.items() if param.type is ParamType.FILE]
 
 
 def run_name(bundle: Bundle, scheduled_at: datetime) -> str | None:
@@ -43,7 +55,7 @@ def _rendered(bundle: Bundle, template: str, scheduled_at: datetime) -> str:
     at = scheduled_at.astimezone(UTC)
     context: dict[str, object] = {
         **system_variables(job.version, interval_of(bundle, at), scheduled_at=at, started_at=at),
-        "params": {**dict.fromkeys(job.params), **params_context(bundle)},
+        "params": {**dict.fromkeys(job.params), **dict.fromkeys(_files(job), _NoFile()), **params_context(bundle)},
     }
     if job.partitions:
         context["partition"] = rendered_key(job)
@@ -80,4 +92,6 @@ def _mistake(bundle: Bundle, template: str) -> str:
             return f"cannot read .{root}; {_READABLE}"
         if root == "params" and fields and fields[0] not in bundle.job.params:
             return f"the job has no param {fields[0]!r}{nearest(fields[0], bundle.job.params)}"
+        if root == "params" and fields[1:] == ["path"] and fields[0] in _files(bundle.job):
+            return f"a file has a path only inside a task; use .params.{fields[0]}.name"
     return ""

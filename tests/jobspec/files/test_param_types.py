@@ -10,6 +10,7 @@ import pytest
 
 from agent.jobspec import file_params
 from agent.jobspec.bundle import Bundle, used_plugins
+from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files import params
 from agent.jobspec.files.job import dump_job, parse_job
@@ -145,6 +146,24 @@ def test_templates_read_the_absolute_path_of_a_file():
     bundle = Bundle(job=job, project="p", namespace="n", plugins=used_plugins(job, {}), params=values)
     compiled = compile_instance(bundle, "shell", scheduled_at=NOW, started_at=NOW, secrets={}, assets={}, job_dir="/a")
     assert compiled.environment["AT"] == "/a/in/.prime-params/sheet/a_b.csv a_b.csv"
+
+
+@pytest.mark.parametrize(
+    ("template", "is_valid"),
+    [
+        ("{{ .params.sheet }}", False),
+        ('{{ index .params "sheet" | shellQuote }}', False),
+        ("{{ .params.sheet.pth }}", False),
+        ("{{ shellQuote .params.sheet.path }} {{ .params.other }}", True),
+        ('{{ with index .params "sheet" }}{{ .path }}{{ end }}', True),
+        ("{{ toJson .params.sheet }} {{ not .params.sheet }}", True),
+    ],
+)
+def test_a_template_must_print_a_field_of_a_file(template, is_valid):
+    job = parsed({"sheet": FILE, "other": {}}, {"AT": template}).job
+    bundle = Bundle(job=job, project="p", namespace="n", plugins=used_plugins(job, {}))
+    trial = try_bundle(bundle, at=NOW, secrets={}, assets={}, executor=None)
+    assert [problem.key for problem in trial.problems] == ([] if is_valid else ["params.sheet"])
 
 
 @pytest.mark.parametrize(
