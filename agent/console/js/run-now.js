@@ -185,5 +185,6 @@ export async function runAgain({ run, params }) {
   if (!params) throw new Error("this run's params are no longer available");
   const job = { project: run.project, namespace: run.namespace, name: run.job };
   const detail = await get(pathOf(job));
-  runNow(detail, job, detail.schedule ? run.data?.to : undefined, undefined, params);
+  const { run_id: _id, dates: _dates, ...ofAnyDagRun } = params; // Airflow's ID and dates belong to one run
+  runNow(detail, job, detail.schedule ? run.data?.to : undefined, undefined, detail.job.dag ? ofAnyDagRun : params);
 }

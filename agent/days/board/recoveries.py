@@ -14,10 +14,14 @@ from agent.service.run_labels import SCAN_MAX, Inputs, RunLabels
 from agent.store.blobs import name_of
 from agent.store.history.history import RunFilter
 from agent.util.recent import Recent
+from prime._dag_contract import PARTITION_KEY
+from prime._dag_runs import DATES
 
 KEPT_MAX: Final = 1000
 PAGE: Final = 200
 _ON_DEMAND: Final = frozenset({Origin.MANUAL, Origin.PIPELINE})
+_OF_EVERY_DAG: Final = frozenset({"conf", "run_id", DATES})
+_INPUTS_OF_A_DAG: Final = frozenset({"conf", PARTITION_KEY})  # its other params differ in every run
 
 Params = tuple[tuple[str, str], ...]
 """Each declared param's name with the hash of its value. Empty for a job without params."""
@@ -70,7 +74,10 @@ def _ended_after(success: Run, failure: Run) -> bool:
 
 
 def _params(inputs: Inputs) -> Params:
-    values = {name: msgspec.json.encode(inputs.params.get(name), order="sorted") for name in inputs.job.params}
+    names = {*inputs.job.params}
+    if names >= _OF_EVERY_DAG:
+        names &= _INPUTS_OF_A_DAG
+    values = {name: msgspec.json.encode(inputs.params.get(name), order="sorted") for name in names}
     return tuple((name, name_of(value)) for name, value in sorted(values.items()))
 
 

@@ -101,3 +101,17 @@ async def test_a_failure_is_recovered_only_by_a_later_success_with_its_params(tm
         await apply(agent, params={**PARAMS, "added": {"default": "by the fix"}})
         await run(agent, customer="north")
         assert await failures() == [("north", 2, True), ("east", 1, False)]
+
+
+@in_loop
+async def test_a_dag_run_is_recovered_by_a_run_with_another_id(tmp_path: Path) -> None:
+    of_dag = {"conf": {"type": "json", "default": {}}, "run_id": {}, "dates": {"type": "json", "default": {}}}
+    async with prime(tmp_path) as agent:
+        await apply(agent, exit_code=1, params=of_dag)
+        await run(agent, run_id="first")
+        await run(agent, run_id="second", conf={"other": True})
+        await apply(agent, params=of_dag)
+        await run(agent, run_id="third")
+        await agent.replica.history_settled()
+        found = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures"]
+        assert {one["params"]["run_id"]: one["recovered"] for one in found} == {"first": True, "second": False}
