@@ -148,6 +148,8 @@ class Client:
 
     def _param(self, job_path: str, value: object) -> object:
         """Return the value of a param as JSON. Raises RequestFailed, and OSError if a file cannot be read."""
+        if isinstance(value, Path):
+            raise TypeError(f"a param cannot be a path; use prime.File({str(value)!r}) to upload the file, or a string")
         if not isinstance(value, File):
             return _plain(value)
         with value.path.open("rb") as file:

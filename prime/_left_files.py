@@ -25,7 +25,7 @@ class LeftFiles:
         self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")  # `_contract.ARTIFACTS`
         self._before = {} if self._is_shared else dict(_walk(self._root))
 
-    def warn(self, cure: str, returned: Collection[str] = ()) -> None:
+    def warn(self, other_cure: str = "", returned: Collection[str] = ()) -> None:
         """Name the files that have been written since, or the new folders with them. returned: real paths."""
         if os.getpid() != self._process:  # a child of the task ends
             return
@@ -37,7 +37,7 @@ class LeftFiles:
             more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
             verb, them = ("is", "it") if len(names) == 1 else ("are", "them")
             what = f"{', '.join(names[:NAMED_MAX])}{more} {verb} deleted with the attempt's folder"
-            sys.stderr.write(f"warning: {what}; to keep {them}, {cure}\n")
+            sys.stderr.write(f"warning: {what}; to keep {them}, {_cure()}{other_cure}\n")
 
     def _not_kept(self, paths: Iterator[str]) -> Iterator[str]:
         """Return the files that are not artifacts."""
@@ -57,6 +57,15 @@ class LeftFiles:
             path = above
             end = "/"
         return path.removeprefix(f"{self._root}/") + end
+
+
+def _cure() -> str:
+    """Return how a task can keep a file. No artifacts are collected from a container's working directory."""
+    if os.environ.get("JOB_DIR") != "/data":
+        return "use `artifacts` or an absolute path"
+    if "KUBERNETES_SERVICE_HOST" in os.environ:
+        return "use a volume"
+    return "use a volume, or `artifacts` with a path in $JOB_DIR/out"
 
 
 def _walk(root: str) -> Iterator[tuple[str, tuple[int, ...]]]:

@@ -115,6 +115,7 @@ def test_each_annotation_declares_a_param_and_receives_its_type(ask, folder, cli
     ]
     assert client.result(chosen) == ["(2020, [])", [5], "2026-03-01T09:30:00+09:00", "FAST", "s", "[1.0]"]
     assert client.result(key) == 8
+    assert len(client.result(started(ask, "census", "--param", "days=2026-03-01, yesterday"))[1]) == 2
     assert ask("job", "run", "census", "--param", "days=", "--param", "mode=FAST").code == 4
     assert "typed_params=True" in ask("job", "run", "untyped", "--param", "year=2020").err
 

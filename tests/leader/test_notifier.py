@@ -130,6 +130,7 @@ async def test_a_run_name_is_escaped_and_identifies_no_alert(tmp_path: Path) -> 
         await server.until(lambda: server.got["/slack"] and server.got["/pd"])
         slack, alarm = (json.loads(server.got[path][0][1]) for path in ("/slack", "/pd"))
         assert slack["text"].startswith(r'p/job "&lt;!channel&gt; \"x" ')
+        assert slack["mrkdwn"] is False
         assert alarm["payload"]["custom_details"]["run_name"] == '<!channel> "x'
         assert alarm["dedup_key"] == f"prime/p/{run_id}"
 

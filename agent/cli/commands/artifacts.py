@@ -19,7 +19,6 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import ByteProgress
 from agent.cli.terminal.values import size_text
 from agent.client.errors import ClientError
-from prime._contract import ARTIFACTS_FACT
 from prime._downloads import DownloadFolder, caveats
 
 if TYPE_CHECKING:
@@ -78,7 +77,7 @@ def _show(response: api.ArtifactsAnswer) -> None:
 def download(client: api.Client, run_id: str, folder: Path, instance: str | None, attempt: int | None) -> None:
     """Download a run's artifacts to DIR/INSTANCE/PATH, replacing any files of the same name.
 
-    Exits with code 4 if the run has no artifacts, or if some have expired or were evicted.
+    Exits with code 4 if the run has no artifacts, or if some are gone.
     """
     found = _listed(client, run_id, instance, attempt, all_attempts=False)["artifacts"]
     if not found:
@@ -129,12 +128,6 @@ def _save(client: api.Client, run_id: str, found: Sequence[api.AttemptArtifactsV
         for line in caveats(one):
             formatting.note(formatting.cell(f"warning: {one['instance']}: {line}"))
     return target.written
-
-
-def note_artifacts(run: api.RunView) -> None:
-    """Point to a run's artifacts, if one of its attempts has some."""
-    if any(ARTIFACTS_FACT in attempt["facts"] for instance in run["instances"] for attempt in instance["attempts"]):
-        formatting.note(f"artifacts: `prime run artifacts {run['id']}` lists them, and `prime run download` saves them")
 
 
 def save_local_artifacts(client: api.Client, root: Path) -> None:

@@ -13,7 +13,7 @@ import click
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
 from agent.cli.commands.approval import approve, reject, show_questions
-from agent.cli.commands.artifacts import artifacts, download, note_artifacts
+from agent.cli.commands.artifacts import artifacts, download
 from agent.cli.commands.days import (
     note_data,
     option_of_a_day,
@@ -250,7 +250,7 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
         except Refused as error:
             if error.code != "invalid":  # an older agent has no values
                 formatting.note(f"note: cannot show this run's values: {error}")
-    note_artifacts(response["run"])
+    formatting.note_artifacts(response["run"])
     formatting.show_notifications(response)
     show_questions(client, response["run"])
 

@@ -234,9 +234,18 @@ def typed_params(texts: tuple[str, ...], declared: Mapping[str, Mapping[str, Any
     found: dict[str, Any] = {}
     for name, values in param_texts(texts).items():
         param = declared.get(name, {})
-        spelled = [_spelled(param.get("type", ""), text, zones) for text in values]
-        found[name] = spelled if param.get("multiple") and len(values) > 1 else _only_value(name, spelled)
+        texts_of_param = _separated(param, values)
+        spelled = [_spelled(param.get("type", ""), text, zones) for text in texts_of_param]
+        found[name] = spelled if param.get("multiple") and len(spelled) > 1 else _only_value(name, spelled)
     return found
+
+
+def _separated(param: Mapping[str, Any], values: list[str]) -> list[str]:
+    """Split a list of days at its commas, so that each day can be a word such as `yesterday`."""
+    has_days = param.get("multiple") and param.get("type") in ("date", "datetime")
+    if not has_days or values[0].lstrip().startswith("["):
+        return values
+    return [one.strip() for text in values for one in text.split(",")]
 
 
 def _spelled(kind: str, text: str, zones: Zones) -> str:

@@ -17,7 +17,7 @@ import click
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
-from prime._contract import DELETED_FILES_FACT, KILLED_FACT, MISSED_WINDOW_FACT
+from prime._contract import ARTIFACTS_FACT, DELETED_FILES_FACT, KILLED_FACT, MISSED_WINDOW_FACT
 
 if TYPE_CHECKING:
     from typing import TypedDict
@@ -380,6 +380,12 @@ def exceptions(response: api.ExplainAnswer, without: Container[str | None] = ())
         for one in response["explanations"]
         if one.get("exception") and one["exception"] not in without and one["exception"] not in one["why"]
     ]
+
+
+def note_artifacts(run: api.RunView) -> None:
+    """Point to a run's artifacts, if one of its attempts has some."""
+    if any(ARTIFACTS_FACT in attempt["facts"] for instance in run["instances"] for attempt in instance["attempts"]):
+        note(f"artifacts: `prime run artifacts {run['id']}` lists them, and `prime run download` saves them")
 
 
 def note_failed_logs(run: api.RunView) -> None:

@@ -96,8 +96,8 @@ def payload(notice: Notice, api: str) -> Message | SlackPost:
 
 
 def _is_plain(notice: Notice) -> bool:
-    """Return whether Slack must not format a message. `*`, `_` and `~` have no escape, and would change a question."""
-    return notice.event.kind is EventKind.APPROVAL
+    """Return whether Slack must not format a message. `*`, `_` and `~` in a question or a run name have no escape."""
+    return notice.event.kind is EventKind.APPROVAL or bool(notice.cause.run_name)
 
 
 def _text(notice: Notice, *more: str) -> str:
