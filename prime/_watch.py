@@ -12,7 +12,7 @@ from types import GeneratorType
 from typing import Any, Final, NamedTuple, Protocol
 
 from prime._basics import Event, Fail
-from prime._contract import EVENT_BYTES_MAX
+from prime._contract import EVENT_BYTES_MAX, NO_RETRY, SKIPPED
 
 SUPERVISE_S: Final = 5.0  # between two calls of `Watcher.supervise`
 GRACE_S: Final = 30.0  # a planned stop waits this long for a checkpoint
@@ -47,8 +47,12 @@ class Outcome(Enum):
     """How an attempt ends."""
 
     STOPPED = "stopped"  # as planned: the run succeeds, and the next one takes over
+    SKIPPED = "skipped"  # as planned, but before it has recovered, so the earlier failure remains a problem
     RETRY = "retry"
     FAILED = "failed"  # without a retry
+
+
+EXIT_CODES: Final = {Outcome.STOPPED: 0, Outcome.SKIPPED: SKIPPED, Outcome.RETRY: 1, Outcome.FAILED: NO_RETRY}
 
 
 class End(NamedTuple):
@@ -95,6 +99,7 @@ class Watcher:
         self._saved = ""  # the state as JSON
         self._version = 0
         self._expires_s = 0.0
+        self._is_recovering = False
         self._stop: _Stop | None = None
         self._checked_s: float | None = None
         self._silent_since_s: float | None = None
@@ -126,7 +131,7 @@ class Watcher:
             cure = "add a timeout to its requests, `yield None` while it is idle, or raise `patience`"
             return End(Outcome.FAILED, f"the watcher's code has been silent for {_shown(self.silent_s_max)}; {cure}")
         if self._stop is not None and now_s >= self._stop.latest_s:
-            return End(Outcome.STOPPED, self._stop.why)
+            return End(self._planned_outcome(), self._stop.why)
         if self.epoch:
             self._plan_stop(self._check(before_call=False)["stop"])
         return None
@@ -134,6 +139,7 @@ class Watcher:
     def _begin(self) -> float:
         """Load the state and the settings, and return the pause between calls."""
         answer = self.outside.request("watch/begin", {})
+        self._is_recovering = answer["recovering"]
         self._obey(answer)
         self._state = answer["state"]
         self._saved = json.dumps(self._state)
@@ -159,7 +165,7 @@ class Watcher:
     def _obey(self, answer: Json) -> None:
         """End the attempt if an agent says so."""
         if answer["stop"]:
-            raise _Ending(Outcome.STOPPED, answer["stop"])
+            raise _Ending(self._planned_outcome(), answer["stop"])
         if answer["fail"]:
             raise _Ending(Outcome.FAILED, answer["fail"])
 
@@ -202,7 +208,9 @@ class Watcher:
         self._plan_stop(answer["stop"])
         if not answer["duplicate"]:  # a call that fails each time can repeat old events first, which proves nothing
             self._checked_s = self.outside.monotonic()
-            self._stop_if_expired()
+            # A call that has lasted a day would be repeated from the saved state, and its first keys have expired.
+            if self._is_recovering or not self._state:
+                self._stop_if_expired()
 
     def _wait_for_room(self, why: str, pause_s: float) -> None:
         now_s = self.outside.monotonic()
@@ -238,7 +246,11 @@ class Watcher:
     def _end_if_stopping(self) -> None:
         self._stop_if_expired()
         if self._stop is not None:
-            raise _Ending(Outcome.STOPPED, self._stop.why)
+            raise _Ending(self._planned_outcome(), self._stop.why)
+
+    def _planned_outcome(self) -> Outcome:
+        """Return how a planned stop ends the attempt. After a failure, only reading the source earns a success."""
+        return Outcome.SKIPPED if self._is_recovering and self._checked_s is None else Outcome.STOPPED
 
     def _stop_if_expired(self) -> None:
         """Plan the regular end. Only a healthy watcher gets here, because that end makes its run succeed."""

@@ -19,11 +19,10 @@ from typing import Any, Final, NoReturn
 
 from prime._basics import Fail
 from prime._client import Client, RequestFailed
-from prime._contract import NO_RETRY, OUTPUTS_FILE, STOPPED, WARNING_KEY, WATCH_PREVIEW
+from prime._contract import OUTPUTS_FILE, STOPPED, WARNING_KEY, WATCH_PREVIEW
 from prime._task import _import_job, _print_traceback, _report, _tell_agent
-from prime._watch import SUPERVISE_S, Call, End, Json, Outcome, Watcher, as_event, body_of, events_of
+from prime._watch import EXIT_CODES, SUPERVISE_S, Call, End, Json, Outcome, Watcher, as_event, body_of, events_of
 
-_EXIT_CODES: Final = {Outcome.STOPPED: 0, Outcome.RETRY: 1, Outcome.FAILED: NO_RETRY}
 _FROZEN_S: Final = 600.0  # beyond the limit for silence; longer than a request is repeated
 _EXITING: Final = threading.Lock()
 
@@ -124,15 +123,16 @@ def _exit(end: End, watcher: Watcher) -> NoReturn:
         folder = Path(os.environ["JOB_DIR"])
         if end.error is not None:
             _print_traceback(_from_user_code(end.error))
-        if end.outcome is not Outcome.STOPPED:
+        is_planned = end.outcome in (Outcome.STOPPED, Outcome.SKIPPED)
+        if not is_planned:
             _report(folder, end.message)
         elif watcher.warning:
             _tell_agent(folder, OUTPUTS_FILE, json.dumps({WARNING_KEY: watcher.warning}))
         sys.stdout.flush()
         if end.error is None or end.outcome is Outcome.FAILED:
-            watcher.outside.log(f"stopping: {end.message}" if end.outcome is Outcome.STOPPED else end.message)
+            watcher.outside.log(f"stopping: {end.message}" if is_planned else end.message)
     finally:
-        os._exit(_EXIT_CODES[end.outcome])
+        os._exit(EXIT_CODES[end.outcome])
 
 
 def _from_user_code(error: BaseException) -> BaseException:

@@ -30,7 +30,7 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.python_calls import Kind, has_sources, is_publisher
 from agent.jobspec.render.notifications import EVENTS
-from prime._contract import CALL, DAG_ROLE, IMPORTS, NO_RETRY, SECRET, STORE, TASK_MODULE, VALUES, WARM_START, call_text
+from prime._contract import CALL, DAG_ROLE, IMPORTS, NO_RETRY, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, WARM_START, call_text
 
 SUFFIX: Final = "--watch"
 START_WITHIN_S: Final = 600.0
@@ -65,8 +65,9 @@ def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
         keep_logs_s=job.behavior.keep_logs_s,
         starts_disabled=job.behavior.starts_disabled or of_asset,  # the leader enables it with its DAGs
     )
+    task = _trigger_task(job) if of_asset else _watching_task(job, trigger)
     return replace(
-        _with_task(job, _trigger_task(job) if of_asset else _watching_task(job, trigger)),
+        _with_task(job, replace(task, skip_exit_code=(SKIPPED,))),
         name=job.name + SUFFIX,
         description=f"Starts {job.name} for each event from {source}",
         schedule=ScheduleSpec(continuous=True),

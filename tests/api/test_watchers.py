@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.service.event_room import FAILURES_MAX
+from prime._watch import EXIT_CODES, Outcome
 from tests.api.harness import AGENT, Prime, in_loop, prime
 from tests.api.tasks import CONFIG, Task, apply, running
 
@@ -133,6 +134,22 @@ async def test_a_change_or_a_drain_lets_the_call_finish_but_a_reset_ends_it_at_o
         assert (await loop.event("b"))["run"] == ""
         assert (await loop.ask("state", version=saves[0]["version"], value={"last": 2}))["stop"]
         assert (await agent.ok("GET", f"{JOB}/state"))["value"] == {"last": 0}
+
+
+@in_loop
+async def test_a_run_that_stops_before_it_has_recovered_leaves_the_problem_open(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent, {"MOCK_EXIT_CODE": str(EXIT_CODES[Outcome.FAILED])})
+        first = await Loop.begin(agent)
+        await finish(agent, first.task.run)
+        await apply_ship(agent, {"MOCK_EXIT_CODE": str(EXIT_CODES[Outcome.SKIPPED])})
+        rows = agent.replica.table.rows
+        await agent.until(lambda: rows.triggered["p/ship--watch"].run != first.task.run)
+        second = await Loop.begin(agent)
+        await finish(agent, second.task.run)
+        assert (first.begun["recovering"], second.begun["recovering"]) == (False, True)
+        (problem,) = (await agent.ok("GET", "/api/v1/problems"))["failing_jobs"]
+        assert (problem["run"], problem["failures"]) == (first.task.run, 1)
 
 
 @in_loop

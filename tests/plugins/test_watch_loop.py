@@ -18,6 +18,7 @@ class Script:
         self.now_s = 0.0
         self.sent: list[object] = []
         self.stop = ""
+        self.recovering = False
         self._lifetime_s = lifetime_s
         self._answer = answer
         self.watcher = Watcher(self)
@@ -25,7 +26,7 @@ class Script:
     def request(self, path: str, body: Any = None) -> Any:
         usual = {"stop": "", "fail": "", "blocked": "", "version": 1}
         if path == "watch/begin":
-            settings = {"every_s": 30, "patience_s": None, "lifetime_s": self._lifetime_s}
+            settings = {"every_s": 30, "patience_s": None, "lifetime_s": self._lifetime_s, "recovering": self.recovering}
             return {**usual, **settings, "epoch": "e", "state": {"last": 0}}
         if path == "watch/check":
             return {**usual, "stop": self.stop}
@@ -95,6 +96,7 @@ def test_repeating_old_events_before_each_failure_never_counts_as_healthy() -> N
 
     ends: list[End | None] = []
     script = Script(duplicate=True)
+    script.recovering = True
     assert (script.run(function).outcome, set(ends)) == (Outcome.RETRY, {None})
     assert {"last": 9} not in script.sent
 
@@ -114,6 +116,30 @@ def test_the_supervisor_ends_code_that_does_not_return(stop: str, after_s: float
     script = Script()
     script.run(function)
     assert ends == [(after_s, outcome)]
+
+
+@pytest.mark.parametrize(("has_read", "outcome"), [(False, Outcome.SKIPPED), (True, Outcome.STOPPED)])
+def test_stopping_a_failed_watcher_is_a_success_only_once_it_has_read(has_read: bool, outcome: Outcome) -> None:
+    def function(_state: object) -> None:
+        script.stop = "the job was changed"
+
+    script = Script()
+    script.recovering = True
+    script.stop = "" if has_read else "the job was changed"
+    assert script.run(function).outcome is outcome
+
+
+def test_the_daily_restart_waits_for_a_call_whose_cursor_is_not_saved() -> None:
+    def function(state: dict[str, Any]) -> Iterator[Event]:
+        for number in range(9):
+            script.sleep(GRACE_S)
+            yield Event(str(number))
+            ends.append(script.watcher.supervise())
+        state["last"] = 9
+
+    ends: list[End | None] = []
+    script = Script()
+    assert (script.run(function).outcome, set(ends), script.sent[-1]) == (Outcome.STOPPED, {None}, {"last": 9})
 
 
 @pytest.mark.parametrize("returned", [Event("1"), "text", {"id": 1}, [("1", {})]])

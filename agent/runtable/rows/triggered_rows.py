@@ -15,9 +15,9 @@ class Triggered(FrozenRow, frozen=True):
         cause: the upstream run that has succeeded last, as `JOB/RUN`.
         run, started_ms: the last run that the cluster has created for it, and that run's scheduled time.
         obstacle: why the leader could not make a run when it last tried, or "".
-        failures: how many runs of a continuous job have failed since its last success.
-        alarms: those of them that sent `failure`, which the next success resolves.
-        failing_since_ms: when the first of them ended.
+        failures: how many runs of a continuous job have failed since it last succeeded or was disabled by hand.
+        alarms: the failed runs that sent `failure`, which the next success resolves.
+        failing_since_ms: when the first of the failures ended.
         failed_run, failed_ms: the last of them, and when it ended.
         forgiven: how many of them came before it was last enabled, and so do not count for `disable_after`.
     """

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.runtable.rows.model import RUN_FAILED, Origin, Reason, Run, RunState, TableImage
-from agent.runtable.rows.schedule_rows import Off, Starts
+from agent.runtable.rows.schedule_rows import Off, OffReason, Starts
 from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
 
@@ -81,10 +81,16 @@ def applied(table: Table, path: str, starts: Starts | None, off: Off | None) -> 
 
 
 def switch(table: Table, path: str, off: Off | None) -> None:
-    """Disable a triggered job, or enable it with None."""
+    """Disable a triggered job, or enable it with None.
+
+    Disabling a job by hand closes its problem, so enabling it does not report the old failures again.
+    """
     row = table.rows.triggered.get(path)
-    if row is not None:
-        table.put_triggered(path, _without_pause(table, replace(row, off=off, forgiven=row.failures)))
+    if row is None:
+        return
+    was_closed = row.off is not None and row.off.reason is not OffReason.FAILURES
+    failures = 0 if was_closed else row.failures
+    table.put_triggered(path, _without_pause(table, replace(row, off=off, failures=failures, forgiven=failures)))
 
 
 def _without_pause(table: Table, row: Triggered) -> Triggered:

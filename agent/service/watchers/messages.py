@@ -54,7 +54,11 @@ class WatchAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WatchBeginAnswer(WatchAnswer, frozen=True, kw_only=True):
-    """The state and settings of an attempt. `lifetime_s`: after this time, a healthy attempt ends its run."""
+    """The state and settings of an attempt.
+
+    - `lifetime_s`: after this time, a healthy attempt ends its run.
+    - `recovering`: the previous attempt or run has failed.
+    """
 
     epoch: str = ""
     version: int = 0
@@ -62,6 +66,7 @@ class WatchBeginAnswer(WatchAnswer, frozen=True, kw_only=True):
     every_s: float = 0.0
     patience_s: float | None = None
     lifetime_s: float = 0.0
+    recovering: bool = False
 
 
 class WatchEventAnswer(WatchAnswer, frozen=True, kw_only=True):

@@ -76,8 +76,10 @@ class Watchers:
     async def begin(self, key: AttemptKey) -> WatchBeginAnswer:
         """Lend an attempt's slot, and return the current state. The first attempt after a reset starts a new epoch."""
         caller = await self._caller(key)
+        recovery_s = self._recovery_s(caller)
+        recovering = recovery_s is not None
         if caller.feeds is None or caller.stop:
-            return WatchBeginAnswer(stop=caller.stop)
+            return WatchBeginAnswer(stop=caller.stop, recovering=recovering)
         with SuppressRefusal("too_many_waiting"), SuppressRefusal("draining"):  # it keeps its slot then
             await slots.lend(self._context, key, deferred=True)
         row = self._state(caller)
@@ -86,14 +88,15 @@ class Watchers:
                 await self._put_state(key, row.version, {**stored, EPOCH: new_id()})
         row = self._state(caller)
         if EPOCH not in (stored := state.decoded(row.value)):
-            return WatchBeginAnswer(stop=_STATE_WAS_SET)
+            return WatchBeginAnswer(stop=_STATE_WAS_SET, recovering=recovering)
         return WatchBeginAnswer(
             epoch=stored[EPOCH],
             version=row.version,
             state={name: stored.get(name, first) for name, first in caller.feeds.state.items()},
             every_s=caller.feeds.every_s,
             patience_s=caller.feeds.patience_s,
-            lifetime_s=self._lifetime_s(caller),
+            lifetime_s=recovery_s or LIFETIME_S,
+            recovering=recovering,
         )
 
     async def check(self, key: AttemptKey, sent: WatchCheckBody) -> WatchAnswer:
@@ -210,11 +213,12 @@ class Watchers:
             raise Refusal("forbidden", f"the job {run.job} is not a watcher", 403)
         return feeds
 
-    def _lifetime_s(self, caller: _Caller) -> float:
+    def _recovery_s(self, caller: _Caller) -> float | None:
+        """Return how long an attempt must be healthy to make up for a failure, or None if there was none."""
         switch = self._context.replica.table.rows.triggered.get(caller.path)
-        if switch is not None and switch.failures:
+        if switch is not None and (switch.failures or switch.alarms):
             return AFTER_FAILED_RUN_S
-        return AFTER_FAILED_ATTEMPT_S if caller.attempt.number > 1 else LIFETIME_S
+        return AFTER_FAILED_ATTEMPT_S if caller.attempt.number > 1 else None
 
     def _state(self, caller: _Caller) -> StoredState:
         return self._context.replica.table.rows.states.get(caller.path, NO_STATE)

@@ -20,11 +20,9 @@ from agent.api.server.routing import CONTEXT, decode
 from agent.errors import Refusal
 from agent.util.ids import AttemptKey
 from prime._client import TEMPORARY, RequestFailed
-from prime._contract import NO_RETRY
 from prime._watch import SUPERVISE_S, Call, End, Outcome, Watcher
 from tests.days.warehouse.cluster import Host
 
-EXIT_CODES: Final = {Outcome.STOPPED: 0, Outcome.RETRY: 1, Outcome.FAILED: NO_RETRY}
 HOP_S: Final = 0.001  # between a process and its agent
 PATIENCE_S: Final = 300.0  # for which `prime.Client` repeats a request
 _ROUTES: Final = {(route.method, route.path): route for route in task_api.ROUTES}

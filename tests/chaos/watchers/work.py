@@ -12,10 +12,10 @@ import msgspec
 from agent.worker.attempt import Intent
 from executors.base import AttemptSpec, Outcome
 from prime._contract import CALL, NO_RETRY
-from prime._watch import End
+from prime._watch import EXIT_CODES, End
 from tests.chaos.engine import Work
 from tests.chaos.watchers import functions
-from tests.chaos.watchers.process import EXIT_CODES, Process
+from tests.chaos.watchers.process import Process
 from tests.chaos.watchers.sources import Remote
 from tests.chaos.watchers.stories import Source
 from tests.days.warehouse.cluster import Host

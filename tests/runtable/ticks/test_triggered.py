@@ -108,6 +108,18 @@ def test_disable_after_counts_the_failures_since_the_job_was_enabled(driver: Tri
     assert sent == [(kind, run) for kind in (EventKind.FAILURE, EventKind.RESOLVED) for run in ("r1", "r2", "r4")]
 
 
+def test_failures_from_before_a_job_was_disabled_are_not_reported_again(driver: Triggering) -> None:
+    driver.cycle("r1", Reason.EXIT_CODE)
+    driver.enable("c")
+    assert driver.table.rows.triggered["p/c"].failures == 1
+    driver.disable("c")
+    driver.enable("c")
+    assert driver.table.rows.triggered["p/c"].failures == 0
+    driver.cycle("r2")
+    sent = [(event.kind, event.run_id) for event in driver.table.rows.events.values()]
+    assert sent == [(EventKind.FAILURE, "r1"), (EventKind.RESOLVED, "r1")]
+
+
 def test_neither_a_cancelled_run_nor_the_mark_of_an_old_one_ends_a_failure(driver: Triggering) -> None:
     driver.cycle("r1", Reason.EXIT_CODE)
     driver.cycle("r2", Reason.EXIT_CODE)
