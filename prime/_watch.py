@@ -21,6 +21,7 @@ BLOCKED_S: Final = 3600.0
 _NAP_S: Final = 1.0  # a sleeping watcher notices a stop within this time
 _FIRST_RETRY_S: Final = 0.1  # after an event has found no room
 _LAST_RETRY_S: Final = 2.0
+_ROOM_S: Final = 1.0  # between two requests for room
 _TEXT_MAX: Final = 500  # characters of a note or a warning
 
 Json = dict[str, Any]
@@ -148,6 +149,8 @@ class Watcher:
         self.silent_s_max = answer["patience_s"] or SILENT_S
         self._blocked_s_max = answer["patience_s"] or BLOCKED_S
         self.epoch = answer["epoch"]
+        if answer["blocked"]:
+            self._await_room()
         return float(answer["every_s"])
 
     def _check(self, *, before_call: bool) -> Json:
@@ -212,6 +215,17 @@ class Watcher:
             if self._is_recovering or not self._state:
                 self._stop_if_expired()
 
+    def _await_room(self) -> None:
+        """Wait until another event has room, or a stop is planned."""
+        while self._stop is None:
+            answer = self._check(before_call=True)
+            self._plan_stop(answer["stop"])
+            self._obey({**answer, "stop": ""})
+            if not answer["blocked"]:
+                break
+            self._wait_for_room(answer["blocked"], _ROOM_S)
+        self._blocked = None
+
     def _wait_for_room(self, why: str, pause_s: float) -> None:
         now_s = self.outside.monotonic()
         if self._blocked is None:
@@ -219,7 +233,8 @@ class Watcher:
         since_s = now_s if self._blocked is None else self._blocked[1]
         self._blocked = why, since_s
         if now_s - since_s >= self._blocked_s_max:
-            raise _Ending(Outcome.FAILED, f"the watcher has been blocked for {_shown(self._blocked_s_max)}: {why}")
+            limit = f"{_shown(self._blocked_s_max)} (`patience`)"
+            raise _Ending(Outcome.FAILED, f"the watcher has been blocked for {limit}: {why}")
         self.outside.sleep(pause_s)
 
     def _checkpoint(self) -> None:

@@ -30,9 +30,22 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.python_calls import Kind, has_sources, is_publisher
 from agent.jobspec.render.notifications import EVENTS
-from prime._contract import CALL, DAG_ROLE, IMPORTS, NO_RETRY, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, WARM_START, call_text
+from prime._contract import (
+    CALL,
+    DAG_ROLE,
+    IMPORTS,
+    NO_RETRY,
+    SECRET,
+    SKIPPED,
+    STORE,
+    TASK_MODULE,
+    VALUES,
+    WARM_START,
+    call_text,
+)
 
 SUFFIX: Final = "--watch"
+EPOCH: Final = "_prime_epoch"  # in a watcher's state, beside the keys that it declares
 START_WITHIN_S: Final = 600.0
 _RETRY: Final = RetrySpec(  # three to six minutes, with the jitter
     count=5, delay_s=6.0, exponential_backoff=True, rules=(RetryRule(exit_code=NO_RETRY, action=RetryAction.FAIL),)
@@ -82,6 +95,11 @@ def rejecting_spec(job: JobSpec, reason: str) -> JobSpec:
     task = _function_task(job, "reject", {"reason": {"value": reason}})
     alerts = {"notify": job.behavior.notify, "webhook": job.behavior.webhook}
     return replace(_with_task(job, task), behavior=BehaviorSpec(**alerts))  # type: ignore[arg-type]
+
+
+def is_rejecting(job: JobSpec) -> bool:
+    """Return whether `rejecting_spec` has made a job."""
+    return f'"{_MODULE}:reject"' in job.task.config.get(CALL, "")
 
 
 def reads_remote(job: JobSpec) -> bool:

@@ -17,6 +17,8 @@ from agent.service.queries import Queries
 from agent.store.history.history import RunFilter
 
 FAILURES_MAX: Final = 20  # event runs in a row
+READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (P12)
+PAGE: Final = 100
 
 
 def is_open_failure(table: Table, run: Run) -> bool:
@@ -64,6 +66,19 @@ async def why_held(replica: Replica, queries: Queries, project: str, feeds: Feed
             cure = f"`prime run retry {run.id}`, or dismiss it in `prime problems`"
             return f"the events of {feeds.job} are ordered, and the last one has not succeeded; run {cure}"
     return ""
+
+
+async def open_failure(table: Table, queries: Queries, project: str, name: str) -> Run | None:
+    """Return the newest failed event run of a job that is still open, if there is one."""
+    failures = RunFilter(project=project, job=name, origin=Origin.EVENT.value, state=RunState.FAILED.value)
+    cursor = None
+    for _ in range(READ_MAX // PAGE):
+        page = await queries.page(failures, PAGE, cursor)
+        found = next((run for run in page.runs if is_open_failure(table, run)), None)
+        cursor = page.next_cursor
+        if found is not None or cursor is None:
+            return found
+    return None
 
 
 async def why_broken(table: Table, queries: Queries, project: str, name: str, job: Job) -> str:

@@ -8,8 +8,10 @@ import msgspec
 
 from agent.jobspec import state
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.watchers import EPOCH
 from agent.runtable.rows.state_rows import NO_STATE
 from agent.runtable.table import Table
+from agent.runtable.ticks.triggered import watcher_of
 
 SHOWN_MAX: Final = 300  # characters of a state in a note
 
@@ -24,32 +26,47 @@ class UnusedStateView(msgspec.Struct, frozen=True):
 
 def of_change(table: Table, project: str, old: JobSpec, new: JobSpec) -> list[UnusedStateView]:
     """Return the stored keys that the new version of a job drops, and those that hide its new first values."""
-    before = old.state or {}
-    after = new.state or {}
+    found = _of_keys(table, project, new.name, old.state or {}, new.state or {})
+    if watcher := watcher_of(table.rows, project, new.name):
+        found += _of_keys(table, project, watcher, _watched(old), _watched(new))
+    return found
+
+
+def _watched(job: JobSpec) -> state.State:
+    """Return the first values of the state of a job's watcher."""
+    return dict(job.trigger.watch.state) if job.trigger and job.trigger.watch else {}
+
+
+def _of_keys(table: Table, project: str, name: str, before: state.State, after: state.State) -> list[UnusedStateView]:
     dropped = {}
     hiding = {}
-    for key, value in _stored(table, project, old.name).items():
+    for key, value in _stored(table, project, name).items():
         if key in after:
             has_new_first = key not in before or before[key] != after[key]
             if has_new_first and value != after[key]:
                 hiding[key] = value
         elif key in before:
             dropped[key] = value
-    command = f"`prime job state {new.name} --set JSON --reason TEXT`"
+    command = f"`prime job state {name} --set JSON --reason TEXT`"
     found = []
     if dropped:
-        note = f"{new.name} no longer uses its stored state {_shown(dropped)}"
+        note = f"{name} no longer uses its stored state {_shown(dropped)}"
         if after:
             note += f"; to continue from there under another key, run {command} after applying"
-        found.append(UnusedStateView(new.name, list(dropped), note))
+        found.append(UnusedStateView(name, list(dropped), note))
     if hiding:
-        note = f"{new.name} resumes from its stored state {_shown(hiding)}; to use the new initial value, run {command}"
-        found.append(UnusedStateView(new.name, list(hiding), note))
+        note = f"{name} resumes from its stored state {_shown(hiding)}; to use the new initial value, run {command}"
+        found.append(UnusedStateView(name, list(hiding), note))
     return found
 
 
 def of_deletion(table: Table, project: str, name: str) -> list[UnusedStateView]:
-    """Return the stored keys that are deleted with a job."""
+    """Return the stored keys that are deleted with a job and its watcher."""
+    owners = filter(None, (name, watcher_of(table.rows, project, name)))
+    return [one for owner in owners for one in _deleted(table, project, owner)]
+
+
+def _deleted(table: Table, project: str, name: str) -> list[UnusedStateView]:
     stored = _stored(table, project, name)
     if not stored:
         return []
@@ -58,7 +75,8 @@ def of_deletion(table: Table, project: str, name: str) -> list[UnusedStateView]:
 
 
 def _stored(table: Table, project: str, name: str) -> state.State:
-    return state.decoded(table.rows.states.get(f"{project}/{name}", NO_STATE).value)
+    stored = state.decoded(table.rows.states.get(f"{project}/{name}", NO_STATE).value)
+    return {key: value for key, value in stored.items() if key != EPOCH}
 
 
 def _shown(values: state.State) -> str:

@@ -25,13 +25,11 @@ class Task:
             return answer.status, await answer.json(content_type=None)
 
 
-async def apply(
-    agent: Prime, name: str, project: str = "p", config: Any = CONFIG, asset: str = "", **keys: Any
-) -> None:
+async def apply(agent: Prime, name: str, project: str = "p", config: Any = CONFIG, asset: str = "", **keys: Any) -> Any:
     task = {"name": "container", "executor": "mock", "config": config}
     text = json.dumps({"version": 3, "name": name, "owner": "me", "task": task, **keys})
     spec = {"path": "job.yaml", "yaml": text, "assets": {"a.txt": base64.b64encode(asset.encode()).decode()}}
-    await agent.ok("POST", f"/api/v1/projects/{project}/namespaces/n/jobs", {"specs": [spec]})
+    return await agent.ok("POST", f"/api/v1/projects/{project}/namespaces/n/jobs", {"specs": [spec]})
 
 
 async def running(agent: Prime, job: str, project: str = "p", **sent: Any) -> Task:

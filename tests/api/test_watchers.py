@@ -6,8 +6,10 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
+from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.service.event_room import FAILURES_MAX
 from prime._watch import EXIT_CODES, Outcome
@@ -17,9 +19,11 @@ from tests.api.tasks import CONFIG, Task, apply, running
 JOB = "/api/v1/projects/p/jobs/ship"
 
 
-async def apply_ship(agent: Prime, config: dict[str, str] | None = None, **watch: object) -> None:
+async def apply_ship(agent: Prime, config: dict[str, str] | None = None, **watch: object) -> Any:
     task = {"name": "container", "executor": "mock", "config": {**CONFIG, "PRIME_VALUES": "{}", **(config or {})}}
-    await apply(agent, "ship", task=task, trigger={"watch": {"function": "jobs:orders", "state": {"last": 0}, **watch}})
+    return await apply(
+        agent, "ship", task=task, trigger={"watch": {"function": "jobs:orders", "state": {"last": 0}, **watch}}
+    )
 
 
 class Loop:
@@ -141,15 +145,40 @@ async def test_a_run_that_stops_before_it_has_recovered_leaves_the_problem_open(
     async with prime(tmp_path) as agent:
         await apply_ship(agent, {"MOCK_EXIT_CODE": str(EXIT_CODES[Outcome.FAILED])})
         first = await Loop.begin(agent)
+        await first.event("a")
         await finish(agent, first.task.run)
-        await apply_ship(agent, {"MOCK_EXIT_CODE": str(EXIT_CODES[Outcome.SKIPPED])})
+        await apply_ship(agent, {"MOCK_EXIT_CODE": str(EXIT_CODES[Outcome.SKIPPED])}, backlog=1)
         rows = agent.replica.table.rows
         await agent.until(lambda: rows.triggered["p/ship--watch"].run != first.task.run)
         second = await Loop.begin(agent)
         await finish(agent, second.task.run)
         assert (first.begun["recovering"], second.begun["recovering"]) == (False, True)
+        assert second.begun["blocked"]
         (problem,) = (await agent.ok("GET", "/api/v1/problems"))["failing_jobs"]
         assert (problem["run"], problem["failures"]) == (first.task.run, 1)
+
+
+@in_loop
+async def test_a_job_is_not_renamed_away_from_its_failed_events(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent, {"MOCK_EXIT_CODE": "1"})
+        await finish(agent, run_id := (await (await Loop.begin(agent)).event("a"))["run"])
+        with pytest.raises(Refusal, match=run_id):
+            await agent.service.schedules.rename("p", "ship", "send")
+        await agent.ok("POST", "/api/v1/problems/dismiss", {"runs": [run_id], "reason": "a test order"})
+        await agent.service.schedules.rename("p", "ship", "send")
+
+
+@in_loop
+async def test_changing_or_deleting_a_job_shows_the_cursor_that_goes_out_of_use(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        loop = await Loop.begin(agent)
+        await loop.ask("state", version=loop.begun["version"], value={"last": 17})
+        changed = await apply_ship(agent, state={"last_id": 0})
+        deleted = await agent.ok("DELETE", "/api/v1/projects/p/namespaces/n/jobs/ship")
+        for answer in (changed, deleted):
+            assert [(one["job"], one["keys"]) for one in answer["unused_state"]] == [("ship--watch", ["last"])]
 
 
 @in_loop

@@ -415,10 +415,13 @@ async def test_a_full_history_loses_the_successful_runs_of_watchers_first(
     async with prime(tmp_path) as agent:
         spec = {"path": "job.yaml", "yaml": job_yaml("load", "params: {code: {}}", MOCK_EXIT_CODE="{{ .params.code }}")}
         await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+        idle = {"path": "job.yaml", "yaml": job_yaml("idle", "params: {code: {}}")}  # it keeps its only success
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [idle]})
         runs = []
-        for who, code in (("me", "0"), (BY_WATCHER, "1"), (BY_WATCHER, "00"), (BY_WATCHER, "000")):
+        watched = [("idle", "0"), *(("load", code) for code in ("1", "00", "000", "0000"))]
+        for who, job, code in [("me", "load", "0"), *((BY_WATCHER, *one) for one in watched)]:
             request = RunRequest(origin=Origin.EVENT, params={"code": code})
-            runs.append((await agent.service.runs.submit("p", "load", request, Caller(who, who))).run)
+            runs.append((await agent.service.runs.submit("p", job, request, Caller(who, who))).run)
             await agent.ended(runs[-1].id)
         await agent.replica.history_settled()
         grow_old(tmp_path / "blobs")
@@ -434,4 +437,4 @@ async def test_a_full_history_loses_the_successful_runs_of_watchers_first(
         later_ms = agent.replica.settled_ms() + 2 * agent.replica.table.rows.limits.request_keep_ms
         monkeypatch.setattr(agent.replica, "settled_ms", lambda: later_ms)
         assert all(await kept_after_sweep((0, 0))), "the database lacks them"
-        assert await kept_after_sweep(None) == [True, True, False, True]
+        assert await kept_after_sweep(None) == [True, True, True, False, True, True]

@@ -19,14 +19,20 @@ class Script:
         self.sent: list[object] = []
         self.stop = ""
         self.recovering = False
+        self.blocked_until_s = 0.0
         self._lifetime_s = lifetime_s
         self._answer = answer
         self.watcher = Watcher(self)
 
     def request(self, path: str, body: Any = None) -> Any:
-        usual = {"stop": "", "fail": "", "blocked": "", "version": 1}
+        usual = {"stop": "", "fail": "", "blocked": "no room" * (self.now_s < self.blocked_until_s), "version": 1}
         if path == "watch/begin":
-            settings = {"every_s": 30, "patience_s": None, "lifetime_s": self._lifetime_s, "recovering": self.recovering}
+            settings = {
+                "every_s": 30,
+                "patience_s": None,
+                "lifetime_s": self._lifetime_s,
+                "recovering": self.recovering,
+            }
             return {**usual, **settings, "epoch": "e", "state": {"last": 0}}
         if path == "watch/check":
             return {**usual, "stop": self.stop}
@@ -83,6 +89,13 @@ def test_a_blocked_event_fails_the_run_and_is_never_acknowledged() -> None:
     end = script.run(function)
     assert (end.outcome, "no room" in end.message, acknowledged) == (Outcome.FAILED, True, [])
     assert BLOCKED_S <= script.now_s < BLOCKED_S + 5
+
+
+def test_a_watcher_that_begins_without_room_reads_nothing_until_there_is_some() -> None:
+    calls: list[float] = []
+    script = Script()
+    script.blocked_until_s = 100
+    assert (script.run(lambda _state: calls.append(script.now_s)).outcome, calls) == (Outcome.STOPPED, [100])
 
 
 def test_repeating_old_events_before_each_failure_never_counts_as_healthy() -> None:

@@ -10,7 +10,7 @@ from agent.cli.terminal import formatting
 from agent.client.errors import Refused
 
 READ_S = 60.0  # listing thousands of failed events can take a while
-_HANDLED = frozenset({"run_not_final", "run_replaced", "nothing_to_retry"})  # someone else has retried it meanwhile
+_HANDLED = frozenset({"run_not_final", "run_replaced", "nothing_to_retry"})  # such as an event that was just retried
 
 
 def retry_events(client: api.Client, job: str, body: api.RetryBody) -> None:
@@ -28,5 +28,6 @@ def retry_events(client: api.Client, job: str, body: api.RetryBody) -> None:
             if error.code not in _HANDLED:
                 formatting.note(f"retried {len(runs)} of {count(len(failed), 'failed event')}; stopped at run {run_id}")
                 raise
-    text = f"retrying {count(len(runs), 'failed event')} of {name}" if runs else f"{name} has no failed events"
+            formatting.note(f"skipped: {error.detail}")
+    text = f"retrying {count(len(runs), 'failed event')} of {name}" if failed else f"{name} has no failed events"
     formatting.output({"runs": runs}, text)

@@ -31,15 +31,13 @@ from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, may_be_event
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
-from agent.service.event_room import is_open_failure
+from agent.service.event_room import PAGE, READ_MAX, is_open_failure
 from agent.service.queries import Queries
 from agent.store.errors import StoreError
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
 from agent.util.timestamps import moment
 
-READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (P12)
-PAGE: Final = 100
 AT_ONCE: Final = 50  # dismissals that are proposed together
 _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
 

@@ -16,7 +16,8 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.params import as_given, defaults
-from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.jobspec import EVENT, JobSpec
+from agent.jobspec.watchers import is_rejecting
 from agent.leader.schedules.timelines import previous_ms
 from agent.lineage.times import Tick
 from agent.runtable import commands as c
@@ -299,6 +300,9 @@ class Retries:
             return request, ()
         bundle = await self._queries.bundle(run)
         params = {**_chosen_params(bundle, job), **request.params}
+        if is_rejecting(bundle.job) and EVENT not in params:
+            cure = f"dismiss it with `prime problems dismiss --run {run.id} --reason TEXT`"
+            raise Refusal("nothing_to_retry", f"the event of run {run.id} had no usable body; {cure}", 409)
         config = {**bundle.overrides, **request.config}
         request = replace(request, params=params, config=config, interval=bundle.interval)
         if not bundle.own_assets:  # the earlier request had replaced no asset

@@ -29,6 +29,7 @@ def put_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
     if code is not None:
         return code
     _release_names(table, cmd.project, cmd.jobs)
+    disabled = schedules.disabled_jobs(table.rows, cmd.project, cmd.jobs)
     for name in cmd.jobs if cmd.ended_watchers else ():
         if triggered.watcher_of(table.rows, cmd.project, name) in cmd.ended_watchers:
             _delete_watcher(table, cmd.project, name)
@@ -36,6 +37,7 @@ def put_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
         _drop_other_kind(table, cmd, name, changes.families.get(name))
     plain = {name: job for name, job in cmd.jobs.items() if name not in changes.families}
     catalog.store_jobs(table, replace(cmd, jobs=plain, by=ITSELF))
+    schedules.keep_disabled(table, cmd.project, disabled)
     if not changes.sets:
         catalog.record_change(table, cmd.by, f"put job/{cmd.project}/{listed(cmd.jobs or changes.families)}")
     for path, keys in changes.sets.items():

@@ -56,6 +56,7 @@ class Starts(FrozenRow, frozen=True):
         success: the success of any of these jobs in its namespace does.
         target: for a generated watcher, the job whose events it reads.
         disable_after: as in `ScheduleTerms`, for a continuous job.
+        has_cursor: it is a watcher whose function has state.
     """
 
     continuous: bool = False
@@ -64,6 +65,7 @@ class Starts(FrozenRow, frozen=True):
     first_ms: int = NEVER
     last_ms: int = FOR_EVER
     disable_after: Count = 0
+    has_cursor: bool = False
 
 
 class ScheduleTerms(FrozenRow, frozen=True):

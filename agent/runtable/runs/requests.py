@@ -5,10 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from agent.runtable import commands as c
-from agent.runtable.rows.model import Request
+from agent.runtable.rows.audit import BY_WATCHER
+from agent.runtable.rows.model import Request, TableImage
+from agent.runtable.rows.state_rows import NO_STATE
 from agent.runtable.table import Table
+from agent.runtable.ticks.triggered import watcher_of
 
 RECHECK_MS: Final = 3_600_000  # the time until the next check of a key whose runs are unfinished
+SKEW_MS: Final = 60_000  # a run's scheduled time is rounded, and comes from its agent's clock
 
 Submission = c.SubmitRun | c.SubmitPipeline | c.CreateReplay | c.CreateRepair
 
@@ -47,7 +51,29 @@ def forget_if_over(table: Table, key: str) -> None:
     replay = rows.replays.get(request.run_id)
     unfinished = request.run_id in rows.runs or (replay is not None and not replay.final)
     if unfinished or not table.pipelines.get(request.run_id, set()).isdisjoint(rows.runs):
-        rows.requests[key] = Request(request.body_hash, request.run_id, rows.time_ms + RECHECK_MS)
-        table.deadlines.add_request(key)
+        _keep(table, key, RECHECK_MS)
+    elif key.startswith(BY_WATCHER) and _will_be_read_again(rows, request):
+        _keep(table, key, rows.limits.request_keep_ms)
     else:
         del rows.requests[key]
+
+
+def _keep(table: Table, key: str, keep_ms: int) -> None:
+    request = table.rows.requests[key]
+    table.rows.requests[key] = Request(request.body_hash, request.run_id, table.rows.time_ms + keep_ms)
+    table.deadlines.add_request(key)
+
+
+def _will_be_read_again(rows: TableImage, request: Request) -> bool:
+    """Return whether a watcher's saved cursor may still precede an event, so that only its key prevents a second run.
+
+    For example, a call that is interrupted on Friday is repeated on Monday. Such keys must leave room for others (P12).
+    """
+    run = rows.finished.get(request.run_id)
+    if run is None or 4 * len(rows.requests) > rows.limits.requests_max:
+        return False
+    path = f"{run.project}/{watcher_of(rows, run.project, run.job)}"
+    watcher = rows.triggered.get(path)
+    if watcher is None or not watcher.starts.has_cursor:
+        return False
+    return (rows.states.get(path, NO_STATE).at_ms or 0) <= run.scheduled_at_ms + SKEW_MS

@@ -15,6 +15,7 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.watchers import SUFFIX, reads_remote, watcher_spec
 from agent.runtable.indexes import families
 from agent.runtable.table import Table
+from agent.runtable.ticks.schedules import disabled_jobs
 from agent.runtable.ticks.triggered import watcher_of
 from agent.service.context import Context, Sources
 from agent.service.jobs.catalog import Catalog
@@ -116,6 +117,14 @@ async def _ended(context: Context, catalog: Catalog, project: str, jobs: Sequenc
     return tuple(ended)
 
 
+def _stays_disabled(table: Table, project: str, name: str) -> bool:
+    """Return whether a job's new watcher starts disabled, because the job is or another scheduler runs its project."""
+    settings = table.rows.projects.get(project)
+    return settings is not None and (
+        runs_elsewhere(settings.config) or bool(disabled_jobs(table.rows, project, [name]))
+    )
+
+
 def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Sequence[str]) -> Iterator[str]:
     table = context.replica.table
     if context.sources is Sources.NONE or table.is_test(project):
@@ -129,12 +138,11 @@ def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Seque
             continue
         source = watcher.feeds.source
         enable = f"`prime job enable {job.name}`"
-        settings = table.rows.projects.get(project)
         if _is_held_back(context, job):
             yield f"{job.name} does not read {source} in development; to consume its real events here, run {enable}"
         elif watcher.feeds.of_asset:
             yield f"{job.name} reads {source} whenever a DAG that is scheduled on its asset is enabled"
-        elif job.behavior.starts_disabled or (settings is not None and runs_elsewhere(settings.config)):
+        elif job.behavior.starts_disabled or _stays_disabled(table, project, job.name):
             yield f"{job.name} does not read {source} until you run {enable}"
         else:
             yield f"{job.name} starts reading {source} as soon as it is applied"

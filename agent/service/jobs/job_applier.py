@@ -15,6 +15,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
+from agent.jobspec.watchers import SUFFIX
 from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
 from agent.runtable.indexes import families
@@ -236,7 +237,7 @@ class JobApplier:
         """Return the stored state that these new versions of jobs drop, or that hides their first values."""
         found = []
         for job in changed:
-            has_stored = f"{project}/{job.name}" in self._table.rows.states
+            has_stored = any(f"{project}/{job.name}{suffix}" in self._table.rows.states for suffix in ("", SUFFIX))
             if has_stored and (old := await self._catalog.applied_spec(project, job.name)) is not None:
                 found += unused_state.of_change(self._table, project, old, job)
         return found

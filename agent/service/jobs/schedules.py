@@ -32,12 +32,12 @@ from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.schedules import is_elsewhere, key_of, switch_of
-from agent.runtable.ticks.triggered import trigger_of, watched_by, watcher_of
+from agent.runtable.ticks.triggered import has_events, trigger_of, watched_by, watcher_of
 from agent.service import family_hints
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Accepted, Context, one_line
-from agent.service.event_room import why_held
+from agent.service.event_room import open_failure, why_held
 from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import refuse_circle, relative_name
@@ -228,6 +228,7 @@ class Schedules:
         for changed in (name, new_name):
             family_hints.refuse_member(table.rows, project, changed)
         generated_watchers.refuse_watcher(table, project, name)
+        await self._refuse_failed_events(project, name)
         blob = await self._catalog.job_blob(row)
         if blob.job.partitions:
             if len(new_name) > FAMILY_NAME_MAX:
@@ -259,6 +260,13 @@ class Schedules:
         if started := sorted(path.partition("/")[2] for path in table.triggers.after(key_of(project, new_name))):
             notes.append(f"use the new name in the `trigger.success` of these jobs: {listed(started, NAMED_MAX)}")
         return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
+
+    async def _refuse_failed_events(self, project: str, name: str) -> None:
+        """Raise Refusal("stale") if a rename would leave failed events under a name that has no job to retry them."""
+        table = self._context.replica.table
+        if has_events(table.rows, project, name) and (run := await open_failure(table, self._queries, project, name)):
+            cure = f"retry them with `prime run retry {name} --events`, or dismiss them in `prime problems`"
+            raise Refusal("stale", f"cannot rename {name} while it has failed events, such as {run.id}; {cure}", 409)
 
     async def _renamed_watcher(self, project: str, name: str, renamed: JobBlob) -> tuple[Job, ScheduleTerms] | None:
         """Store the watcher of a job under its new name, and return `RenameJob.watcher`. Raises Refusal."""

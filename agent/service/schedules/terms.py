@@ -58,6 +58,7 @@ def starts_of(job: JobSpec) -> Starts | None:
         first_ms=date_ms(schedule.start_date, schedule.location) if schedule.start_date else NEVER,
         last_ms=date_ms(schedule.end_date, schedule.location) if schedule.end_date else FOR_EVER,
         disable_after=job.behavior.disable_after or 0,
+        has_cursor=bool(job.feeds and job.feeds.state),
     )
 
 

@@ -58,6 +58,7 @@ class WatchBeginAnswer(WatchAnswer, frozen=True, kw_only=True):
 
     - `lifetime_s`: after this time, a healthy attempt ends its run.
     - `recovering`: the previous attempt or run has failed.
+    - `blocked`: only after a failed run. The watcher then waits for room before it reads anything.
     """
 
     epoch: str = ""

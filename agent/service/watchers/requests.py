@@ -13,7 +13,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec import state
 from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
-from agent.jobspec.watchers import rejecting_spec
+from agent.jobspec.watchers import EPOCH, rejecting_spec
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import BY_WATCHER
 from agent.runtable.rows.model import Attempt, Origin, Run
@@ -37,7 +37,6 @@ from agent.service.watchers.messages import (
 from agent.util.ids import AttemptKey
 from prime._contract import EVENT_BYTES_MAX
 
-EPOCH: Final = "_prime_epoch"  # in a watcher's state, beside the keys that it declares
 LIFETIME_S: Final = 86_400.0
 AFTER_FAILED_ATTEMPT_S: Final = 3600.0  # the next run has all its retries again
 AFTER_FAILED_RUN_S: Final = 60.0  # the success resolves the alert
@@ -89,7 +88,10 @@ class Watchers:
         row = self._state(caller)
         if EPOCH not in (stored := state.decoded(row.value)):
             return WatchBeginAnswer(stop=_STATE_WAS_SET, recovering=recovering)
+        # A queue may count each delivery, and give up on a message that every new run takes and cannot commit.
+        _fail, blocked = await self._obstacles(caller.run, caller.feeds) if self._has_failed(caller) else ("", "")
         return WatchBeginAnswer(
+            blocked=blocked,
             epoch=stored[EPOCH],
             version=row.version,
             state={name: stored.get(name, first) for name, first in caller.feeds.state.items()},
@@ -215,10 +217,14 @@ class Watchers:
 
     def _recovery_s(self, caller: _Caller) -> float | None:
         """Return how long an attempt must be healthy to make up for a failure, or None if there was none."""
-        switch = self._context.replica.table.rows.triggered.get(caller.path)
-        if switch is not None and (switch.failures or switch.alarms):
+        if self._has_failed(caller):
             return AFTER_FAILED_RUN_S
         return AFTER_FAILED_ATTEMPT_S if caller.attempt.number > 1 else None
+
+    def _has_failed(self, caller: _Caller) -> bool:
+        """Return whether a run of the watcher has failed since its last success."""
+        switch = self._context.replica.table.rows.triggered.get(caller.path)
+        return switch is not None and bool(switch.failures or switch.alarms)
 
     def _state(self, caller: _Caller) -> StoredState:
         return self._context.replica.table.rows.states.get(caller.path, NO_STATE)

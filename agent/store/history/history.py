@@ -418,11 +418,15 @@ class History(SummaryReader):
         """Remove the older half of some successful event runs, if that is `at_least` runs. Return their number.
 
         They have a requester with this prefix, ended before a time, and are in the database if there is one (P5).
+        Each job keeps its last one, which shows that the failures before it were not consecutive.
         """
         with self._read() as sql:
             rows = sql.execute(
-                "SELECT run_id FROM finished_run INDEXED BY by_origin "
+                "SELECT run_id FROM finished_run AS own INDEXED BY by_origin "
                 "WHERE origin = 'event' AND latest = 1 AND state = 'success' AND created_at_ms < :before "
+                "AND EXISTS (SELECT 1 FROM finished_run INDEXED BY by_job_state WHERE project = own.project "
+                "AND job = own.job AND state = 'success' AND latest = 1 AND created_at_ms >= own.created_at_ms "
+                "AND origin = 'event' AND run_id <> own.run_id) "
                 "AND finished_at_ms < :before AND substr(requested_by, 1, length(:prefix)) = :prefix "
                 "AND (log_index, ordinal) <= (:index, :ordinal) ORDER BY created_at_ms LIMIT :most",
                 dict(zip(("index", "ordinal"), mirrored or _LAST, strict=True))

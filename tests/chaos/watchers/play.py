@@ -231,7 +231,8 @@ class Player:
             self._call("renameJob", {"name": name}, job=self._job)
             self._job = name
         except Refused as refusal:
-            if not (self.story.ordered and refusal.code == "stale"):  # its last event must succeed first
+            has_failures = any(run.changes[-1][1] == "failed" for run in self.record.runs.values())
+            if not ((self.story.ordered or has_failures) and refusal.code == "stale"):  # they must succeed first
                 raise
 
     def _rewind(self) -> None:

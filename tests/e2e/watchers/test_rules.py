@@ -138,6 +138,8 @@ def test_an_event_that_is_not_json_gets_one_failed_run_and_is_not_acknowledged(s
     assert "m1 is not JSON" in shop.log(failed)
     assert shop.wait_watcher("parse", "failing")["last_check_at"] is None
     assert failed["id"] in shop("problems", "-o", "json")
+    assert f"dismiss --run {failed['id']}" in shop("run", "retry", "parse", "--events", "--latest")
+    assert len(shop.runs("parse")) == 1
     assert shop.written("closed") == shop.written("parse") == []
 
 

@@ -157,17 +157,6 @@ class TriggerWatcher(Watcher):
     def _stops_within(self, seconds: float) -> bool:
         return self._stop is not None and self.outside.monotonic() >= self._stop.latest_s - seconds
 
-    def _await_room(self) -> None:
-        """Wait until another event has room. A stop ends the wait, so that the trigger can finish its batch."""
-        while self._stop is None:
-            answer = self._check(before_call=True)
-            self._plan_stop(answer["stop"])
-            self._obey({**answer, "stop": ""})
-            if not answer["blocked"]:
-                break
-            self._wait_for_room(answer["blocked"], _ROOM_S)
-        self._blocked = None
-
     def _publish(self, payload: object) -> None:
         """Commit an event, or a failed run for it. The source no longer has it, so the log keeps what is lost."""
         key = uuid.uuid4().hex
