@@ -120,9 +120,9 @@ async def _ended(context: Context, catalog: Catalog, project: str, jobs: Sequenc
 def _stays_disabled(table: Table, project: str, name: str) -> bool:
     """Return whether a job's new watcher starts disabled, because the job is or another scheduler runs its project."""
     settings = table.rows.projects.get(project)
-    return settings is not None and (
-        runs_elsewhere(settings.config) or bool(disabled_jobs(table.rows, project, [name]))
-    )
+    if settings is None:
+        return False
+    return runs_elsewhere(settings.config) or name in disabled_jobs(table.rows, project, [name])
 
 
 def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Sequence[str]) -> Iterator[str]:
