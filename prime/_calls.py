@@ -297,14 +297,14 @@ def _step_keys(function: _Function) -> dict[str, Any] | None:
     return next((prime.STEPS[id(one)][1] for one in layers(function) if id(one) in prime.STEPS), None)
 
 
-def importable(function: _Function) -> str:
+def importable(function: _Function, advice: str = "and pass what differs in `args`") -> str:
     """Return `module:name`, by which a task finds a function with all of its decorators."""
     module = getattr(function, "__module__", "")
     name = getattr(function, "__name__", "")
     found = getattr(sys.modules.get(module), name, None)
     outer = found.function if isinstance(found, prime.Job) else found
     if not any(one is function for one in layers(outer)) or _is_in_loop(function):
-        remedy = "define it once at the top level of a module, and pass what differs in `args`"
+        remedy = f"define it once at the top level of a module, {advice}"
         decorators = "other decorators must use functools.wraps"
         raise ValueError(f"tasks cannot import the function {name or function!r} by name; {remedy}; {decorators}")
     return f"{module}:{name}"
@@ -341,7 +341,11 @@ def watch_keys(written: object) -> Spec:
         raise TypeError(f"trigger.watch: expected a function that yields prime.Event, got {type(function).__name__}")
     if not is_json(keys.get("state")):
         raise TypeError("trigger.watch.state: expected a dict of JSON values; write dates as strings")
-    return {**_in_seconds(keys), "function": importable(function), "arguments": watch_arguments(function)}
+    name = importable(function, "and write one function for each source")
+    arguments = watch_arguments(function)
+    if keys.get("state") and "state" not in arguments.values():
+        raise TypeError(f"trigger.watch.state: {name} does not use it; add an argument such as `cursor: prime.State`")
+    return {**_in_seconds(keys), "function": name, "arguments": arguments}
 
 
 def files_keys(written: object) -> object:

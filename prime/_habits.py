@@ -16,6 +16,7 @@ _HABITS: Final = {
         "context ctx kwargs dag_run run_id": "name the argument `run` to get the run's ID, day and window",
         "ds execution_date logical_date partition_key": "name the argument `run`, and use run.day",
         "data_interval_start data_interval_end": "name the argument `run`, and use run.start and run.end",
+        "event": "only the triggers `files`, `watch` and `webhook` pass an event; add one, or remove the argument",
         "ti task_instance": "return a value instead of an XCom, and name its job in `after` or `needs`",
     },
     "keyword": {

@@ -282,14 +282,16 @@ def events_of(returned: object) -> Iterator[object]:
     if returned is None:
         return iter(())
     if not isinstance(returned, Iterable) or isinstance(returned, str | bytes | dict):
-        raise Fail(f"the watcher's function returned a {type(returned).__name__}; yield events, or return a list")
+        kind = type(returned).__name__
+        raise Fail(f"the watcher's function returned a value of type {kind}; yield events, or return a list of them")
     return iter(returned)
 
 
 def as_event(value: object) -> Event:
     """Return what a function has yielded. Raises Fail unless it is an event."""
     if not isinstance(value, Event):
-        raise Fail(f"the watcher's function yielded a {type(value).__name__}; write `yield prime.Event(key, body)`")
+        kind = type(value).__name__
+        raise Fail(f"the watcher's function yielded a value of type {kind}; write `yield prime.Event(key, body)`")
     return value
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from prime import Event
+from prime._calls import watch_keys
 from prime._watch import BLOCKED_S, GRACE_S, SILENT_S, End, Outcome, Watcher
 
 
@@ -171,3 +172,11 @@ def test_a_body_that_no_run_can_have_fails_the_attempt(body: object) -> None:
 def test_a_key_is_a_non_empty_string(key: Any) -> None:
     with pytest.raises(TypeError, match="key"):
         Event(key)
+
+
+def without_cursor() -> None: ...
+
+
+def test_state_that_the_function_cannot_receive_is_rejected() -> None:
+    with pytest.raises(TypeError, match=r"prime\.State"):
+        watch_keys({"function": without_cursor, "state": {"last": 0}})

@@ -59,7 +59,7 @@ def show_watchers(watchers: Watchers) -> None:
 
 def _remark(watcher: api.WatcherView) -> str | None:
     if watcher["state"] == "failing" and watcher["run"]:
-        return f"see `prime run logs {watcher['watcher']}` or `prime problems`"
+        return f"see `prime run logs {watcher['watcher']}`"
     return watcher["blocked"] or watcher["note"]
 
 

@@ -66,7 +66,8 @@ def _add_params(params: dict[str, ParamSpec], sent: dict[str, ParamSpec], keys: 
     """Add the params that a trigger sets, and report those that it would leave without a value."""
     for name, implied in sent.items():
         if params.setdefault(name, implied).type is not ParamType.JSON:
-            keys.problem(key, f"the {sender} sets the {name} param; declare it as `type: json`, or remove it")
+            cure = "declare it as `type: json`, or in Python, remove the argument's annotation"
+            keys.problem(key, f"the {sender} sets the {name} param to any JSON value; {cure}")
     for name, param in params.items():
         if name not in sent and param.must_be_set:
             keys.problem(key, f"a {sender} sets only {' and '.join(sent)}; {_make_optional(name, param)}")
