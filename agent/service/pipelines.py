@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
@@ -37,6 +38,7 @@ from agent.service.queries import CANDIDATES_MAX, Queries
 from agent.service.submit.earlier_params import with_earlier_params
 from agent.service.submit.gates import run_gates, upstreams_of
 from agent.service.submit.overrides import audited, require_user
+from agent.service.submit.param_problems import needing_defaults
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
@@ -128,7 +130,10 @@ class Pipelines:
         namespace_scope = cache(self._runs.scope)
         without_values = replace(request, config={}, params={})  # only the requested job gets them
         requests = dict.fromkeys(keys, without_values) | dict.fromkeys(requested, request)
-        prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
+        prepared = []
+        for one in keys:
+            with nullcontext() if one in requested else needing_defaults(*one):
+                prepared.append(await self._prepare(one, requests[one], at, namespace_scope))
         prepared = [await self._runs.with_state_rules(run, at, keys) for run in prepared]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
         if not context.replica.table.is_test(project):

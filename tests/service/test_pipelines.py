@@ -129,6 +129,7 @@ async def test_config_and_params_are_the_asked_jobs_alone(tmp_path: Path) -> Non
         refused = await agent.call("POST", "/api/v1/projects/p/jobs/source/pipelines", {"scope": "downstream"})
         assert (refused[0], refused[1]["code"]) == (422, "params_invalid")
         assert refused[1]["detail"].startswith("job p/down: ")
+        assert "--param" not in refused[1]["problems"][0]["message"]  # it would reach only `source`
 
 
 @in_loop

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -38,3 +39,18 @@ def invalid_params(errors: Mapping[str, str], omitted: Container[str] = ()) -> R
         problems.append(replace(problem, code=Code.NO_PARAM, name=name) if name in omitted else problem)
     text = "; ".join(f"{problem.key}: {problem.message}" for problem in problems)
     return Refusal("params_invalid", text, 422, problems=problems)
+
+
+@contextmanager
+def needing_defaults(project: str, job: str) -> Iterator[None]:
+    """Correct the advice about the required params of a pipeline's other job, which a request cannot set."""
+    try:
+        yield
+    except Refusal as refusal:
+        if refusal.code != "params_invalid":
+            raise
+        advice = f"only the requested job of a pipeline gets params; request {job} instead, or add a default"
+        text = f"{job} requires this param, but {advice}"
+        problems = [replace(problem, message=text) for problem in refusal.problems]
+        detail = f"job {project}/{job}: {', '.join(problem.key for problem in problems)}: {text}"
+        raise Refusal(refusal.code, detail, refusal.status, problems=problems) from refusal
