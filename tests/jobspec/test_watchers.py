@@ -12,7 +12,7 @@ from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import FeedSpec, JobSpec, ResourceSpec
-from agent.jobspec.watchers import reads_remote, rejecting_spec, watcher_spec
+from agent.jobspec.watchers import is_rejecting, reads_remote, rejecting_spec, watcher_spec
 from prime._contract import CALL, DAG_ROLE, SECRET, VALUES
 
 FUNCTION = {"name": "python", "config": {VALUES: "{}"}}
@@ -139,7 +139,10 @@ def test_only_local_files_are_safe_to_read_in_development() -> None:
 
 
 def test_the_reason_for_rejecting_an_event_is_no_template() -> None:
-    call = rejecting_spec(job_of({"watch": WATCH}), "the event {{ .secret.A }} is too large").task.config[CALL]
+    job = job_of({"watch": WATCH})
+    rejecting = rejecting_spec(job, "the event {{ .secret.A }} is too large")
+    assert (is_rejecting(job), is_rejecting(rejecting)) == (False, True)
+    call = rejecting.task.config[CALL]
     assert "{{" not in call
     assert json.loads(call)["sources"]["reason"] == {"value": "the event {{ .secret.A }} is too large"}
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from agent.service import event_room
+from prime import _watch
 from prime._basics import Event
 from prime._file_events import FileEvents
 from prime._watch import Call, End, Watcher
@@ -69,6 +70,10 @@ def _ignores_silence(watcher: Watcher) -> End | None:
     return _SUPERVISE(watcher)
 
 
+def _always_succeeds(_watcher: Watcher) -> _watch.Outcome:
+    return _watch.Outcome.STOPPED
+
+
 MUTANTS: Final = {
     "2-yield-returns-early": Mutant((Watcher, "_commit", _commits_one_late), oracle.EARLY_ACKNOWLEDGEMENT, 0),
     "2-no-deduplication": Mutant((Watcher, "_commit", _with_a_key_per_delivery), oracle.DOUBLED, 0),
@@ -77,4 +82,5 @@ MUTANTS: Final = {
     "8-generator-closed": Mutant((Watcher, "run", _closes_the_generator), oracle.EARLY_ACKNOWLEDGEMENT, 17),
     "file-remembered-early": Mutant((FileEvents, "check", _remembers_before_the_run), oracle.LOST, 3),
     "silence-ignored": Mutant((Watcher, "supervise", _ignores_silence), oracle.FALSE_GREEN, 21),
+    "stop-counts-as-recovery": Mutant((Watcher, "_planned_outcome", _always_succeeds), oracle.FALSE_RECOVERY, 25),
 }

@@ -23,6 +23,7 @@ UNSETTLED: Final = "unsettled file"
 BACKLOG: Final = "backlog exceeded"
 ORDER: Final = "out of order"
 FALSE_GREEN: Final = "false green"
+FALSE_RECOVERY: Final = "false recovery"
 FALSE_ALARM: Final = "false alarm"
 POISON: Final = "poison message"
 UNSTOPPED: Final = "read on for a broken job"
@@ -100,6 +101,7 @@ def judge(story: Story, record: Record) -> None:
     _broken_job_stops_reading(story, record)
     _order_is_kept(story, record)
     _starvation_is_reported(story, record)
+    _recoveries_are_real(record)
     _alarms_have_causes(story, record)
 
 
@@ -185,6 +187,17 @@ def _starvation_is_reported(story: Story, record: Record) -> None:
         since_s = beginnings[bisect_right(beginnings, at_s) - 1]
         if at_s - since_s > _limit_s(story, record, since_s, at_s) + REPORT_S:
             raise Broken(FALSE_GREEN, f"nothing was read from {since_s:.0f} to {at_s:.0f}, and nothing is reported")
+
+
+def _recoveries_are_real(record: Record) -> None:
+    """A problem ends only when the watcher has read its source again, or has been disabled."""
+    reads = [*record.idle_reads, *record.taken, *(run.stored_s for run in record.runs.values())]
+    signs = [*reads, *(at_s for period in record.disabled for at_s in period)]
+    clear_s, was_reported = 0.0, False
+    for at_s, is_reported in record.looks:
+        if was_reported and not is_reported and not any(clear_s <= one_s <= at_s for one_s in signs):
+            raise Broken(FALSE_RECOVERY, f"the problem has ended by {at_s:.0f}, but nothing was read")
+        clear_s, was_reported = clear_s if is_reported else at_s, is_reported
 
 
 def _limit_s(story: Story, record: Record, since_s: float, at_s: float) -> float:
