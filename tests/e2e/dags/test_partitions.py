@@ -82,6 +82,13 @@ def test_a_rollup_starts_once_although_its_matcher_or_one_day_runs_again(project
     succeed(project, "days", keys=WEEK[:5])  # the repeated days would complete a second week
     assert read_by(project, "weekly") == whole_week
 
+    succeed(project, "days", keys=[WEEK[5], "no day"])
+    failed = settled(project, "weekly--partitions")[-1]
+    succeed(project, "days", keys=WEEK[6:])  # this update consumes the failed one's valid day
+    project.prime("run", "retry", failed["id"], "--latest")
+    succeed(project, "days", keys=[*WEEK[:5], WEEK[6]])
+    assert read_by(project, "weekly") == whole_week * 2
+
 
 def test_a_join_matches_allowed_keys_and_a_plain_producer_still_starts_plain_dags(project: DagProject) -> None:
     url = f"{project.agent.url}/airflow/moved/api/v2/dags/%s/dagRuns"

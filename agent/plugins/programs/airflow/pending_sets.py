@@ -9,7 +9,8 @@ import hashlib
 import json
 import os
 import traceback
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from prime._dag_contract import PARTITION_KEY, partitions_job
@@ -24,6 +25,7 @@ from .shelves import Row, Shelf, code_of
 
 SET: Final = "set:"  # and the consumer's key: the name of a row
 MAPPERS: Final = "mappers"  # the row with a digest of the mappers that have filled the sets
+DONE: Final = "done:"  # and the name of an update whose run failed: the row that lists what it had processed by then
 NAMED_MAX: Final = 30  # missing keys in one line of the log
 
 PendingSet = dict[str, Any]
@@ -73,16 +75,35 @@ class Matcher:
         if not self._order["events"]:
             self._list()
             return
-        for key, run_id, mapped in self._groups():
+        row = self._shelf.get(DONE + self._order["update"])
+        done = {*(row.value or ())}
+        try:
+            self._process(done)
+        except Failure:
+            with suppress(Failure):  # later updates may consume these events, so a retry must not add them again
+                self._shelf.put(row, sorted(done) or None)
+            raise
+        if row.value:
+            self._shelf.put(row, None)
+
+    def _process(self, done: set[str]) -> None:
+        """Add the events to their sets. done: the `_pair` of each that has been added. Raises Failure."""
+        for key, run_id, mapped in self._groups(done):
             try:
                 self._add(key, run_id, mapped)
+                done.update(_pair(event, key) for event, _date in mapped)
             except _MapperError as error:  # noqa: PERF203  the other keys still count
                 self._errors.append(str(error))
         for text in self._errors[1:]:
             warn(text)
         if self._errors:
-            cure = "fix the mapper or the producer's keys, apply the DAGs, and retry this run with --latest"
-            raise self._final(f"{self._errors[0]}; {cure}")
+            raise self._final(f"{self._errors[0]}; {self._cure_for_mapper()}")
+
+    def _cure_for_mapper(self) -> str:
+        cure = "rerun the producer with a valid key, or fix the mapper, apply the DAGs and retry this run with --latest"
+        if self._shelf.all(SET):
+            cure += f"; to change the mapper's arguments, first {self._reset}, and later rerun their producers"
+        return cure
 
     def _final(self, text: str) -> Failure:
         """Return a failure that a retry would only repeat."""
@@ -114,7 +135,7 @@ class Matcher:
     def _mapper(self, name: str, uri: str) -> Any:
         return self._timetable.get_partition_mapper(name=self._names.local(name), uri=self._names.local(uri))
 
-    def _groups(self) -> Iterator[tuple[str, str, list[tuple[Event, str | None]]]]:
+    def _groups(self, done: Collection[str]) -> Iterator[tuple[str, str, list[tuple[Event, str | None]]]]:
         """Yield each key of the consumer, the ID of its run, and its new events with their carried dates.
 
         Without `batch_asset_events`, each event gets its own run.
@@ -123,10 +144,11 @@ class Matcher:
         groups: dict[tuple[str, int], list[tuple[Event, str | None]]] = {}
         for position, event in enumerate(_single(self._order["events"])):
             keys, date = self._map(event)
-            for key in keys:
+            for key in (key for key in keys if _pair(event, key) not in done):
                 groups.setdefault((key, 0 if is_batched else position), []).append((event, date))
-        for (key, position), mapped in sorted(groups.items()):
-            yield key, f"asset_triggered__{self._order['update']}_{_digest(f'{position} {key}')}", mapped
+        for (key, _position), mapped in sorted(groups.items()):
+            digest = _digest(" ".join(_pair(event, key) for event, _date in mapped))
+            yield key, f"asset_triggered__{self._order['update']}_{digest}", mapped
 
     def _map(self, event: Event) -> tuple[list[str], str | None]:
         """Return the consumer's keys for an event with one key, and the date that it carries over."""
@@ -255,6 +277,11 @@ def _single(events: Sequence[Event]) -> Iterator[Event]:
     """Yield an event for each partition key, as Airflow has them."""
     for event in events:
         yield from ({**event, "partitions": {key: date}} for key, date in sorted(event["partitions"].items()))
+
+
+def _pair(event: Event, key: str) -> str:
+    """Return an ID for the mapping of an update's event to one key of the consumer."""
+    return _digest(json.dumps([event, key], sort_keys=True))
 
 
 def _downstream(mapper: Any, source: str) -> list[str]:
