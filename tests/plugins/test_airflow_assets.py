@@ -92,6 +92,22 @@ def test_a_history_takes_each_update_once_in_order_and_notes_what_it_drops() -> 
     assert history == {"events": large[1:], "dropped": large[0]["at"]}
 
 
+def test_a_retry_replaces_its_event_only_if_that_has_changed() -> None:
+    history = {"events": [entry(1)], "dropped": None}
+    again = {**entry(1), "at": entry(2)["at"]}
+    assert past_events.with_entries(history, [again]) == history
+    changed = {**again, "extra": '{"path": "second try"}'}
+    assert past_events.with_entries(history, [changed])["events"] == [changed]
+
+
+def test_the_next_event_of_a_watcher_does_not_hide_a_lost_one() -> None:
+    first, second = ({**entry(second), "source": [None, None, None, -1]} for second in (1, 2))
+    lost = {"lost": "no room", **{field: first[field] for field in ("source", "at", "update")}}
+    history = past_events.with_entries({"events": [lost], "dropped": None}, [second])
+    assert history["events"] == [lost, second]
+    assert past_events.with_entries(history, [first])["events"] == [first, second]
+
+
 @pytest.mark.parametrize(
     ("query", "seconds", "is_complete"),
     [

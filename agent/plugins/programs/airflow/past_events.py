@@ -95,12 +95,17 @@ def _append(shelf: Shelf, name: str, entries: Sequence[Event], *, may_grow: bool
 
 
 def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BYTES_MAX) -> History:
-    """Return a history with the entries of one update. They replace the placeholders of the same task instance."""
+    """Return a history with the entries of one update.
+
+    They replace the placeholders of the same task instance, and different entries from an earlier try of the update.
+    """
     first = entries[0]
     kept = [one for one in history["events"] if not ("lost" in one and _is_same_instance(one, first))]
-    if any(one["update"] == first["update"] for one in kept):
+    earlier = [one for one in kept if one["update"] == first["update"]]
+    if earlier and ("lost" in first or _without_times(earlier) == _without_times(entries)):
         return history
-    events = sorted([*kept, *entries], key=lambda one: time_of(one["at"]))
+    others = (one for one in kept if one["update"] != first["update"])
+    events = sorted([*others, *entries], key=lambda one: time_of(one["at"]))
     count = 1  # the newest always stays
     size = _size({"events": events[-1:], "dropped": events[-1]["at"]})
     for event in reversed(events[-EVENTS_MAX:-1]):
@@ -110,8 +115,17 @@ def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BY
     return _newest({**history, "events": events}, count)
 
 
+def _without_times(entries: Sequence[Event]) -> list[Event]:
+    return [{**entry, "at": None} for entry in entries]
+
+
 def _is_same_instance(one: Event, other: Event) -> bool:
-    return bool(one["source"] == other["source"] and any(one["source"]))
+    return _is_of_task(one) and one["source"] == other["source"]
+
+
+def _is_of_task(event: Event) -> bool:
+    """Return whether a task caused an event, and not a watcher."""
+    return event["source"][0] is not None
 
 
 def _newest(history: History, count: int) -> History:
@@ -156,7 +170,8 @@ def read(attempt: Attempt, query: Mapping[str, Any]) -> list[dict[str, Any]]:
     events, is_complete = selected(history, query)
     if lost := next((event for event in events if "lost" in event), None):
         dag_id, run_id, task_id, _index = lost["source"]
-        cure = f"fix and clear {task_id} in the run {run_id} of {dag_id}, or read only later events with after()"
+        cure = f"fix and clear {task_id} in the run {run_id} of {dag_id}, or " if _is_of_task(lost) else ""
+        cure += "read only later events with after()"
         raise Failure(f"the event of {name} at {lost['at']} was not recorded, because {lost['lost']}; {cure}")
     if not is_complete:
         cure = "narrow the query with after(), or with ascending(False) and limit()"
