@@ -99,11 +99,7 @@ class Translation:
             "retry": _RETRY,
             **_given(starts_disabled=dag.starts_paused),
             **_given(timeout=dag.timeout_s and f"{dag.timeout_s:.3f}s"),
-            **_given(
-                disable_after=dag.disable_after
-                if dag.schedule.crons or dag.schedule.every_s or dag.schedule.listed
-                else 0
-            ),
+            **_given(disable_after=dag.disable_after if schedules.repeats(dag.schedule) else 0),
         }
         hook = {
             "name": PLUGIN,

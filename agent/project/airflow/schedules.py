@@ -82,6 +82,11 @@ def keys_of(timing: Timing) -> dict[str, Any]:
     return {"schedule": schedule, "window": {"preset": "incremental"} if is_incremental else sized}
 
 
+def repeats(timing: Timing) -> bool:
+    """Return whether a timetable starts one run after another, so that failures can pause it."""
+    return bool(timing.crons or timing.every_s or timing.listed) or timing.timetable == _CONTINUOUS
+
+
 def catches_up(timing: Timing) -> bool:
     """Return whether past ticks get runs. Airflow runs `@once` whenever the DAG appears."""
     if timing.listed is not None:
