@@ -50,6 +50,12 @@ def logical_date(at: datetime, window: Period, *, is_given: bool) -> datetime:
     return time_of(at if is_given or window[0] < at < window[1] else window[0])
 
 
+def is_dated(params: Mapping[str, Any]) -> bool:
+    """Return whether Airflow's API has given a run all its dates. A task passes only `run_after`, to hold the run."""
+    given = params.get(DATES)
+    return bool(given) and not (isinstance(given, dict) and given.keys() == {"run_after"})
+
+
 def identity(
     major: int, at: datetime, window: Period, params: Mapping[str, Any], *, is_manual: bool, by_task: bool = False
 ) -> Identity:
@@ -61,8 +67,9 @@ def identity(
     """
     at = time_of(at)
     given = params.get(DATES)
+    dated = is_dated(params)
     interval = params.get("data_interval")
-    date = logical_date(at, window, is_given=by_task or bool(given))
+    date = logical_date(at, window, is_given=by_task or dated)
     try:
         start, end = map(time_of, interval.split("/") if interval else window)
         own = {name: text and time_of(text) for name, text in (given or {}).items()}
@@ -71,12 +78,12 @@ def identity(
         raise ValueError(f"the params {DATES} and data_interval must have times: {error}") from error
     kind = "manual" if is_manual else "scheduled"
     run_id = str((is_manual and params.get("run_id")) or f"{kind}__{(date if major == 2 else at).isoformat()}")
-    trigger = "timetable" if not is_manual else "rest_api" if given else "operator" if by_task else "cli"
+    trigger = "timetable" if not is_manual else "rest_api" if dated else "operator" if by_task else "cli"
     if run_id.startswith(tuple(f"{one}__" for one in ON_ASSETS)):
         kind = run_id.partition("__")[0]
         trigger = "asset"
     return Identity(
-        run_id, kind, trigger, dates, is_manual and not (given or interval), params.get("partition_key") or None
+        run_id, kind, trigger, dates, is_manual and not (dated or interval), params.get("partition_key") or None
     )
 
 

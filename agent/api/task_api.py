@@ -55,7 +55,8 @@ from agent.util.shares import Shares
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, moment
 from agent.worker.worker import Worker
-from prime._dag_runs import DATES
+from prime._dag_contract import partitions_job
+from prime._dag_runs import DATES, is_dated
 
 NO_ATTEMPT: Final = "no running attempt has this capability"
 SLOT_WAIT_S: Final = 10.0  # of one request for a slot, which may pass through a load balancer
@@ -491,7 +492,8 @@ async def _states(request: web.Request, asked: StatesQuery) -> StatesAnswer:
         else:
             page = await _with_run_id(request, asked.run_id)
             for run in page.runs:  # as `wait_for_completion` asks
-                await _got_result(request, run)
+                if _OWN.get().job != partitions_job(run.job):  # which only checks that the run exists
+                    await _got_result(request, run)
     states = [_state(run, await context_of(request).service.dag_runs.inputs(run)) async for run in in_slices(page.runs)]
     if asked.ended_since is not None:
         both = zip(states, page.runs, strict=True)
@@ -523,7 +525,7 @@ def _state(run: Run, inputs: Inputs) -> StateView:
         scheduled_at=moment(run.scheduled_at_ms),
         origin=run.origin.value,
         by_task=run.requested_by.startswith(BY_TASK),
-        dated=bool(params.get(DATES)),
+        dated=is_dated(params),
         window=None if window is None else r.RunWindowView(start=window.start, end=window.end),
         state=run.state.value,
         instances={each.plan.name: each.state.value for each in run.instances if not each.dropped},

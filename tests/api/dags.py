@@ -29,7 +29,8 @@ def dag_files(dag_id: str, major: int = 3, config: dict[str, str] | None = None,
     tasks = {name: {"step": step_name(name), **task} for name, task in facts.pop("tasks", {"load": {}}).items()}
     named = {"dag_id": dag_id, "job": job_name(dag_id), "file": "dag.py", "tasks": tasks}
     publishers = facts.pop("publishers", ())
-    return _files(msgspec.convert({**named, **facts}, Dag), major, config, publishers)
+    holds = facts.pop("hold_future_runs", False)
+    return _files(msgspec.convert({**named, **facts}, Dag), major, config, publishers, holds=holds)
 
 
 def publisher_files(asset: str, digest: str) -> list[dict[str, Any]]:
@@ -41,8 +42,10 @@ def publisher_files(asset: str, digest: str) -> list[dict[str, Any]]:
     return _files(publisher, 3, {"MOCK_DURATION_MS": "gate"}, ())
 
 
-def _files(dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str]) -> list[dict[str, Any]]:
-    source = AirflowConfig(dags="dags", requirements="")
+def _files(
+    dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str], *, holds: bool = False
+) -> list[dict[str, Any]]:
+    source = AirflowConfig(dags="dags", requirements="", hold_future_runs=holds)
     made = Translation(
         dag=dag,
         source=source,

@@ -7,6 +7,7 @@ import hashlib
 import itertools
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -36,7 +37,7 @@ from agent.util.pacing import in_slices
 from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
 from prime._dag_contract import PARTITION_KEY
-from prime._dag_runs import DATES, ON_ASSETS, Dates, Identity, identity
+from prime._dag_runs import DATES, ON_ASSETS, Dates, Identity, identity, time_of
 
 LISTED_MAX: Final = 2000  # the newest runs of a DAG that one request looks at (P12)
 CACHED_MAX: Final = 20_000  # identities (P12)
@@ -252,6 +253,8 @@ class DagRuns:
 
         resets: the new run takes the id from the run that has it.
         """
+        if dag.holds_future_runs:
+            request = replace(request, held_ms=max(0, _due_ms(request) - self._context.now_ms()))
         tries = RESETS_MAX if resets else 1
         for _try in range(tries):
             *used, free = self._keys(dag, run_id)
@@ -301,6 +304,15 @@ def _check(asked: Trigger, now: datetime) -> None:
         if at is not None and not moment(0) <= at <= now + AHEAD_MAX:
             text = f"{name}: expected a time from 1970 until now, got {at.isoformat()}; prime starts runs immediately"
             raise Refusal("invalid", text, 400)
+
+
+def _due_ms(request: RunRequest) -> int:
+    """Return the time for which a run is triggered, or 0."""
+    times = [request.scheduled_at] if request.scheduled_at else []
+    if isinstance(dates := request.params.get(DATES), dict):
+        with suppress(KeyError, AttributeError, ValueError, OverflowError):  # its tasks report invalid dates
+            times.append(time_of(dates["run_after"]))
+    return max(map(milliseconds, times), default=0)
 
 
 def _dates(timing: Bundle, asked: Trigger, now: datetime, *, needs_date: bool) -> Dates:

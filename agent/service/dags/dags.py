@@ -46,6 +46,7 @@ class Dag:
     partitioned: str
     deadlines: tuple[DeadlineTerms, ...]
     publishers: tuple[str, ...]
+    holds_future_runs: bool
 
 
 class Dags:
@@ -104,4 +105,5 @@ class Dags:
             partitioned=asset["partitioned"],
             deadlines=tuple(asset["deadlines"]),
             publishers=tuple(asset["publishers"]),
+            holds_future_runs=asset["hold_future_runs"],
         )

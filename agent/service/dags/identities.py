@@ -29,7 +29,8 @@ def of_run(timing: Bundle, major: int, run: Run) -> Identity:
         found = identity(major, at, (window.start, window.end), {"run_id": timing.params.get("run_id")}, **origin)
     if not found.infers or timing.interval is not None:
         return found
-    return found._replace(dates=inferred(timing, at, at)._replace(logical_date=found.dates.logical_date))
+    dates = inferred(timing, at, found.dates.run_after)
+    return found._replace(dates=dates._replace(logical_date=found.dates.logical_date))
 
 
 def inferred(timing: Bundle, logical_date: datetime, run_after: datetime) -> Dates:

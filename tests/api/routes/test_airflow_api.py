@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -204,6 +205,24 @@ async def test_ticks_have_the_ids_of_airflow_and_lists_take_its_filters(
         monkeypatch.setattr(dag_runs, "LISTED_MAX", 2)
         assert (await ask(agent, "GET", f"{V1}/{RUNS}?end_date_gte=2024-01-01T00:00:00Z"))[0] == 400
         assert await ids(agent, "logical_date_gte=2024-01-03T00:00:00Z") == [third]
+
+
+@in_loop
+async def test_a_held_run_has_its_whole_timeout_once_it_is_due_and_keeps_its_dates(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, dag_file("orders", schedule=PAST, timeout_s=3600, hold_future_runs=True))
+        await apply(agent, "asks", "shop", api=True)
+        task = await running(agent, "asks", "shop")
+        due = datetime.now(UTC) + timedelta(days=40)
+        for run_id, dates in (("now", {}), ("held", {"run_after": due.isoformat()})):
+            sent = {"params": {"run_id": run_id, "dates": dates}, "scheduled_at": "2024-01-03T12:00:00Z"}
+            _status, answer = await task.ask("projects/shop/jobs/orders/runs", sent, f"run-id:{run_id}")
+        run = await agent.service.queries.run(answer["run"]["id"])
+        assert run.created_at_ms + run.timeout_ms >= (due + timedelta(minutes=59)).timestamp() * 1000
+        now, held = [await agent.ok("GET", f"{V2}/{RUNS}/{run_id}") for run_id in ("now", "held")]
+        for field in ("logical_date", "data_interval_start", "data_interval_end", "triggered_by"):
+            assert held[field] == now[field]
+        assert datetime.fromisoformat(held["run_after"]) == due
 
 
 @in_loop

@@ -295,7 +295,7 @@ class Runs:
         own = detail["run"]
         states = {one["name"]: one["state"] for one in own["instances"]}
         summary = {**own, "by_task": own["requested_by"].startswith("task:"), "instances": states}
-        summary["dated"] = (detail["params"] or {}).get(view.DATES)
+        summary["dated"] = view.is_dated(detail["params"] or {})
         run = Run(self, self._dag_id, {**summary, "window": detail["window"], "state": "running"})
         run.detail = detail
         run.outputs = given
