@@ -59,7 +59,10 @@ def test_a_watcher_publishes_each_event_while_one_of_its_dags_is_enabled(project
     project.result(project.start("prepare"))
     assert [run["state"] for run in project.runs("joined", 1)] == ["success"]
 
-    project.prime("job", "disable", "joined", "--reason", "not needed")
+    project.prime("job", "delete", "joined", "--yes")
+    send(project, "4", "for the DAG that is left")
+    assert [run["state"] for run in project.runs("receive", 3)] == ["success"] * 3
+
     file = project.root / "dags/watched.py"
     file.write_text(file.read_text().replace("schedule=[INBOX]", "schedule=None"))
     project.prime("job", "apply", "--prune", "--yes")  # leaves the publisher to the leader

@@ -7,6 +7,7 @@ from typing import Final
 from ..reporting import Failure, say
 from . import assets
 from .attempt import Attempt
+from .shelves import code_of
 
 _NO_ROOM: Final = ("line_full", "namespace_full", "table_full")
 _NO_SOURCE: Final = (None, None, None, -1)  # no task has caused the event
@@ -16,8 +17,10 @@ def publish_event(attempt: Attempt) -> int:
     """Start the DAGs that are scheduled on the assets, and return the exit code. Raises Failure."""
     if not attempt.runs.has_agent:
         raise Failure("this job starts other runs, and `prime job exec` has no agent; use `prime dev`")
-    paused = [dag_id for dag_id in attempt.task["consumers"] if attempt.runs.is_paused(dag_id)]
-    if paused == attempt.task["consumers"]:
+    is_paused = _pauses(attempt)
+    attempt.task["consumers"] = [*is_paused]
+    paused = [dag_id for dag_id in is_paused if is_paused[dag_id]]
+    if paused and paused == attempt.task["consumers"]:
         say("waiting, because all DAGs that are scheduled on this asset are paused")
         return attempt.wait(attempt.next_look())
     extra = {"from_trigger": True, "payload": attempt.runs.own.param("event").get("payload")}
@@ -36,6 +39,19 @@ def publish_event(attempt: Attempt) -> int:
         say(f"waiting, because {failure}")
         return attempt.wait(attempt.next_look())
     return attempt.end("success")
+
+
+def _pauses(attempt: Attempt) -> dict[str, bool]:
+    """Return whether each consumer is paused. A deleted one is left out, so that it does not hold up the others."""
+    is_paused = {}
+    for dag_id in attempt.task["consumers"]:
+        try:
+            is_paused[dag_id] = attempt.runs.is_paused(dag_id)
+        except Failure as failure:  # noqa: PERF203  each is a request
+            if code_of(failure) != "unknown_job":
+                raise
+            attempt.warn(f"the DAG {dag_id} was deleted, so it does not get this event")
+    return is_paused
 
 
 def _lacks_room(error: BaseException | None) -> bool:
