@@ -40,7 +40,7 @@ def refusal(timing: Timing) -> str:
     elif not is_known and timing.listed is None:
         return f"the timetable {name} is not supported; {cure}"
     if timing.on_assets and timing.condition is None:
-        return "the schedule refers to an asset that no task declares; use the Asset itself"
+        return "the schedule refers to an asset that no task or watcher updates; use the Asset itself"
     if timing.listed is not None:
         why = listed_runs.refusal(timing.listed, is_own=timing.is_own)
         return why and f"the timetable {name} {why}"

@@ -59,12 +59,12 @@ def test_a_watcher_publishes_each_event_while_one_of_its_dags_is_enabled(project
     project.result(project.start("prepare"))
     assert [run["state"] for run in project.runs("joined", 1)] == ["success"]
 
-    project.prime("job", "delete", "joined", "--yes")
+    project.prime("job", "delete", "joined")
     send(project, "4", "for the DAG that is left")
     assert [run["state"] for run in project.runs("receive", 3)] == ["success"] * 3
 
     file = project.root / "dags/watched.py"
-    file.write_text(file.read_text().replace("schedule=[INBOX]", "schedule=None"))
+    file.write_text(file.read_text().replace("schedule=[INBOX]", "schedule=None").replace("Asset.ref(", "Asset("))
     project.prime("job", "apply", "--prune", "--yes")  # leaves the publisher to the leader
     watcher_in(project, "disabled")
     assert [run["state"] for run in project.runs(watcher["watcher"], 1)] == ["success"]

@@ -12,7 +12,7 @@ import re
 import sys
 import tempfile
 import zlib
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, suppress
 from datetime import timedelta
 from functools import cache
@@ -307,10 +307,12 @@ def _factor(backoff: Any) -> float:
     return float(backoff) if backoff and backoff > 0 else 1
 
 
-def _defined_assets(dags: Iterable[Any]) -> dict[str, Any]:
-    """Return the assets of all tasks under the keys of their references, such as `name orders`."""
+def _defined_assets(dags: Collection[Any]) -> dict[str, Any]:
+    """Return the assets of all watchers and tasks under the keys of their references, such as `name orders`."""
+    conditions = (getattr(dag.timetable, "asset_condition", None) for dag in dags)
+    watched = (asset for one in conditions for asset, _position, _trigger in watching.watchers_in(one))
     used = (one for dag in dags for task in dag.tasks for one in (*(task.inlets or ()), *(task.outlets or ())))
-    whole = (one for one in used if _uri(one) and hasattr(one, "group"))  # Airflow 2 has no references
+    whole = (one for one in (*watched, *used) if _uri(one) and hasattr(one, "group"))  # Airflow 2 has no references
     return {f"{field} {getattr(one, field)}": one for one in whole for field in ("name", "uri")}
 
 
@@ -332,7 +334,7 @@ def _definition(asset: Any) -> dict[str, Any]:
 
 
 def _resolved(asset: Any, defined: Mapping[str, Any]) -> Any:
-    """Return the asset that an `Asset.ref` stands for, if a task has it. Any other object stays as it is."""
+    """Return the asset that an `Asset.ref` stands for, if it is defined. Any other object stays as it is."""
     field = {"AssetNameRef": "name", "AssetUriRef": "uri"}.get(_kind(asset))
     return defined.get(f"{field} {getattr(asset, field)}", asset) if field else asset
 

@@ -19,5 +19,5 @@ with DAG("receive", schedule=[INBOX], max_active_runs=1):
 with DAG("prepare", schedule=None):
     empty("done", outlets=[READY])
 
-with DAG("joined", schedule=Asset("inbox") & Asset("ready")):
+with DAG("joined", schedule=Asset.ref(name="inbox") & Asset("ready")):
     empty("work")
