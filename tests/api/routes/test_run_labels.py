@@ -113,5 +113,5 @@ async def test_a_dag_run_is_recovered_by_a_run_with_another_id(tmp_path: Path) -
         await apply(agent, params=of_dag)
         await run(agent, run_id="third")
         await agent.replica.history_settled()
-        found = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures"]
+        found = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures_by_params"]
         assert {one["params"]["run_id"]: one["recovered"] for one in found} == {"first": True, "second": False}
