@@ -187,7 +187,8 @@ class FailedJobView(View, frozen=True):
 
     - `output`, `exception`, `why_text`: as in `TroubleView`.
     - `name`, `params`, `params_omitted`: as in `RunView`.
-    - `recovered`: it is well, and none of these ticks is missing or dismissed.
+    - `recovered`: it is well, and none of these ticks is missing or dismissed. The params of on-demand runs must have
+      succeeded since.
     - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
     """
 

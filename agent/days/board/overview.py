@@ -280,6 +280,10 @@ class Overviews:
         for failed in groups:
             entry = self._failed_job(failed, board)
             by_params.append(replace(entry, recovered=entry.run.id in succeeded) if params[entry.run.id] else entry)
+        unrecovered = {(one.run.project, one.run.job) for one in by_params if not one.recovered}
+        by_job = [
+            replace(one, recovered=False) if (one.run.project, one.run.job) in unrecovered else one for one in by_job
+        ]
         return by_job, by_params
 
     def _failed_job(self, failed: list[Run], board: Board) -> FailedJob:

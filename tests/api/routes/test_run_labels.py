@@ -97,7 +97,7 @@ async def test_a_failure_is_recovered_only_by_a_later_success_with_its_params(tm
         await run(agent, customer="south")
         assert await failures() == [("north", 2, False), ("east", 1, False)]
         by_job = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["failures"]
-        assert [(one["count"], one["recovered"]) for one in by_job] == [(3, True)]
+        assert [(one["count"], one["recovered"]) for one in by_job] == [(3, False)]
         await apply(agent, params={**PARAMS, "added": {"default": "by the fix"}})
         await run(agent, customer="north")
         assert await failures() == [("north", 2, True), ("east", 1, False)]
