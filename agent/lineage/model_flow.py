@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
-from agent.jobspec.tables.dbt_models import MICROBATCH, SEED, SNAPSHOT, VIEW, Model
+from agent.jobspec.tables.dbt_models import MICROBATCH, SEED, SNAPSHOT, TABLE, VIEW, Model
 from agent.util.graphs import breadth_first
 
 
@@ -47,6 +47,16 @@ class Flow:
     def above(self, tables: Iterable[str]) -> set[str]:
         """Return some tables with all whose data reaches them."""
         return reached(tables, self._parents)
+
+    def plain_parents(self, tables: Iterable[str]) -> set[str]:
+        """Return some tables with the views and plain tables above them, as far as the next model of another kind."""
+
+        def parents(table: str) -> Iterable[str]:
+            return (
+                one for one in self._parents.get(table, ()) if self.builds(one) and self._kind(one) in (VIEW, TABLE)
+            )
+
+        return set(breadth_first(tables, parents))
 
     def builds(self, table: str) -> bool:
         """Return whether a model of the job builds a table."""

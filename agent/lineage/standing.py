@@ -12,6 +12,7 @@ from agent.lineage.corrections import ModelReaders
 from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Backfill, OutdatedCause, joined, weightier
 from agent.lineage.ledger_sources import DbtJob
+from agent.lineage.native_refresh import NativeRefresh, native_refresh
 from agent.runtable.indexes.dependencies import JobKey
 from agent.util.time_sets import Periods, union
 
@@ -79,6 +80,13 @@ class Standing:
         """The models that `--full-refresh` mends, each with what it mends of them."""
         binding = {table: one for table, one in self.binding.items() if one.refreshable}
         return binding | {table: one for table, one in self.outdated.items() if one.refreshable}
+
+    @cached_property
+    def native_refresh(self) -> NativeRefresh:
+        """The run that mends the out-of-date models on dbt 2."""
+        ledger = self._draft.ledger()
+        unbuilt = {*ledger.unread, *ledger.origins.unread, *self._draft.origins.awaiting_build()}
+        return native_refresh(self.job.key, self.job.listing, self.outdated, unbuilt)
 
     def readers(self, tables: Iterable[str]) -> list[JobKey]:
         """Return the jobs that read some models, or a table below them."""
@@ -190,8 +198,10 @@ class Standing:
         """Return whether a model needs work that prime must not do.
 
         That is a model which still lacks data, and which prime may not refresh, as with `full_refresh: false`. If it
-        lacks only batches, prime builds these, except with `INCREMENTAL: show`.
+        lacks only batches, prime builds these, except with `INCREMENTAL: show`. On dbt 2, prime does neither.
         """
+        if outdated.model.dbt2:
+            return True
         if self._flow.may_refresh(table):
             return False
         entry = self._draft.tables.get(table)

@@ -22,6 +22,7 @@ from agent.lineage.dbt_attempts import DbtAttempt
 from agent.lineage.ledger_rows import Backfill, Ledger
 from agent.lineage.ledger_sources import DbtJob, News, can_have_ledger, find_news, first_ledger
 from agent.lineage.listing import Listing
+from agent.lineage.native_refresh import is_native_refresh
 from agent.lineage.readers import Readers
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
@@ -162,19 +163,20 @@ class RunLedgers:
         of_tick = run.origin in TICK_ORIGINS
         days = bundle.overrides.get(DAYS) if instance.left is None else None  # else an earlier attempt has entered them
         successes = (one.plan for one in run.instances if one.state is InstanceState.SUCCESS)
+        listing = await self._listing(run.project, bundle.assets[LISTING])
         return DbtAttempt(
             key=attempt.key,
             builder=(instance.plan.in_job, instance.plan.item),
             job=job,
             readers=ModelReaders(table, job.key, job.listing),
-            listing=await self._listing(run.project, bundle.assets[LISTING]),
+            listing=listing,
             revision=run.revision,
             mode=dbt_models.mode_of(task),
             asked=msgspec.json.decode(bundle.overrides.get(REFRESH, "[]"), type=frozenset[str]),
             asks_for_old_code=OLD_CODE in bundle.overrides,
             backfill=msgspec.json.decode(days, type=Backfill) if days else None,
             of_tick=of_tick,
-            has_own_config=_has_own_config(bundle, job.reader.own.bundle.job, of_tick=of_tick),
+            has_own_config=_has_own_config(bundle, listing, job.reader.own.bundle.job, of_tick=of_tick),
             succeeded={(plan.in_job, plan.item) for plan in successes},
         )
 
@@ -191,14 +193,20 @@ class RunLedgers:
         return self._listings.put((project, asset), found, len(data))
 
 
-def _has_own_config(bundle: Bundle, applied: JobSpec, *, of_tick: bool) -> bool:
-    """Return whether a run has `--config` or `--asset`, or is made from a file with another config."""
-    if bundle.own_assets or bundle.overrides.keys() - OWN_CONFIG:
+def _has_own_config(bundle: Bundle, listing: Listing, applied: JobSpec, *, of_tick: bool) -> bool:
+    """Return whether a run has `--config` or `--asset`, or is made from a file with another config.
+
+    The config with which a manual run refreshes models on dbt 2 does not count.
+    """
+    harmless = OWN_CONFIG
+    if not of_tick and is_native_refresh(bundle.overrides, listing):
+        harmless = frozenset(bundle.overrides) | OWN_CONFIG
+    if bundle.own_assets or bundle.overrides.keys() - harmless:
         return True
-    return not of_tick and _configs(bundle.job) != _configs(applied)
+    return not of_tick and _configs(bundle.job, harmless) != _configs(applied, harmless)
 
 
-def _configs(job: JobSpec) -> set[tuple[str, str, str]]:
+def _configs(job: JobSpec, left_out: frozenset[str]) -> set[tuple[str, str, str]]:
     configs = {name: env_of(job, task) | task.config for name, task in tasks_of(job).items()}
     entries = ((name, key, value) for name, config in configs.items() for key, value in config.items())
-    return {entry for entry in entries if entry[1] not in OWN_CONFIG}
+    return {entry for entry in entries if entry[1] not in left_out}

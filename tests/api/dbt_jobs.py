@@ -114,6 +114,8 @@ class Dbt:
         self.built = [_name(one.node) for one in results if one.is_table and one.status != "skipped"]
         outputs = outputs_of(results, before, resumable=True, host="", bytes_max=4000)
         ordered = json.loads((inputs / ORDERS).read_bytes())["refresh"] if (inputs / ORDERS).exists() else []
+        if spec.environment.get("DBT_FULL_REFRESH"):
+            ordered = [f"model.shop.{name}" for name, kind in self.kinds.items() if kind.get("full_refresh", True)]
         refreshed = [node for node in ordered if _name(node) in self.built]
         self.refreshed = [*map(_name, refreshed)]
         observed = listed.observations(refreshed, {}, {f"model.shop.{name}": 70 for name in self.kinds})

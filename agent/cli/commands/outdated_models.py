@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import click
@@ -29,7 +28,7 @@ def lines_of(response: api.ProblemsAnswer, effects: Mapping[str, Sequence[str]])
     models = response.get("outdated_models", [])  # older agents do not send them
     by_command: dict[str, list[api.OutdatedModelView]] = {}
     for model in models:
-        by_command.setdefault(model["command"], []).append(model)
+        by_command.setdefault(model.get("refresh_command") or model["command"], []).append(model)
     for command, group in by_command.items():
         yield ""
         yield from _paragraph(group, effects.get(command, ()))
@@ -57,22 +56,12 @@ def _paragraph(models: Sequence[api.OutdatedModelView], effects: Sequence[str]) 
             yield "  note      afterwards, `prime problems` shows whether anything is left to repair"
     elif refresh := first.get("refresh_command"):  # agents before 0.29.0 lack the key
         yield f"  refresh   {completed(formatting.cell(refresh))}"
-        yield f"  dismiss   {completed(formatting.cell(first['command']))}"
-        if readers:
-            yield f"  rerun     {completed(formatting.cell(_rerun_command(models, readers)))}"
-        yield "  note      dbt 2 needs these commands in this order; a dismissal does not mark readers as stale"
         yield "  note      a full refresh drops any rows that are no longer in the source"
+        yield "  note      afterwards, run `prime repair --stale --older` to update downstream jobs"
     else:
         yield f"  dismiss   {completed(formatting.cell(first['command']))}"
         yield "  note      prime never refreshes a model that has `full_refresh: false`, or that several steps build"
         yield "  note      correct its rows yourself or accept them, and then dismiss it"
-
-
-def _rerun_command(models: Sequence[api.OutdatedModelView], readers: Collection[str]) -> str:
-    """Return the backfill for the readers of some models. If a model may lack any day, the user chooses the days."""
-    days = [day or "" for model in models for day in (model["first"], model["last"])]
-    first, last = (min(days), max(days)) if all(days) else ("DAY", "DAY")
-    return shlex.join(["prime", "backfill", *sorted(readers), "--from", first, "--to", last, "--again", "--older"])
 
 
 def _why(model: api.OutdatedModelView) -> str:

@@ -76,7 +76,7 @@ function modelLine({ id, table, cause, first, last, refreshable, refresh_command
 
 /** Return what to do about a model that prime does not refresh. @param {string | undefined} command with dbt 2 */
 function manualCure(command) {
-  if (command) return [" With dbt 2, refresh it with ", el("code", {}, command), ", then dismiss it."];
+  if (command) return [" With dbt 2, refresh it with ", el("code", {}, command), "."];
   return [
     " prime cannot refresh it because it sets ",
     el("code", {}, "full_refresh: false"),

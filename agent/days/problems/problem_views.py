@@ -99,7 +99,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `ready_readers`: the blocked jobs (`project/job`) that read only complete tables of a failed dbt job.
     - `counted_ticks`: its share of the report's `open_ticks`. A tick that several problems block counts for the first.
     - `command_advice`: the part of `advice` that is only about typing `command`.
-    - `first_command`: the `command` of an out-of-date dbt model that holds up the repair, or "".
+    - `first_command`: the `command` or `refresh_command` of an out-of-date dbt model that holds up the repair, or "".
     - `command_project`: the project to which `command` limits the problem, or null.
     - `names_ticks`: `command` runs ticks that a repair of this `id` leaves out, such as dismissed or cancelled ones.
     - `exclusion`: the exact cause if `backfill --except` left the roots out, else "". Show it instead of `why`.
@@ -276,7 +276,7 @@ class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
     - `readers`: at most 100 jobs (`project/job`) that read it or a table below it, also through builds.
     - `command`: the repair that refreshes it, or else the dismissal of the model that prime must not refresh.
     - `remedy`: `command` in structured form.
-    - `refresh_command`: with dbt 2, the run that refreshes it before the dismissal. Otherwise "".
+    - `refresh_command`: with dbt 2, the run that refreshes it, which makes the dismissal unnecessary. Otherwise "".
     """
 
     project: str

@@ -33,7 +33,6 @@ from agent.lineage import job_links, ledger_rows
 from agent.lineage.corrections import spans_of_days
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.ledger_sources import is_known_clean
-from agent.lineage.native_refresh import native_refresh
 from agent.lineage.standing import Outdated, Standing
 from agent.runtable import commands as c
 from agent.runtable.handlers.ledgers import version_of
@@ -155,15 +154,16 @@ class OutdatedModels:
         repair = SuggestedCommand(Verb.REPAIR, selection, flags("full-refresh", "stale"))
         if await readers_need_older(self._catalog, readers):
             repair = repair.with_options(flags("older"))
-        native = native_refresh(standing)
+        native = standing.native_refresh
         views = []
         async for table in in_slices(tables):
             outdated = standing.outdated[table]
             command = repair
             if not outdated.refreshable:
                 name = standing.model(outdated.protected).name  # it, or the one above it that must not be refreshed
-                models = (Argument("model", one) for one in (native.dismissed if table in native.tables else [name]))
-                command = SuggestedCommand(Verb.DISMISS, selection, (*models, Argument("reason", "TEXT")))
+                command = SuggestedCommand(
+                    Verb.DISMISS, selection, (Argument("model", name), Argument("reason", "TEXT"))
+                )
             days = _days(standing, outdated)
             own_readers = set()
             for direct_reader in standing.readers([table]):
@@ -237,10 +237,13 @@ class OutdatedModels:
         failed = {model.id for model in group.models if model.result == "failed"}
         for table, outdated in standing.binding.items():
             is_changed = outdated.cause is ledger_rows.OutdatedCause.CHANGED
-            if outdated.model.id in failed and is_changed and outdated.refreshable:
+            has_refresh = outdated.refreshable or table in standing.native_refresh.tables
+            if outdated.model.id in failed and is_changed and has_refresh:
                 (model,) = await self._views(standing, [table], readers)
                 note = f"the SQL of {outdated.model.name} has changed, so refresh it first"
-                return replace(group, first_command=model.command, advice=[note, *group.advice])
+                return replace(
+                    group, first_command=model.refresh_command or model.command, advice=[note, *group.advice]
+                )
         return group
 
     async def _advised(

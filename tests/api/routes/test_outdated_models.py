@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -13,6 +14,7 @@ from tests.api.repairing import LATEST, job
 
 DISMISS = "/api/v1/problems/dismiss"
 BUILD: dict[str, Any] = {"days": 3, "behavior": LATEST}
+NATIVE = {"DBT_FULL_REFRESH": "true"}
 BOTH_LATE = {"orders": "late", "margin": "late"}
 
 
@@ -142,24 +144,69 @@ async def test_the_apply_warns_when_a_build_begins_to_need_all_ticks(tmp_path: P
             assert any(one["key"] == "behavior.needs_ticks" for one in warnings) == is_change
 
 
-@in_loop
-async def test_p13_with_dbt_2_the_remedy_is_its_own_refresh_and_a_dismissal(tmp_path: Path) -> None:
-    async with built(tmp_path) as dbt:
-        dbt.kinds = {name: kind | {"dbt2": True} for name, kind in dbt.kinds.items()}
-        await change(dbt)
-        await load_again(dbt)
-        refresh = "prime job run models -p p --select orders+ --config DBT_FULL_REFRESH=true --wait"
-        dismiss = "prime problems dismiss p/models --model orders+ --reason TEXT"
-        models = (await problems(dbt))["outdated_models"]
-        assert [(one["refresh_command"], one["command"]) for one in models] == [(refresh, dismiss)] * 2
+async def switch_to_dbt_2(dbt: Dbt) -> None:
+    dbt.kinds = {name: kind | {"dbt2": True} for name, kind in dbt.kinds.items()}
+    await change(dbt)
 
-        dbt.kinds["margin"]["full_refresh"] = False  # dbt would keep its rows, so it must not be dismissed too
+
+async def native_selections(dbt: Dbt) -> list[list[str]]:
+    """Return what the `refresh_command` of each out-of-date model selects."""
+    commands = [shlex.split(one["refresh_command"]) for one in (await problems(dbt))["outdated_models"]]
+    return [words[words.index("--select") + 1].split() if words else [] for words in commands]
+
+
+@in_loop
+async def test_p13_with_dbt_2_its_own_refresh_mends_the_models_and_makes_the_readers_stale(tmp_path: Path) -> None:
+    async with built(tmp_path) as dbt:
+        await load_again(dbt)
+        await dbt.run("orders+", config=NATIVE)  # with dbt 1, it is a config like any other
+        await switch_to_dbt_2(dbt)
+        refresh = "prime job run models -p p --select orders+ --config DBT_FULL_REFRESH=true --wait"
+        models = (await problems(dbt))["outdated_models"]
+        assert [(one["refresh_command"], one["refreshable"]) for one in models] == [(refresh, False)] * 2
+
+        await dbt.run("orders+", config=NATIVE | {"DBT_TARGET": "dev"})
+        assert await causes(dbt) == BOTH_LATE
+        dbt.broken = {"margin_0"}
+        await dbt.run("orders+", config=NATIVE)
+        assert await native_selections(dbt) == [["orders+"]] * 2
+        dbt.broken = set()
+        await dbt.run("orders+", config=NATIVE)
+        assert (await causes(dbt), await stale(dbt)) == ({}, {"report": 1})
+
+
+@in_loop
+async def test_p13_with_dbt_2_a_refresh_needs_the_parents_that_lack_the_late_day(tmp_path: Path) -> None:
+    async with built(tmp_path) as dbt:
+        await switch_to_dbt_2(dbt)
+        await dbt.house.act("load", "clear", 2)
+        await dbt.house.wrong()
+        await dbt.run("orders+", config=NATIVE)
+        assert await causes(dbt) == BOTH_LATE
+        selection, _ = await native_selections(dbt)
+        assert "stage" in selection
+        await dbt.run(*selection, config=NATIVE)
+        assert await causes(dbt) == {}
+
+
+@in_loop
+async def test_with_dbt_2_a_refresh_has_the_flag_parents_and_leaves_out_protected_models(tmp_path: Path) -> None:
+    async with built(tmp_path, flag_parents=("model.shop.stage",)) as dbt:
+        dbt.kinds["margin"] = INCREMENTAL | {"full_refresh": False}
+        await switch_to_dbt_2(dbt)
+        await load_again(dbt)
+        assert await native_selections(dbt) == [["orders+", "costs", "stage"], []]
+
+
+@in_loop
+async def test_with_dbt_2_old_code_has_a_refresh_that_builds_the_parents(tmp_path: Path) -> None:
+    async with built(tmp_path) as dbt:
+        dbt.ancestries = dict.fromkeys(dbt.parents, "old")
+        await switch_to_dbt_2(dbt)
+        await dbt.run()
+        dbt.ancestries |= dict.fromkeys(("stage", "orders", "margin"), "new")
         await change(dbt)
-        commands = [one["command"] for one in (await problems(dbt))["outdated_models"]]
-        assert commands == [dismiss.replace("orders+", "orders")] * 2
-        await dbt.house.agent.ok(
-            "POST", DISMISS, {"project": "p", "jobs": ["models"], "models": ["orders"], "reason": "x"}
-        )
-        assert [(one["id"], one["refresh_command"]) for one in (await problems(dbt))["outdated_models"]] == [
-            ("model.shop.margin", "")
-        ]
+        path = "/api/v1/projects/p/jobs/models/codes"
+        words = shlex.split((await dbt.house.agent.ok("GET", path))["models"]["command"])
+        await dbt.run(*words[words.index("--select") + 1].split(), config=NATIVE)
+        assert ((await dbt.house.agent.ok("GET", path))["models"]["count"], await stale(dbt)) == (0, {"report": 3})

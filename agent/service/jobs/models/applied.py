@@ -18,6 +18,7 @@ from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Ledger
 from agent.lineage.ledger_sources import DbtJob, can_have_ledger
 from agent.lineage.listing import Listing, identity
+from agent.lineage.native_refresh import native_refresh
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
@@ -46,7 +47,8 @@ class OldModelsView(msgspec.Struct, frozen=True):
 
     - `count`: their number. `models` has the first 200.
     - `readers`: the first 100 jobs that read them or a table below, as `project/job`.
-    - `command`: the repair that rebuilds them and runs these readers; "" if prime may refresh none.
+    - `command`: the repair that rebuilds them and runs these readers; "" if prime may refresh none. With dbt 2,
+      it is the run that rebuilds them, after which the readers are stale.
     """
 
     count: int
@@ -122,14 +124,16 @@ class AppliedModels:
             return OldModelsView(0, [], [], "")
         table = self._catalog.table
         flow = listing.flow
+        native = native_refresh(key, listing, old, unbuilt=listing.of)  # any parent may be the one with new code
         models = []
         for name in old[:MODELS_MAX]:
             model = flow.keeping[name]
-            models.append(OldModelView(model.id, whole_name(model.table, listing.project), flow.may_refresh(name)))
+            refreshable = flow.may_refresh(name) or name in native.tables
+            models.append(OldModelView(model.id, whole_name(model.table, listing.project), refreshable))
         readers = ModelReaders(table, key, listing).of(old)
         paths = [path_of(job) for job in readers if reach.has_job(table, job)]
         if not any(map(flow.may_refresh, old)):
-            return OldModelsView(len(old), models, paths[:READERS_MAX], "")
+            return OldModelsView(len(old), models, paths[:READERS_MAX], native.command)
         jobs = [job for job in _dbt_jobs_above(table, key, flow.above(old)) if reach.has_job(table, job)]
         names = [relative_name(listing.project, job) for job in (*jobs, key)]
         words = ["prime", "repair", *names, "--old-code", "--full-refresh"]
