@@ -205,6 +205,12 @@ def test_a_failed_hook_fails_the_attempt_but_not_its_models(shop: Shop) -> None:
     assert shop.outputs["failed"] == ["operation.shop.shop-on-run-end-0"]
 
 
+@long_only
+def test_a_test_whose_query_fails_is_not_bad_data(shop: Shop) -> None:
+    output = shop.run(BASE | {"dbt/tests/known.sql": "select misspelt from {{ ref('days') }}"}, FAILED)
+    assert "misspelt" in output.splitlines()[-1]
+
+
 @pytest.mark.parametrize("arguments", effort(short=["run -s misspelt"], long=["run -s misspelt", "source freshness"]))
 def test_an_empty_selection_is_an_error(shop: Shop, arguments: str) -> None:
     assert "selected no" in shop.run(BASE, WRONG_CONFIG, ARGS=arguments).splitlines()[-1]
@@ -230,6 +236,7 @@ def test_a_refresh_is_rejected_if_its_parent_would_not_see_the_flag(shop: Shop) 
         "dbt/models/recent.sql": recent,
         "dbt/models/log.sql": APPENDS + "select id from {{ ref('recent') }}",
     }
+    assert [model.get("flag_parents") for model in shop.listing(files)["models"]] == [None, ["model.shop.recent"], None]
     output = shop.run(files, WRONG_CONFIG, DBT_FULL_REFRESH="true", **{SELECT: '["model.shop.log+"]'})
     assert "recent" in output.splitlines()[-1]
     shop.run(files, 0, DBT_FULL_REFRESH="true", **{SELECT: '["+model.shop.log"]'})

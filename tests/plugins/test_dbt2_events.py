@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.plugins.programs.dbt.arguments import runs_nodes, without_selection
+from agent.plugins.programs.dbt.arguments import runs_nodes, with_separate_options, without_selection
 from agent.plugins.programs.dbt.command_line import read_artifact
 from agent.plugins.programs.dbt.events import Events
 from agent.plugins.programs.dbt.node_graph import NodeGraph
@@ -76,6 +76,14 @@ def test_an_error_comes_from_the_log_and_zero_rows_are_unknown() -> None:
     assert (a.rows, b.message) == (None, "no such column: misspelt")
 
 
+def test_a_test_whose_query_fails_is_an_error_and_has_found_no_rows() -> None:
+    test = "test.p.known"
+    text = f"[error]: Error materializing test {test} (known.sql)\n  no such table: nope. Treating as failing test."
+    log = log_of(event("Generic", test, level="error", text=text), *ran(test, "fail"))
+    (result,) = log.results([entry(test, "fail", "Error") | {"failures": 1}], {test})
+    assert (result.status, result.message, result.failures) == ("error", "no such table: nope", None)
+
+
 def test_batches_come_from_the_artifact_or_the_log_and_are_never_assumed() -> None:
     text = f"Executing microbatch model {A} with 1 batches (start=1970-01-02 00:00:00 UTC, end=1970-01-03 00:00:00 UTC)"
     events = log_of(event("Generic", A, text=text))
@@ -98,6 +106,7 @@ def test_an_artifact_of_another_invocation_is_ignored_and_an_unknown_schema_is_a
     [
         ("-t test build -s a b --exclude=c d --threads 2", True, "-t test build --threads 2"),
         ("--indirect-selection empty run --selector daily -f", True, "run -f"),
+        ("build -fs+a -tprod -m=b -q", True, "build -f -t prod -q"),
         ("run-operation seed", False, "run-operation seed"),
         ("--target test compile", False, "--target test compile"),
     ],
@@ -105,7 +114,7 @@ def test_an_artifact_of_another_invocation_is_ignored_and_an_unknown_schema_is_a
 def test_the_command_and_the_selection_are_found_among_the_arguments(
     arguments: str, is_of_nodes: bool, rest: str
 ) -> None:
-    words = shlex.split(arguments)
+    words = with_separate_options(shlex.split(arguments))
     assert (runs_nodes(words), without_selection(words)) == (is_of_nodes, shlex.split(rest))
 
 

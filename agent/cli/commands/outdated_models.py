@@ -57,7 +57,7 @@ def _paragraph(models: Sequence[api.OutdatedModelView], effects: Sequence[str]) 
     elif refresh := first.get("refresh_command"):  # agents before 0.29.0 lack the key
         yield f"  refresh   {completed(formatting.cell(refresh))}"
         yield "  note      a full refresh drops any rows that are no longer in the source"
-        yield "  note      afterwards, run `prime repair --stale --older` to update downstream jobs"
+        yield "  note      afterwards, `prime problems` shows which downstream jobs to repair"
     else:
         yield f"  dismiss   {completed(formatting.cell(first['command']))}"
         yield "  note      prime never refreshes a model that has `full_refresh: false`, or that several steps build"

@@ -43,11 +43,27 @@ _WITH_VALUE: Final = frozenset(
 )
 _SELECTING: Final = frozenset({*_WITH_VALUES, "--selector", "--indirect-selection"})
 _OTHER_COMMANDS: Final = frozenset({"compile", "docs", "list", "ls", "run-operation", "show", "source"})
+_SHORT_OPTIONS: Final = re.compile(r"-([dfqx]*)(?:([mst])=?(.*))?", re.DOTALL)  # flags, then one with a value
 
 
 def variable(name: str) -> str | None:
     """Return a setting of dbt from its variable."""
     return os.environ.get(f"DBT_ENGINE_{name}") or os.environ.get(f"DBT_{name}")
+
+
+def with_separate_options(arguments: Sequence[str]) -> list[str]:
+    """Return the arguments with a word for each short option and its value: `-fsorders` becomes `-f -s orders`."""
+    words = []
+    for word in arguments:
+        found = _SHORT_OPTIONS.fullmatch(word)
+        if found is None or word == "-":
+            words.append(word)
+            continue
+        flags, with_value, value = found.groups("")
+        words += [f"-{letter}" for letter in flags + with_value]
+        if value:
+            words.append(value)
+    return words
 
 
 def selection_of(arguments: Sequence[str]) -> tuple[str, list[str]]:

@@ -14,8 +14,9 @@ from typing import Any, Final
 
 from .results import Result, result_of, with_unreached
 
-_ERROR_LABEL: Final = re.compile(r"^\[error\] (\[[^\]]*\]: )?")
+_ERROR_LABEL: Final = re.compile(r"^\[error\]:? (\[[^\]]*\]: )?")
 _BATCHES: Final = re.compile(r"Executing microbatch model .* \(start=(.{19}) UTC, end=(.{19}) UTC\)")  # has no fields
+_TEST_ERROR: Final = re.compile(r"(?s)Error materializing test [^\n]*\n(.*?)(?:\. Treating as failing test\.)?\s*")
 _PRINTED: Final = ("PrintEvent", "ListCmdOut")
 
 
@@ -97,6 +98,10 @@ class Events:
             result = written
         if result.status == "error":
             return result._replace(message=_longer(result.message, self._errors.get(node, "")))
+        if result.failed and (found := _TEST_ERROR.fullmatch(self._errors.get(node, ""))):  # dbt 2 says it found a row
+            return result._replace(status="error", message=found[1].strip(), failures=None)
+        if result.failed and node.startswith("unit_test.") and not result.message:
+            return result._replace(message="the model's rows differ from the expected rows")
         if result.failures and "result" not in result.message:  # dbt 2 says only "Error"
             return result._replace(message=f"Got {result.failures} result{'s' * (result.failures != 1)}")
         return result

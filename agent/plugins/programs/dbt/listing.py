@@ -19,12 +19,13 @@ from prime._dbt_contract import COLUMNS_MAX
 
 from .. import environment
 from ..reporting import Failure, job_folder
-from .arguments import BUILDS, TABLES, option, selection_of, variable
+from .arguments import BUILDS, TABLES, option, selection_of, variable, with_separate_options
 from .checksums import Checksums
 from .code_hashes import CodeHashes
 from .command_line import Dbt, find_program
 from .listed_behaviour import Behaviour
 from .model_kinds import kind_of
+from .node_graph import NodeGraph
 from .results import digest
 from .task import find_project, install_declared, set_defaults
 
@@ -163,9 +164,13 @@ def _list_by_command_line(dbt: Dbt, arguments: Sequence[str], scratch: Path) -> 
     profiles = Path(option(selection, "--profiles-dir") or variable("PROFILES_DIR") or project).resolve()
     has_profile = profiles.is_relative_to(inputs) and (profiles / "profiles.yml").is_file()
     is_whole = project.is_relative_to(inputs) and has_profile
-    graph = graph_of(dbt.manifest(), selected, command, (project, inputs) if is_whole else None)
+    manifest = dbt.manifest()
+    graph = graph_of(manifest, selected, command, (project, inputs) if is_whole else None)
+    nodes = NodeGraph(manifest)
     for model in graph["models"]:
         model["dbt2"] = True
+        if flag_parents := nodes.flag_parents(model["id"]):
+            model["flag_parents"] = flag_parents
         if batching := model.get("batching"):  # in dbt 2's preview, the current batch counts towards `lookback`
             batching["lookback"] = max(0, (batching["lookback"] or 0) - 1)
     return {**graph, "self_contained": is_whole}
@@ -180,7 +185,7 @@ def main(result: str) -> None:
         set_defaults(scratch)
         arguments = environment.words("ARGS") or ["build"]
         if program := find_program():
-            found = _list_by_command_line(Dbt(program, scratch), arguments, scratch)
+            found = _list_by_command_line(Dbt(program, scratch), with_separate_options(arguments), scratch)
         else:
             found = _list(arguments, scratch)
     except Failure as failure:

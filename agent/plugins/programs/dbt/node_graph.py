@@ -74,6 +74,11 @@ class NodeGraph:
             parts["file"] = PurePath(node["original_file_path"]).name
         return ",".join(f"{method}:{_NOT_IN_SELECTOR.sub('?', value)}" for method, value in parts.items())
 
+    def flag_parents(self, node: str) -> list[str]:
+        """Return the parents of an incremental model that read `flags.FULL_REFRESH`."""
+        parents = self._parsed.parents_of([node]) if self.kind(node) == "incremental" else ()
+        return sorted(filter(self._parsed.reads_flag, parents))
+
     def unbuilt_flag_parents(self, nodes: Collection[str]) -> list[str]:
         """Return the parents outside of some nodes that give a refresh its history only if they see the flag too."""
         project = self._parsed

@@ -16,7 +16,7 @@ from prime._dbt_contract import NATIVE_REFRESH, ORDERS, REFRESH, SELECT, needing
 from .. import environment
 from ..reporting import FAILED, Failure, job_folder, say, warn
 from . import report
-from .arguments import option, runs_nodes, selection_of, variable, without, without_selection
+from .arguments import option, runs_nodes, selection_of, variable, with_separate_options, without, without_selection
 from .command_line import Dbt, Ending, read_artifact, refreshes_all
 from .events import milliseconds
 from .incremental import joined_periods
@@ -49,6 +49,7 @@ class SecondAttempt:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, self._dbt.stop)
         self._reject_unsupported()
+        arguments = with_separate_options(arguments)
         if self._wants_stats and not environment.flag("MODELS", default=False):
             warn('warning: TABLE_STATS has no effect without MODELS: "true"')
         if arguments[0] != "deps":
