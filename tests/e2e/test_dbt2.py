@@ -1,4 +1,4 @@
-"""The second runner on three agents. The oracle is a build from scratch by dbt 1, without prime."""
+"""dbt 2's preview on three agents (`make dbt-preview`). The oracle is a build from scratch by dbt 1, without prime."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from agent.config.task_environment import DEVELOPMENT
 from agent.project import children
 from tests.cli.terminal import Answer, prime
 from tests.e2e.cluster import Cluster
-from tests.framework.effort import effort
 from tests.framework.waiting import until
 from tests.plugins.attempts import write
 from tests.plugins.dbt2 import IS_PREVIEW, NO_TELEMETRY, PREVIEW, Installed, installed
@@ -28,7 +27,7 @@ from tests.plugins.real_packages import CACHE
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(1800),
-    pytest.mark.skipif(effort(short=True, long=False), reason="`make long` and `make dbt-preview` run it"),
+    pytest.mark.skipif(not IS_PREVIEW, reason="in dbt 1.12, `run-operation --sql` cannot look up tables"),
 ]
 
 DAILY = """
@@ -61,7 +60,7 @@ select * from read_csv('ROOT/raw/*.csv')""",
 {{ config(materialized='table', pre_hook="copy (select 1) to 'ROOT/begun'") }}
 select day, sum(amount)::int as amount from {{ ref('orders') }} group by day""",
 }
-ENDLESS = "group by day having (select count(*) from range(10000000000000) t(i) where hash(i) % 7 = 8) = 0"
+ENDLESS = "group by day having (select count(*) from range(10000000000000) t(i) where hash(i) = 8) = 0"
 
 
 @dataclass
@@ -82,7 +81,7 @@ class Shop:
 
     def use_second_runner(self, job: Path) -> None:
         spec = yaml.safe_load(job.read_text())
-        spec["task"]["config"] |= {"PACKAGES": PREVIEW, **self.dbt.variables} if IS_PREVIEW else self.dbt.config
+        spec["task"]["config"] |= {"PACKAGES": PREVIEW, **self.dbt.variables}
         job.write_text(yaml.safe_dump(spec))
 
     def write(self, files: dict[str, str]) -> None:

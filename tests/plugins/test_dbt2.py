@@ -125,7 +125,7 @@ SLOW = BASE | {
     "dbt/models/log.sql": APPENDS + "select id from {{ ref('days') }}",
     "dbt/models/slow.sql": "{{ config(materialized='table', pre_hook=\"copy (select 1) to '\" ~ env_var('DATABASE') "
     "~ \".begun'\") }} select count(*) as n from {{ ref('log') }}, range({{ env_var('ROWS', '1') }}) t(i) "
-    "where hash(i) % 7 = 8",
+    "where hash(i) = 8",
 }
 ENDLESS = str(10**13)
 
@@ -173,7 +173,7 @@ def test_both_runners_list_the_same_graph_and_hashes(shop: Shop) -> None:
     assert all(model["dbt2"] and model["checksum"] for model in second["models"])
 
 
-@long_only
+@pytest.mark.skipif(not IS_PREVIEW, reason="in dbt 1.12, `run-operation --sql` cannot look up tables")
 def test_models_get_their_states_rows_columns_sql_and_batches(shop: Shop) -> None:
     listing = shop.listing(PROJECT)
     files = {**PROJECT, **NO_ORDERS, LISTING: json.dumps(listing)}
