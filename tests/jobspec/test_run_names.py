@@ -19,6 +19,7 @@ from agent.jobspec.partitions import member_spec
 from agent.jobspec.render.printed_params import unquoted
 from agent.jobspec.render.run_names import run_name, run_name_problems
 from agent.jobspec.template_lookups import Masked
+from agent.jobspec.timing.window import Interval
 
 NOW = datetime(2026, 3, 6, 2, tzinfo=UTC)
 PARAMS = {"customer": {}, "rows": {"type": "integer", "default": 5}, "note": {"required": False}}
@@ -56,6 +57,11 @@ def test_a_file_is_known_by_its_name_and_an_omitted_one_prints_nothing() -> None
     assert run_name(bundle(named, keys), NOW) == "load"
     assert run_name(bundle(named, keys, sheet={"name": "a.csv"}), NOW) == "load a.csv!"
     assert [one.severity for one in run_name_problems(bundle("{{ .params.sheet.path }}", keys), NOW)] == ["error"]
+
+
+def test_the_lead_of_a_batch_is_named_by_its_own_day() -> None:
+    days = Interval(datetime(2026, 3, 3, tzinfo=UTC), datetime(2026, 3, 6, tzinfo=UTC))
+    assert run_name(replace(bundle("{{ .START_DATE }}"), interval=days, batch=3), NOW) == "2026-03-05"
 
 
 def test_a_member_is_named_by_its_key() -> None:

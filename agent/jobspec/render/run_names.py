@@ -42,7 +42,7 @@ def run_name(bundle: Bundle, scheduled_at: datetime) -> str | None:
     if not bundle.job.run_name:
         return None
     try:
-        text = _rendered(bundle, bundle.job.run_name, scheduled_at)
+        text = _rendered(bundle.unbatched, bundle.job.run_name, scheduled_at)
     except (TemplateError, ValueError):
         return None
     line = " ".join(printable(text).split())
