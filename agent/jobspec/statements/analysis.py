@@ -25,7 +25,7 @@ def analyse(queries: Sequence[Query], task: Task) -> list[list[Statement]]:
     session = _Session(task, _scratch_tables([one.tree for some in parsed for one in some if one.tree], task))
     found = []
     for query, some in zip(queries, parsed, strict=True):
-        marks = Marks(query)
+        marks = Marks(query, task.key)
         found.append([session.statement(one, marks) for one in some])
     return found
 

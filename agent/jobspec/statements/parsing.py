@@ -40,7 +40,8 @@ class Parsed(NamedTuple):
 class Marks:
     """The words of a query that change with a value of the run, whichever template functions it passes through."""
 
-    def __init__(self, query: Query) -> None:
+    def __init__(self, query: Query, key: str) -> None:
+        self._key = key
         words = _words(query.text, query.dialects)
         self._words = {mark: words - _words(text, query.dialects) for mark, text in query.variants.items()}
 
@@ -52,6 +53,11 @@ class Marks:
         """Return the values in an expression, apart from those in its subqueries."""
         values = (one for one in own_nodes(node) if isinstance(one, (*VALUES, exp.Var)))
         return {mark for value in values for mark in self.of_word(value.name)}
+
+    def extends_key(self, pattern: Node) -> bool:
+        """Return whether a LIKE pattern also matches longer keys, as `'eu%'` matches `eu2`."""
+        text = "".join(part.name for part in pattern.find_all(exp.Literal, bfs=False)).lower()
+        return bool(self._key) and (f"{self._key}%" in text or f"%{self._key}" in text)
 
     def assign(self, variable: str, marks: set[Mark]) -> None:
         """Treat a SQL variable as the values that were assigned to it."""

@@ -15,7 +15,8 @@ from agent.jobspec.statements.periods import merges_ticks
 
 NO_LIMITS: Final[Limits] = frozenset()
 OF_KEY: Final = frozenset({Limit.KEY})
-_EQUALITIES: Final = (exp.EQ, exp.NullSafeEQ, exp.Like, exp.ILike)
+_PATTERNS: Final = (exp.Like, exp.ILike)
+_EQUALITIES: Final = (exp.EQ, exp.NullSafeEQ, *_PATTERNS)
 
 
 class Condition(NamedTuple):
@@ -130,6 +131,8 @@ class Scope:
         return [found for found in self._of_predicate(node) if found.limits]
 
     def _of_predicate(self, node: Node) -> Iterator[Filter]:
+        if isinstance(node, _PATTERNS) and self._marks.extends_key(node.expression):
+            return
         if isinstance(node, _EQUALITIES) and not node.args.get("negate"):
             yield from _on_columns(node.this, self.held_by(node.expression))
             yield from _on_columns(node.expression, self.held_by(node.this))

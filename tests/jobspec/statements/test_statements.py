@@ -55,6 +55,10 @@ NAME = "{{ .partition }}"
         ("", f"MERGE INTO totals USING ({OWN_ROWS}) s USING (customer, day) WHEN MATCHED THEN UPDATE", False),
         ("", f"MERGE INTO totals t USING rates r ON t.day = r.day AND t.{OWN} WHEN MATCHED THEN DELETE", False),
         ("", f"DELETE FROM totals WHERE customer NOT LIKE {KEY}", True),
+        ("", f"DELETE FROM totals WHERE customer LIKE '{NAME}%'", True),
+        ("", f"DELETE FROM totals WHERE customer ILIKE '%' || {KEY}", True),
+        ("", f"INSERT INTO totals SELECT * FROM orders WHERE customer LIKE concat({KEY}, '%')", True),
+        ("", f"DELETE FROM totals WHERE path LIKE '%/' || {KEY} || '/%'", False),
         ("", f"DELETE FROM totals WHERE customer IN ({KEY}, 'other')", True),
         ("", f"DELETE FROM totals WHERE ({OWN} AND cents < 0) OR ({OWN} AND cents > 9)", False),
         (
