@@ -152,6 +152,8 @@ def test_a_file_arrives_from_the_cli_the_client_a_task_and_an_earlier_run(ask, f
     for wrong in ("sheet=absent.csv", "sheet=jobs", "shet=fixed.csv", "fixed.csv"):
         assert ask("job", "run", "load", "--upload", wrong).code == 2
     assert ask("job", "run", "load", "--param", "sheet=@fixed.csv").code == 4
+    with pytest.raises(TypeError, match=r"prime\.File"):
+        client.run("load", params={"sheet": folder / "fixed.csv"})
 
 
 def test_the_help_of_job_run_starts_with_the_inputs():

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
+from prime._contract import DAG_ROLE
 from tests.e2e.console.browser import clean_page, cramped, hold
 from tests.e2e.console.payments import BAD_SHEET, payments
 from tests.e2e.value_jobs import Project
@@ -140,3 +142,20 @@ def test_names_and_contents_stay_text(project: Project, page: Page) -> None:
     expect(page.locator(".run-name")).to_have_text([MARKUP])
     expect(page.locator("tbody")).to_contain_text(f"title = {MARKUP}")
     assert page.locator("main img").count() == 0
+
+
+def test_running_a_dag_again_reuses_its_conf_but_not_its_run_id_or_dates(project: Project, page: Page) -> None:
+    as_json = {"type": "json", "default": {}}
+    params = {"conf": as_json, "run_id": {"default": ""}, "dates": as_json}
+    step = {"task": "shell", "config": {"SCRIPT": "true", DAG_ROLE: "task load"}}
+    spec = {"version": 3, "name": "mail", "owner": "me", "params": params, "steps": {"load": step}}
+    specs = [{"path": "job.yaml", "yaml": json.dumps(spec)}]
+    project.agent.client().post(["projects", "p", "namespaces", "dags", "jobs"], {"specs": specs})
+    given = {"conf": {"to": "eu"}, "run_id": "march", "dates": {"logical_date": "2026-03-01T00:00:00Z"}}
+    first = project.client.run("mail", params=given)
+    page.goto(f"{project.agent.url}/ui/runs/{first}")
+    expect(page.locator("h1 + .state")).to_have_text("Succeeded")
+    page.get_by_role("button", name="Run again").click()
+    page.get_by_role("dialog").get_by_role("button", name="Run again").click()
+    page.wait_for_url(lambda url: first not in url)
+    assert params_of(project, page) == {"conf": {"to": "eu"}, "run_id": "", "dates": {}}

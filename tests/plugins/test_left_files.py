@@ -1,0 +1,32 @@
+"""The advice that a Python task gets about the files that it leaves in its folder."""
+
+from __future__ import annotations
+
+import pytest
+
+from prime._left_files import LeftFiles
+
+
+@pytest.mark.parametrize(
+    ("variables", "advised"),
+    [
+        pytest.param({"JOB_DIR": "/var/lib/prime/attempts/1"}, {"`artifacts`"}, id="process"),
+        pytest.param(
+            {"JOB_DIR": "/attempts/1", "KUBERNETES_SERVICE_HOST": "api"}, {"`artifacts`"}, id="in an agent's pod"
+        ),
+        pytest.param({"JOB_DIR": "/data"}, {"`artifacts`", "$JOB_DIR/out", "volume"}, id="container"),
+        pytest.param({"JOB_DIR": "/data", "KUBERNETES_SERVICE_HOST": "api"}, {"volume"}, id="pod"),
+    ],
+)
+def test_a_task_is_advised_only_what_its_executor_supports(tmp_path, monkeypatch, capsys, variables, advised):
+    for name in ("KUBERNETES_SERVICE_HOST", "PRIME_STARTS_IN_WORKSPACE", "PRIME_ARTIFACTS"):
+        monkeypatch.delenv(name, raising=False)
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.chdir(tmp_path)
+    left = LeftFiles()
+    (tmp_path / "report.html").touch()
+    left.warn()
+    warning = capsys.readouterr().err
+    assert "report.html" in warning
+    assert {way for way in ("`artifacts`", "$JOB_DIR/out", "volume") if way in warning} == advised
