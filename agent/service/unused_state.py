@@ -11,7 +11,7 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.watchers import EPOCH
 from agent.runtable.rows.state_rows import NO_STATE
 from agent.runtable.table import Table
-from agent.runtable.ticks.triggered import watcher_of
+from agent.runtable.ticks.triggered import trigger_of, watched_by, watcher_of
 
 SHOWN_MAX: Final = 300  # characters of a state in a note
 
@@ -51,7 +51,9 @@ def _of_keys(table: Table, project: str, name: str, before: state.State, after: 
     found = []
     if dropped:
         note = f"{name} no longer uses its stored state {_shown(dropped)}"
-        if after:
+        if after and watched_by(name, trigger_of(table.rows, project, name)):  # a watcher starts reading at once
+            note += "; to continue from there under another key, use it as that key's initial value"
+        elif after:
             note += f"; to continue from there under another key, run {command} after applying"
         found.append(UnusedStateView(name, list(dropped), note))
     if hiding:
