@@ -1359,6 +1359,7 @@ class OverviewAnswer(TypedDict, closed=True):
     outdated: bool
     meta: MetaView
     families: list[FamilyStateView]
+    failures_by_params: list[FailedJobView]
 
 PartitionKeyView = TypedDict("PartitionKeyView", {
     "key": str,
@@ -1378,6 +1379,7 @@ class PartitionsBody(TypedDict):
     remove: NotRequired[Sequence[RemovedKeyBody]]
     forget: NotRequired[Sequence[str]]
     reactivate: NotRequired[bool]
+    partial: NotRequired[bool]
 
 class PartitionsChangedView(TypedDict, closed=True):
     index: int
