@@ -155,7 +155,9 @@ class _Disk:
 def _local_file(path: str, stat: os.stat_result) -> list[File]:
     if not S_ISREG(stat.st_mode):
         return []
-    return [File(path, stat.st_size, stat.st_mtime, str(stat.st_ctime_ns), stat.st_ctime)]
+    # A link's own time counts too, or pointing it back at an earlier target would look like a version that has a run.
+    changed_ns = max(stat.st_ctime_ns, os.lstat(path).st_ctime_ns)
+    return [File(path, stat.st_size, stat.st_mtime, str(changed_ns), changed_ns / 1e9)]
 
 
 class _Server:

@@ -101,6 +101,22 @@ def test_a_file_in_a_folder_waits_until_it_has_settled_whatever_its_clock_says()
     assert (inbox.check(30), inbox.check(30)) == (["from the future"], ["growing"])
 
 
+@pytest.mark.parametrize("pattern", ["*.csv", "latest.csv"])
+def test_pointing_a_link_back_at_an_earlier_target_is_a_new_version(tmp_path: Path, pattern: str) -> None:
+    for name in "ab":
+        (tmp_path / name).write_text(name)
+    link = tmp_path / "latest.csv"
+    source = FileEvents(watcher_with(Shelf()), f"{tmp_path}/{pattern}", settle_s=0)
+    changed_ns = (tmp_path / "b").stat().st_ctime_ns
+    for target in "aba":
+        while not link.exists() or link.lstat().st_ctime_ns <= changed_ns:  # file systems have coarse clocks
+            link.unlink(missing_ok=True)
+            link.symlink_to(target)
+        changed_ns = link.lstat().st_ctime_ns
+        assert [event.body["path"] for event in source.check() if event] == [str(link)]
+        assert list(source.check()) == []
+
+
 def test_python_jobs_can_use_paths_and_seconds() -> None:
     keys = {"pattern": Path("/inbox"), "every": 5, "settle": 0.5, "backlog": 2}
     assert files_keys(keys) == {"pattern": "/inbox", "every": "5s", "settle": "0.5s", "backlog": 2}
