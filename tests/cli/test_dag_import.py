@@ -139,3 +139,31 @@ def test_variables_with_defaults_share_one_warning(tmp_path: Path) -> None:
     read = {name: {"dags/a.py": 1, "dags/b.py": 1} for name in keys}
     (warning,) = translated(tmp_path, {"read": read, "lacking": list(keys), "keys": keys}).problems
     assert all(key in warning.message for key in keys.values())
+
+
+@in_loop
+async def test_plan_and_apply_name_the_rejected_dags_that_lose_their_asset_links(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def dag(name: str, file: str, condition: str | None = None, **task: object) -> dict[str, Any]:
+        schedule = {"on_assets": True, "condition": condition} if condition else {}
+        tasks = {"one": {"step": "one", **task}}
+        return {"dag_id": name, "job": name, "file": file, "schedule": schedule, "tasks": tasks}
+
+    healthy = [dag("producer", "a.py", outlets=["s3://a/b"])]
+    linked = [dag("consumer", "b.py", "s3://a/b"), dag("historian", "b.py", inlets=["s3://a/b"])]
+    facts = {"version": "3.3.2", "supported": ["3.3"], "dags": [*healthy, *linked, dag("unrelated", "b.py")]}
+    monkeypatch.setattr(DagImport, "run_here", lambda order, _secrets: order.facts_in(json.dumps(facts).encode()))
+    folder = tmp_path / "shop"
+    files = {"dags/a.py": "", "dags/b.py": "", "r.txt": "apache-airflow==3.3.2"}
+    write(folder, {"optimus.yaml": project(airflow={"dags": "dags", "requirements": "r.txt"}), **files})
+    async with teams(tmp_path / "agent") as world:
+        env = {"PRIME_TOKEN": BOOTSTRAP, "PRIME_HOST": str(world.agent.client.make_url(""))}
+        done = await asyncio.to_thread(terminal.prime, "job", "apply", folder=folder, env=env)
+        assert done.code == 0, done
+        facts |= {"dags": healthy, "errors": {"dags/b.py": "ImportError: nope"}}
+        for command in ("plan", "apply"):
+            done = await asyncio.to_thread(terminal.prime, "job", command, folder=folder, env=env)
+            (warning,) = (line for line in done.err.splitlines() if line.startswith("warning") and "consumer" in line)
+            assert "historian" in warning
+            assert "unrelated" not in warning
