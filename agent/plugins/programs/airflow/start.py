@@ -128,7 +128,7 @@ def _held(attempt: Attempt) -> int | None:
     if attempt.dag["hold_future_runs"] and is_first:
         run = attempt.runs.own
         if run.by_task and run.not_before > now():
-            say(f"waiting until {run.not_before.isoformat()}, for which the run was triggered")
+            say(f"waiting until {run.not_before.isoformat()}, when the run is due; it counts towards max_active_runs")
             return attempt.wait(run.not_before)
     if task["loop"] and (decided := loops.without_start(attempt.dag, attempt.task_id, attempt.runs.own)):
         return _not_started(attempt, *decided)
