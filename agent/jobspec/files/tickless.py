@@ -26,7 +26,9 @@ def _check_success(job: JobSpec, trigger: Reader) -> None:
         cure = "remove the window, or use `after` to process each day"
         trigger.problem("success", f"conflicts with a window, because one run can stand for several successes; {cure}")
     if job.dependencies:
-        trigger.problem("success", "conflicts with `dependencies`, because its runs wait for nothing; remove them")
+        why = "its runs wait for nothing and receive no upstream results"
+        cure = "remove them, or remove the trigger and use `after`"
+        trigger.problem("success", f"conflicts with `dependencies`, `needs` and `after`, because {why}; {cure}")
     if job.behavior.overlap is Overlap.SKIP:
         trigger.problem("success", "conflicts with `overlap: skip`, which would drop a success; use `overlap: queue`")
 
