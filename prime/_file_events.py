@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime, timezone
 from functools import cache
@@ -16,6 +17,7 @@ from prime._watch import Watcher
 
 FILES_MAX: Final = 250_000  # that match one pattern (P12)
 SETTLE_S: Final = 60.0
+REPEATS_MAX: Final = 2  # runs for a file with the same size and modification time, before a warning
 
 
 class FileEvents:
@@ -41,6 +43,7 @@ class FileEvents:
         self._since_s = datetime.fromisoformat(since).replace(tzinfo=timezone.utc).timestamp() if since else None
         self._seen = SeenFiles(watcher.outside.request)
         self._settling: dict[bytes, float] = {}  # when each unsettled version was first listed
+        self._runs: Counter[tuple[str, int, float]] = Counter()  # by path, size and modification time
 
     def check(self) -> Iterator[Event | None]:
         """List the pattern once. A version is remembered when its `yield` returns, because it has a run by then."""
@@ -55,6 +58,7 @@ class FileEvents:
                 name = file.path.rpartition("/")[2]  # for people who read the log
                 yield Event(f"{name[-80:]}@{version.hex()}", _body(file))
                 self._seen.add(version)
+                self._count_run(file)
                 yield None  # a planned stop need not wait for the other files
         if unreadable:
             raise ValueError(f"the file name {unreadable[0]!a} is not valid UTF-8; rename the file")
@@ -71,6 +75,15 @@ class FileEvents:
                 cure = "move loaded files elsewhere, narrow the pattern, or set `since`"
                 raise ValueError(f"more than {FILES_MAX:,} files match {self._pattern}; {cure}")
         return files
+
+    def _count_run(self, file: File) -> None:
+        """Warn about a job that restarts itself. Only the content could tell its `chmod` from an overwrite."""
+        if len(self._runs) >= FILES_MAX:
+            self._runs.clear()
+        self._runs[same := (file.path, file.size, file.modified_s)] += 1
+        if self._runs[same] > REPEATS_MAX:
+            problem = f"{file.path} has started {self._runs[same]} runs with the same size and modification time"
+            self._watcher.warning = f"{problem}; if the job links the file or sets its permissions, copy it first"
 
     def _settled(self, files: dict[bytes, File], began_s: float) -> dict[bytes, File]:
         """Return the files that were unchanged for long enough when a listing began.

@@ -85,7 +85,7 @@ class Watcher:
     Attributes:
         epoch: a text that changes when a user sets or resets the state.
         note: what the source wants users to know, such as that nothing has matched yet.
-        warning: about the last event that repeated a key with a different body.
+        warning: about the last suspicious event, such as one that repeated a key with a different body.
     """
 
     def __init__(self, outside: Outside) -> None:

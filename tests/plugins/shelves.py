@@ -26,4 +26,4 @@ class Shelf:
 
 def watcher_with(shelf: Shelf, epoch: str = "first") -> Any:
     """Return what a watch function needs of its `Watcher`."""
-    return SimpleNamespace(outside=shelf, epoch=epoch, note="")
+    return SimpleNamespace(outside=shelf, epoch=epoch, note="", warning="")

@@ -66,6 +66,14 @@ def test_changing_or_deleting_the_newest_file_neither_skips_nor_repeats_others()
     assert inbox.check() == ["d"]
 
 
+def test_a_file_whose_runs_keep_changing_only_its_metadata_gets_a_warning() -> None:
+    inbox = Inbox()
+    for change_time, is_warned in (("1", False), ("2", False), ("3", True)):
+        inbox.files["a.csv"] = File("a.csv", 1, MARCH_S, change_time, MARCH_S)
+        assert inbox.check() == ["a.csv"]
+        assert ("a.csv" in inbox.watcher.warning) is is_warned
+
+
 def test_a_version_is_remembered_only_after_its_yield_has_returned() -> None:
     inbox = Inbox()
     inbox.put("a")
