@@ -128,7 +128,7 @@ def test_a_person_signs_in_to_the_console_behind_a_proxy_until_signing_out_or_re
         expect(page).to_have_url(f"{url}/ui/jobs?project=p")
         expect(page.get_by_role("main").get_by_role("link", name="hello")).to_be_visible()
 
-        ((_name, token),) = page.evaluate("Object.entries(sessionStorage)")
+        (token,) = (text for name, text in page.evaluate("Object.entries(sessionStorage)") if "token" in name)
         ana = Client([second.url], token=token)  # P6
         assert ana.get(["me"])["grants"] == ["operator@p"]
         with page.expect_event("load"):
