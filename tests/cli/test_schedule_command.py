@@ -63,7 +63,7 @@ def test_the_ticks_of_a_job_are_shown_with_their_runs(applied: Prime, folder: Pa
     assert "\nnext: 2" in shown
     assert applied("job", "disable", "quick", "--reason", "enough").code == 0
     assert "\ndisabled: enough" in applied("job", "show", "quick", "--ticks").out
-    assert "no schedule.interval" in applied("job", "show", "plain", "--ticks").out
+    assert "has no ticks" in applied("job", "show", "plain", "--ticks").out
     listing = ("run", "list", "-p", folder.parent.name, "-o", "json")
     until(lambda: all(run["finished_at"] for run in applied(*listing).json()["runs"]), "no run is left for `leave`")
 

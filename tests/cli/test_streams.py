@@ -208,6 +208,8 @@ run logs {run} --timestamps
 run logs {pipeline}
 run assets {run}
 run outputs {run}
+run artifacts {run}
+run download {run}
 run diff {run} {other}
 run explain {run}
 run wait {run}
@@ -318,7 +320,7 @@ def test_no_command_is_left_out() -> None:
 @pytest.fixture
 def loud(applied: Prime, folder: Path) -> dict[str, str]:
     """Ids of what was run of a job whose output is made for terminals."""
-    shell_job(folder, "loud", LOUD, "writes: [noise]\n")
+    shell_job(folder, "loud", f"{LOUD}; echo x > noise.txt", "writes: [noise]\nartifacts: [noise.txt]\n")
     assert applied("job", "apply").code == 0
     runs = [applied("job", "run", "loud", "--wait", "-o", "json").json()["run"]["id"] for _ in range(2)]
     pipeline = applied("job", "run", "loud", "--pipeline", "--wait", "-o", "json").json()["pipeline"]["id"]

@@ -282,6 +282,7 @@ RIGHT_AND_WRONG = {
     "/load.outputs": (f"{{id: {10**30 + 1}}}", f"{{id: {10**30}}}"),
     "/load.output": ("{has: loaded}", "{has: lost}"),
     "/load.errors": ("{lacks: fatal}", "{lacks: slow}"),
+    "/load.artifacts": ("{lacks: report.txt}", "[report.txt]"),
     "/load.config": ("{TABLE: {text: ' sales.orders'}}", "{TABLE: {text: orders}}"),
     "/load.assets": ("{query.sql: {has: select}}", "{query.sql: null}"),
 }
