@@ -170,6 +170,18 @@ async def test_a_job_is_not_renamed_away_from_its_failed_events(tmp_path: Path) 
 
 
 @in_loop
+async def test_a_failed_event_is_not_replaced_by_a_run_without_that_event(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent, {"MOCK_EXIT_CODE": "1"})
+        await finish(agent, run_id := (await (await Loop.begin(agent)).event("a", 17))["run"])
+        await apply(agent, "ship")
+        retry = f"/api/v1/runs/{run_id}/retry"
+        assert await agent.refused("POST", retry, {"latest": True}) == (409, "nothing_to_retry")
+        await apply_ship(agent)
+        await agent.ok("POST", retry, {"latest": True})
+
+
+@in_loop
 async def test_changing_or_deleting_a_job_shows_the_cursor_that_goes_out_of_use(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply_ship(agent)

@@ -303,6 +303,10 @@ class Retries:
         if is_rejecting(bundle.job) and EVENT not in params:
             cure = f"dismiss it with `prime problems dismiss --run {run.id} --reason TEXT`"
             raise Refusal("nothing_to_retry", f"the event of run {run.id} had no usable body; {cure}", 409)
+        was_watched = run.origin is Origin.EVENT and bundle.job.trigger and bundle.job.trigger.watcher
+        if was_watched and EVENT not in job.params:  # the new run would close the failure without its event
+            cure = "retry it without --latest, or restore the job's trigger"
+            raise Refusal("nothing_to_retry", f"{job.name} no longer accepts the event of run {run.id}; {cure}", 409)
         config = {**bundle.overrides, **request.config}
         request = replace(request, params=params, config=config, interval=bundle.interval)
         if not bundle.own_assets:  # the earlier request had replaced no asset
