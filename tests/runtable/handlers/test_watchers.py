@@ -79,6 +79,16 @@ def test_a_disabled_job_stays_disabled_when_it_loses_or_gains_a_watcher(driver: 
     assert driver.table.rows.triggered["p/ship--watch"].off is not None
 
 
+def test_a_job_that_is_enabled_while_it_has_a_watcher_stays_enabled_on_a_schedule(driver: Scheduling) -> None:
+    hourly = {"ship": ScheduleTerms(Timetable("0 * * * *"))}
+    put(driver, hourly, "ship--watch")
+    driver.disable("ship")
+    put(driver, {"ship": PLAIN, "ship--watch": watching("ship")})
+    driver.enable("ship--watch")
+    put(driver, hourly, "ship--watch")
+    assert driver.table.rows.schedules["p/ship"].off is None
+
+
 @pytest.mark.parametrize(
     ("has_cursor", "requests_max", "is_kept"), [(True, 4, True), (True, 3, False), (False, 4, False)]
 )
