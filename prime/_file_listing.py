@@ -105,6 +105,8 @@ def list_files(pattern: str) -> Iterator[File]:
     """Yield the matching files, in any order. Raises OSError, or an error of the driver, unless all can be listed."""
     protocol, path = split_url(pattern)
     texts = path.rstrip("/").split("/")
+    if not protocol:  # a file's path is part of its version, so it must not depend on the pattern's spelling
+        texts[1:] = [text for text in texts[1:] if text not in {"", "."}]
     fixed = next((place for place, text in enumerate(texts) if has_wildcard(text)), len(texts))
     root, wild = "/".join(texts[:fixed]), [text for text in texts[fixed:] if text]
     if wild and path.endswith("/"):

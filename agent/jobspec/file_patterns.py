@@ -46,6 +46,8 @@ def pattern_problem(pattern: str) -> str | None:
         return _url_problem(protocol, path)
     if not path.startswith("/"):
         return "expected an absolute path or a URL, such as /data/inbox/*.csv or s3://bucket/sales/*.csv"
+    if ".." in path.split("/"):
+        return "contains `..`, so its files would run again under another spelling; write out the folder's path"
     return None
 
 

@@ -30,6 +30,7 @@ def test_only_a_url_needs_a_driver(pattern: str, packages: tuple[str, ...]) -> N
         "/data/{{ .DSTART }}/*.csv",
         "/data/*.{csv,tsv}",
         "/data/**.csv",
+        "/data/jobs/../inbox/*.csv",
         "/data/*.csv ",
         "/data/a\nb",
         "/" + "a" * 1024,

@@ -37,6 +37,13 @@ def matches_below(root: str) -> dict[str, list[str]]:
     return {end: sorted(file.path.removeprefix(f"{root}/") for file in list_files(root + end)) for end in MATCHES}
 
 
+@pytest.mark.parametrize("end", ["//x/*.csv", "/./x", "/x//g.csv", "/*/./*.csv"])
+def test_a_local_file_has_the_same_path_however_the_pattern_is_spelled(tmp_path: Path, end: str) -> None:
+    (tmp_path / "x").mkdir()
+    (tmp_path / "x/g.csv").touch()
+    assert [file.path for file in list_files(f"{tmp_path}{end}")] == [f"{tmp_path}/x/g.csv"]
+
+
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3]:
     with s3(free_ports(1)[0], tmp_path_factory.mktemp("s3")) as server, pytest.MonkeyPatch.context() as patch:
