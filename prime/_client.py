@@ -12,6 +12,7 @@ import tempfile
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import date, datetime
 from enum import Enum
 from http.client import HTTPException
@@ -216,7 +217,7 @@ class Client:
         Masked and omitted files are named on stderr. If some artifacts are gone, this saves the others and then
         raises RequestFailed with the code `gone`. It can also raise TimeoutError or OSError.
         """
-        from prime._downloads import DownloadFolder, caveats
+        from prime._downloads import DownloadFolder, caveats, left_behind
 
         path = f"runs/{quote(run_id, safe='')}"
         run = self._wait(path, time.monotonic() + (float("inf") if timeout_s is None else timeout_s))["run"]
@@ -230,6 +231,10 @@ class Client:
                 with target.file(one["instance"], file["path"], file["size"]) as into:
                     self._request(f"{path}/artifacts/{place}?consistent=true&attempt={one['attempt']}", into=into)
             sys.stderr.writelines(f"warning: {one['instance']}: {line}\n" for line in caveats(one))
+        if attempt is None:
+            with suppress(RequestFailed):  # such as a list that is too long
+                every = self.request(f"{path}/artifacts?all_attempts=true")["artifacts"]
+                sys.stderr.writelines(f"note: {line}; see `attempt`\n" for _one, line in left_behind(found, every))
         if gone := next((one for one in found if one["gone"]), None):
             raise RequestFailed(f"the artifacts of {gone['instance']} are gone: {gone['gone']}", 410, "gone")
         return target.written

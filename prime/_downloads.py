@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
@@ -57,6 +57,18 @@ def caveats(found: Mapping[str, Any], *, masked: bool = True) -> list[str]:
     lines += [f"{file['path']} was omitted: {file['reason']}" for file in found["omitted"]]
     lines += [f"{found['more_omitted']} more were omitted"] if found["more_omitted"] else []
     return lines + ([f"the artifacts are gone: {found['gone']}"] if found["gone"] else [])
+
+
+def left_behind(latest: Sequence[Mapping[str, Any]], every: Sequence[Any]) -> Iterator[tuple[Any, str]]:
+    """Yield each earlier attempt that has files which its instance's latest attempt lacks, and a line about them.
+
+    In a shared working directory, a retry may continue the work of such an attempt without writing its files again.
+    """
+    paths = {(one["instance"], file["path"]) for one in latest for file in one["files"]}
+    for one in every:
+        if others := [file["path"] for file in one["files"] if (one["instance"], file["path"]) not in paths]:
+            files = f"{others[0]} and {len(others) - 1} more" if others[1:] else others[0]
+            yield one, f"{one['instance']}: attempt {one['attempt']} wrote {files}, but the last attempt did not"
 
 
 def _identity(path: Path) -> tuple[int, int]:

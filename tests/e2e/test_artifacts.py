@@ -70,6 +70,14 @@ steps:
   fetch: {task: shell, secrets: [ROTATED], config: {SCRIPT: 'echo "$ROTATED" > "$WORKSPACE/raw.txt"'}}
   copy: {task: shell, after: [fetch], config: {SCRIPT: 'cp "$WORKSPACE/raw.txt" copy.txt; exit 1'}}
 """,
+    "jobs/resumes/job.yaml": """
+version: 3
+name: resumes
+workdir: shared
+artifacts: ["*.txt"]
+behavior: {retry: {count: 1, delay: 1ms}}
+task: {name: shell, config: {SCRIPT: 'test -e first.txt || { echo 1 > first.txt; exit 1; }; echo 2 > second.txt'}}
+""",
     "jobs/large/job.yaml": """
 version: 3
 name: large
@@ -167,6 +175,23 @@ def test_in_a_workdir_each_step_keeps_what_it_wrote_without_the_secrets_of_other
     shop.prime("run", "download", run["id"], "--dir", tmp_path)
     assert contents(tmp_path) == {"fetch/rows.csv": "1\n", "copy/copy.txt": "***\n"}
     assert "deleted_files" not in run["instances"][-1]["attempts"][-1]["facts"]
+
+
+def test_a_download_names_files_that_only_an_earlier_attempt_has(
+    shop: Shop, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    run = shop.prime("job", "run", "resumes", "--wait", "-o", "json").json()["run"]
+    assert "first.txt" in shop.prime("run", "download", run["id"], "--dir", tmp_path).err
+    Client("shop", shop.agent.url).download(run["id"], tmp_path)
+    assert "first.txt" in capsys.readouterr().err
+    assert contents(tmp_path) == {"shell/second.txt": "2\n"}
+
+
+def test_a_local_run_saves_files_that_only_an_earlier_attempt_has(tmp_path: Path) -> None:
+    write(tmp_path, {name: FILES[name] for name in ("optimus.yaml", "jobs/this.yaml", "jobs/resumes/job.yaml")})
+    run_id = prime("job", "run", "resumes", "--local", "-o", "json", folder=tmp_path).json()["run"]["id"]
+    saved = contents(tmp_path / ".prime/artifacts")
+    assert (saved[f"{run_id}.attempt-1/shell/first.txt"], saved[f"{run_id}/shell/second.txt"]) == ("1\n", "2\n")
 
 
 def test_a_workspace_remembers_a_secret_that_was_rotated(shop: Shop, tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import ByteProgress
 from agent.cli.terminal.values import size_text
 from agent.client.errors import ClientError
-from prime._downloads import DownloadFolder, caveats
+from prime._downloads import DownloadFolder, caveats, left_behind
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -88,9 +88,20 @@ def download(client: api.Client, run_id: str, folder: Path, instance: str | None
         fail(formatting.cell(f"cannot write {error.filename or folder}: {error.strerror}"), CANNOT_WRITE)
     if written or formatting.wants_document():
         formatting.output({"files": [*map(str, written)]}, formatting.cell(_summary(written, folder)))
+    if attempt is None:
+        for one, line in left_behind(found, _every_attempt(client, run_id, instance)):
+            formatting.note(formatting.cell(f"note: {line}; download it with --attempt {one['attempt']}"))
     if gone := [one["instance"] for one in found if one["gone"]]:
         others = f" and {count(len(gone) - 1, 'other instance')}" if gone[1:] else ""
         fail(f"the artifacts of {gone[0]}{others} are gone", REFUSED, hint="run the job again to recreate them")
+
+
+def _every_attempt(client: api.Client, run_id: str, instance: str | None) -> Sequence[api.AttemptArtifactsView]:
+    """Return the artifacts of all attempts, or none if they cannot be listed, such as when there are too many."""
+    try:
+        return _listed(client, run_id, instance, None, all_attempts=True)["artifacts"]
+    except ClientError:
+        return []
 
 
 def _fail_without_artifacts(client: api.Client, run_id: str, instance: str | None) -> None:
@@ -135,10 +146,14 @@ def save_local_artifacts(client: api.Client, root: Path) -> None:
     folder = root / LOCAL_FOLDER
     try:
         for run_id in _run_ids(client):
-            if found := _listed(client, run_id, None, None, all_attempts=False)["artifacts"]:
+            latest = _listed(client, run_id, None, None, all_attempts=False)["artifacts"]
+            by_folder = {run_id: [*latest]} if latest else {}
+            for one, _line in left_behind(latest, _every_attempt(client, run_id, None)):
+                by_folder.setdefault(f"{run_id}.attempt-{one['attempt']}", []).append(one)
+            for name, found in by_folder.items():
                 folder.mkdir(parents=True, exist_ok=True)
                 (folder / ".gitignore").write_text("*\n")
-                shown = Path(os.path.relpath(folder / run_id))
+                shown = Path(os.path.relpath(folder / name))
                 if written := _save(client, run_id, found, shown):
                     formatting.note(formatting.cell(f"artifacts: {_summary(written, shown)}"))
     except (OSError, ClientError) as error:
