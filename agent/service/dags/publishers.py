@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from agent.errors import Refusal
@@ -25,6 +25,7 @@ log: Final = logging.getLogger(__name__)
 
 PAUSE_S: Final = 1.0  # between two passes
 APPLY_MS: Final = 600_000  # a large apply can store a publisher this long before its DAG
+HANDOVER_MS: Final = 60_000  # how long a new watcher waits for one that was told to stop
 CALLER: Final = Caller(principal="asset watchers", name="asset watchers")
 _NO_CONSUMER: Final = "no enabled DAG is scheduled on its asset"
 
@@ -40,6 +41,7 @@ class Publishers:
         self._dags = dags
         self._schedules = schedules
         self._applier = applier
+        self._is_handing_over = False  # the last pass left a watcher disabled until another has stopped
 
     async def run_forever(self) -> None:
         """Enable, disable and delete watchers while this agent leads. Ends when cancelled."""
@@ -52,13 +54,16 @@ class Publishers:
                 await asyncio.shield(changed)
                 continue
             period = self._context.now_ms() // int(WAIT_MAX_S * 1000)  # orphans also depend on the time and on runs
-            if seen != (now := (table, table.job_changes, table.schedule_changes.count, period)):
+            now = table, table.job_changes, table.schedule_changes.count, period
+            if seen != now or self._is_handing_over:
                 seen = now
                 await self._pass()
             await asyncio.sleep(PAUSE_S)
-            await wait_for(changed, WAIT_MAX_S)
+            if not self._is_handing_over:
+                await wait_for(changed, WAIT_MAX_S)
 
     async def _pass(self) -> None:
+        self._is_handing_over = False
         by_project: dict[str, list[str]] = {}
         for path, row in list(self._catalog.table.rows.triggered.items()):
             project, _, name = path.partition("/")
@@ -77,6 +82,7 @@ class Publishers:
         served = {(dag.row.namespace, name) for dag in dags for name in dag.publishers}
         enabled = (dag for dag in dags if paused_dags.off_of(rows, f"{project}/{dag.name}") is None)
         wanted = {(dag.row.namespace, name) for dag in enabled for name in dag.publishers}
+        stopping = {place[0] for place in self._reading(project, watchers) if place not in served}
         for watcher in watchers:
             if (row := self._catalog.table.rows.triggered.get(f"{project}/{watcher}")) is None:
                 continue
@@ -85,9 +91,22 @@ class Publishers:
             if place not in wanted and row.off is None:
                 await self._schedules.disable(project, [publisher], _NO_CONSUMER, CALLER)
             elif place in wanted and self._may_enable(row.off):
-                await self._schedules.enable(project, [publisher], CALLER)
+                if place[0] in stopping:  # with other arguments, that trigger may read the same source
+                    self._is_handing_over = True
+                else:
+                    await self._schedules.enable(project, [publisher], CALLER)
             if place not in served and self._is_idle(project, publisher, watcher):
                 await self._applier.delete_job(project, *place, CALLER)
+
+    def _reading(self, project: str, watchers: Collection[str]) -> Iterator[tuple[str, str]]:
+        """Yield the namespace and name of each publisher whose trigger may be running."""
+        table = self._catalog.table
+        for watcher in watchers:
+            row = table.rows.triggered.get(f"{project}/{watcher}")
+            if row is None or next(table.listing.newest(project, watcher), None) is None:
+                continue
+            if row.off is None or self._context.now_ms() < row.off.at_ms + HANDOVER_MS:
+                yield self._catalog.job(project, row.starts.target).namespace, row.starts.target
 
     def _may_enable(self, off: Off | None) -> bool:
         """Return whether a watcher is disabled, but not by a user. In development, only users enable watchers."""

@@ -30,8 +30,8 @@ async def switch(agent: Prime, verb: str, job: str) -> None:
     await agent.ok("POST", f"{SHOP}/schedules/{verb}", {"jobs": [job], **reason})
 
 
-def watcher(agent: Prime) -> Any:
-    return agent.replica.table.rows.triggered.get(f"shop/{PUBLISHER}--watch")
+def watcher(agent: Prime, publisher: str = PUBLISHER) -> Any:
+    return agent.replica.table.rows.triggered.get(f"shop/{publisher}--watch")
 
 
 @in_loop
@@ -52,6 +52,22 @@ async def test_a_publisher_outlives_its_dag_until_its_trigger_has_stopped(tmp_pa
         await put(agent, *dag_files("other"))
         await async_until(lambda: watcher(agent) is None)
         assert list(agent.replica.table.rows.jobs["shop"]) == ["other"]
+
+
+@in_loop
+async def test_a_changed_trigger_starts_only_after_the_old_one_has_stopped(tmp_path: Path) -> None:
+    changed = publisher_job("orders", "4567abcd")
+    async with prime(tmp_path) as agent:
+        await put(agent, *publisher_files("orders", DIGEST), *dag_files("ship", publishers=[PUBLISHER]))
+        await async_until(lambda: watcher(agent).run)
+        attempt = await agent.running(watcher(agent).run, "airflow")
+
+        await put(agent, *publisher_files("orders", "4567abcd"), *dag_files("ship", publishers=[changed]))
+        await async_until(lambda: watcher(agent).off)
+        await agent.service.publishers._pass()
+        assert watcher(agent, changed).off
+        agent.engine.release(attempt)
+        await async_until(lambda: watcher(agent, changed).run)
 
 
 @in_loop
