@@ -135,3 +135,11 @@ def test_a_pending_set_keeps_all_keys_when_it_drops_events_and_ignores_a_repeate
     assert len(pending["assets"]["a"]["keys"]) == len(pending["events"]) + pending["omitted"] == 200
     assert pending["omitted"] > 0
     assert pending_sets.with_events(pending, mapped, "run199") == pending
+
+
+def test_the_order_of_allowed_keys_is_not_a_change_of_mappers() -> None:
+    def chain(*allowed: object) -> str:
+        return pending_sets.canonical({"sales": {"mappers": [{"allowed_keys": keys} for keys in allowed]}})
+
+    assert chain(["eu", "us"]) == chain(["us", "eu"]) == chain({"us", "eu"}) != chain(["eu"])
+    assert chain(["eu"], ["us"]) != chain(["us"], ["eu"])

@@ -113,7 +113,7 @@ class Matcher:
         """Raise Failure if other mappers have filled the pending sets, whose keys may then never recur."""
         from airflow.timetables.base import compute_rollup_fingerprint
 
-        described = json.dumps(compute_rollup_fingerprint(self._timetable), sort_keys=True, default=str)
+        described = canonical(compute_rollup_fingerprint(self._timetable))
         digest = _digest(self._names.stored(described))
         row = self._shelf.get(MAPPERS)
         if row.value == digest:
@@ -247,6 +247,17 @@ class Matcher:
 
 class _MapperError(Exception):
     """A mapper failed for one key of the consumer. The other keys are still processed."""
+
+
+def canonical(mappers: Mapping[str, Any]) -> str:
+    """Return serialized mappers as text. Allowed keys are sorted, because a set's order differs between processes."""
+
+    def ordered(fields: dict[str, Any]) -> dict[str, Any]:
+        keys = fields.get("allowed_keys")
+        return {**fields, "allowed_keys": sorted(keys, key=str)} if isinstance(keys, list) else fields
+
+    text = json.dumps(mappers, default=lambda one: sorted(one, key=str) if isinstance(one, set) else str(one))
+    return json.dumps(json.loads(text, object_hook=ordered), sort_keys=True)
 
 
 def with_events(pending: PendingSet, mapped: Sequence[tuple[Event, str | None]], run_id: str) -> PendingSet:
