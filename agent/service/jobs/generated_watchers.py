@@ -19,7 +19,7 @@ from agent.runtable.ticks.schedules import disabled_jobs
 from agent.runtable.ticks.triggered import watcher_of
 from agent.service.context import Context, Sources
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.publisher_checks import refuse_shared_triggers
+from agent.service.jobs.publisher_checks import refuse_shared_triggers, replacement_notes
 from agent.store.blobs import name_of
 from agent.util.text import listed
 
@@ -142,6 +142,7 @@ def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Seque
             yield f"{job.name} does not read {source} in development; to consume its real events here, run {enable}"
         elif watcher.feeds.of_asset:
             yield f"{job.name} reads {source} whenever a DAG that is scheduled on its asset is enabled"
+            yield from replacement_notes(table, project, job.name)
         elif job.behavior.starts_disabled or _stays_disabled(table, project, job.name):
             yield f"{job.name} does not read {source} until you run {enable}"
         else:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from agent.errors import Refusal
 from agent.runtable.table import Table
@@ -21,6 +21,16 @@ def refuse_shared_triggers(table: Table, project: str, namespaces: Mapping[str, 
             continue
         problem = f"{job} has the same trigger as a DAG in {row.namespace}, so each would get only some events"
         raise Refusal("exists", f"{problem}; move the DAGs into one namespace", 409)
+
+
+def replacement_notes(table: Table, project: str, job: str) -> Iterator[str]:
+    """Yield a note for each applied publisher of a new one's asset. Incomplete sets know a producer by its name."""
+    own = trigger_digest(job)
+    for name in table.rows.jobs.get(project, ()):
+        other = trigger_digest(name)
+        if own and other and other != own and name.replace(other, own) == job:
+            loss = "its events no longer count towards incomplete `&` conditions; send those messages again"
+            yield f"if {job} replaces {name}, {loss}"
 
 
 def refuse_reading(table: Table, project: str, name: str) -> None:

@@ -21,8 +21,8 @@ DIGEST = "0123abcd"
 PUBLISHER = publisher_job("orders", DIGEST)
 
 
-async def put(agent: Prime, *files: dict[str, Any]) -> None:
-    await agent.ok("POST", f"{SHOP}/namespaces/n/jobs", {"specs": files})
+async def put(agent: Prime, *files: dict[str, Any]) -> Any:
+    return await agent.ok("POST", f"{SHOP}/namespaces/n/jobs", {"specs": files})
 
 
 async def switch(agent: Prime, verb: str, job: str) -> None:
@@ -62,7 +62,8 @@ async def test_a_changed_trigger_starts_only_after_the_old_one_has_stopped(tmp_p
         await async_until(lambda: watcher(agent).run)
         attempt = await agent.running(watcher(agent).run, "airflow")
 
-        await put(agent, *publisher_files("orders", "4567abcd"), *dag_files("ship", publishers=[changed]))
+        applied = await put(agent, *publisher_files("orders", "4567abcd"), *dag_files("ship", publishers=[changed]))
+        assert any(PUBLISHER in note and changed in note for note in applied["notes"])
         await async_until(lambda: watcher(agent).off)
         await agent.service.publishers._pass()
         assert watcher(agent, changed).off
