@@ -83,7 +83,7 @@ class Standing:
 
     @cached_property
     def native_refresh(self) -> NativeRefresh:
-        """The run that mends the out-of-date models on dbt 2."""
+        """The run that rebuilds the out-of-date models on dbt 2."""
         ledger = self._draft.ledger()
         unbuilt = {*ledger.unread, *ledger.origins.unread, *self._draft.origins.awaiting_build()}
         return native_refresh(self.job.key, self.job.listing, self.outdated, unbuilt)

@@ -23,7 +23,7 @@ def detached_dag_warnings(client: api.Client, project: str, folders: Mapping[str
             yield (
                 f"warning: DAGs that use assets are left out of this apply: {listed(names)}. Once the other DAGs in "
                 f"{namespace} are applied, their updates do not start these DAGs or reach their inlet_events, and "
-                "`&` conditions overlook these DAGs' outlets. Fix the errors and apply again, then rerun any "
+                "`&` conditions ignore these DAGs' outlets. Fix the errors and apply again, then rerun any "
                 "producers that ran in between"
             )
 

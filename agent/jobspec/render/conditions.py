@@ -134,7 +134,8 @@ def _check_with_texts_set(
     bundle: Bundle, text: str, key: str, context: Mapping[str, object], budget: Budget | None
 ) -> None:
     """Reject a condition that works only as long as its text params are omitted. No run could ever set them."""
-    declared, given = bundle.job.params, params_context(bundle)
+    declared = bundle.job.params
+    given = params_context(bundle)
     texts = [name for name, param in declared.items() if param.type in _TEXTS and not param.multiple]
     samples = {name: "true" if declared[name].type is ParamType.STRING else _ANY_DAY for name in {*texts} - {*given}}
     if not reads_params(paths_read(text), {*samples}):

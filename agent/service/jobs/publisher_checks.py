@@ -26,9 +26,9 @@ def refuse_shared_triggers(table: Table, project: str, namespaces: Mapping[str, 
 def replacement_notes(table: Table, project: str, job: str) -> Iterator[str]:
     """Yield a note for each applied publisher of a new one's asset. Incomplete sets know a producer by its name."""
     own = trigger_digest(job)
-    for name in table.rows.jobs.get(project, ()):
-        other = trigger_digest(name)
-        if own and other and other != own and name.replace(other, own) == job:
+    for name in filter(trigger_digest, table.rows.jobs.get(project, ())):
+        has_same_asset = name.replace(trigger_digest(name), own) == job
+        if has_same_asset and name != job:
             loss = "its events no longer count towards incomplete `&` conditions; send those messages again"
             yield f"if {job} replaces {name}, {loss}"
 
