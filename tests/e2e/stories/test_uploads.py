@@ -20,6 +20,11 @@ pytestmark = pytest.mark.e2e
 MIB = 2**20
 SIZE = effort(short=9 * MIB, long=VALUE_BYTES_MAX)
 JOB = ("projects", "uploads", "jobs", "load")
+# Without the constraint, the run could be assigned to the killed agent, and wait for its lease to expire.
+KEYS = """
+params: {sheet: {type: file}}
+metadata: {scheduler: {constraints: {missed-upload: "yes"}}}
+"""
 
 
 def memory_mib(member: Member, field: str) -> float:
@@ -33,9 +38,7 @@ def test_p1_an_accepted_upload_needs_little_memory_and_survives_the_loss_of_its_
 ) -> None:
     leader = three.leader()
     first, second = three.others(leader)
-    leader.apply(
-        "load", "sha256sum {{ .params.sheet.path }}", extra="params: {sheet: {type: file}}\n", project="uploads"
-    )
+    leader.apply("load", "sha256sum {{ .params.sheet.path }}", extra=KEYS, project="uploads")
     small, large = tmp_path / "small.bin", tmp_path / "large.bin"
     small.write_bytes(b"loads the code of the route")
     large.write_bytes(os.urandom(SIZE))
@@ -56,6 +59,7 @@ def test_p1_an_accepted_upload_needs_little_memory_and_survives_the_loss_of_its_
     large.write_bytes(content := os.urandom(SIZE))
     file = first.client().upload((*JOB, "uploads"), FileBody(large))
     first.kill()  # only the leader still has the file
+    second.options += ("--labels", "missed-upload=yes")
     second.start()
     client = second.client()
     run = client.patient(lambda: client.post((*JOB, "runs"), {"params": {"sheet": file}}, key="once"))["run"]["id"]
