@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import time
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime, timezone
 from functools import cache
 from hashlib import blake2b
-from typing import Final
+from typing import Final, NamedTuple
 
 from prime._basics import Event
 from prime._file_listing import OBJECT_STORES, File, list_files, split_url
@@ -17,7 +16,15 @@ from prime._watch import Watcher
 
 FILES_MAX: Final = 250_000  # that match one pattern (P12)
 SETTLE_S: Final = 60.0
-REPEATS_MAX: Final = 2  # runs for a file with the same size and modification time, before a warning
+_CHUNK_BYTES: Final = 2**20
+
+
+class _Look(NamedTuple):
+    """A file when its last version was handled. content: a hash, if it had the same size and time before, too."""
+
+    size: int
+    modified_s: float
+    content: bytes | None
 
 
 class FileEvents:
@@ -43,22 +50,21 @@ class FileEvents:
         self._since_s = datetime.fromisoformat(since).replace(tzinfo=timezone.utc).timestamp() if since else None
         self._seen = SeenFiles(watcher.outside.request)
         self._settling: dict[bytes, float] = {}  # when each unsettled version was first listed
-        self._runs: Counter[tuple[str, int, float]] = Counter()  # by path, size and modification time
+        self._looks: dict[str, _Look] = {}  # by path, while the file exists
 
     def check(self) -> Iterator[Event | None]:
         """List the pattern once. A version is remembered when its `yield` returns, because it has a run by then."""
         began_s = self._now_s()
         files = self._versions()
         self._seen.compare(files.keys(), began_s)
+        self._looks = {file.path: self._looks[file.path] for file in files.values() if file.path in self._looks}
         new = self._settled({version: file for version, file in files.items() if version not in self._seen}, began_s)
         self._watcher.note = self._note(has_matches=bool(files or self._seen))
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
         for version, file in sorted(new.items(), key=lambda one: (one[1].modified_s, one[1].path)):
             if _is_utf8(file.path):
-                name = file.path.rpartition("/")[2]  # for people who read the log
-                yield Event(f"{name[-80:]}@{version.hex()}", _body(file))
+                yield from self._event(version, file)
                 self._seen.add(version)
-                self._count_run(file)
                 yield None  # a planned stop need not wait for the other files
         if unreadable:
             raise ValueError(f"the file name {unreadable[0]!a} is not valid UTF-8; rename the file")
@@ -76,14 +82,21 @@ class FileEvents:
                 raise ValueError(f"more than {FILES_MAX:,} files match {self._pattern}; {cure}")
         return files
 
-    def _count_run(self, file: File) -> None:
-        """Warn about a job that restarts itself. Only the content could tell its `chmod` from an overwrite."""
-        if len(self._runs) >= FILES_MAX:
-            self._runs.clear()
-        self._runs[same := (file.path, file.size, file.modified_s)] += 1
-        if self._runs[same] > REPEATS_MAX:
-            problem = f"{file.path} has started {self._runs[same]} runs with the same size and modification time"
-            self._watcher.warning = f"{problem}; if the job links the file or sets its permissions, copy it first"
+    def _event(self, version: bytes, file: File) -> Iterator[Event]:
+        """Yield a version's event, unless the job keeps restarting itself with `chmod` or `ln`.
+
+        Only the content tells these from an overwrite. Files can be large, so only those under suspicion are read.
+        """
+        last = self._looks.get(file.path)
+        is_suspect = last is not None and (last.size, last.modified_s) == (file.size, file.modified_s)
+        look = _Look(file.size, file.modified_s, _content(file.path) if is_suspect else None)
+        if look.content and look == last:
+            problem = f"{file.path} starts no more runs, because only its permissions or links keep changing"
+            self._watcher.warning = f"{problem}; if the job changes them, copy the file first. To rerun it, touch it"
+        else:
+            name = file.path.rpartition("/")[2]  # for people who read the log
+            yield Event(f"{name[-80:]}@{version.hex()}", _body(file))
+        self._looks[file.path] = look
 
     def _settled(self, files: dict[bytes, File], began_s: float) -> dict[bytes, File]:
         """Return the files that were unchanged for long enough when a listing began.
@@ -112,6 +125,20 @@ _of_attempt: Final = cache(FileEvents)
 def check(watcher: Watcher, pattern: str, settle_s: float | None, since: str) -> Iterator[Event | None]:
     """List a pattern once. The generated watcher calls this function."""
     return _of_attempt(watcher, pattern, settle_s, since).check()
+
+
+def _content(path: str) -> bytes | None:
+    """Return the hash of a local file. None = it is remote or unreadable, so it counts as changed."""
+    if split_url(path)[0]:
+        return None
+    digest = blake2b()
+    try:
+        with open(path, "rb") as stream:  # noqa: PTH123
+            while chunk := stream.read(_CHUNK_BYTES):
+                digest.update(chunk)
+    except OSError:
+        return None
+    return digest.digest()
 
 
 def _is_utf8(path: str) -> bool:

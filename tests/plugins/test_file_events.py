@@ -66,12 +66,48 @@ def test_changing_or_deleting_the_newest_file_neither_skips_nor_repeats_others()
     assert inbox.check() == ["d"]
 
 
-def test_a_file_whose_runs_keep_changing_only_its_metadata_gets_a_warning() -> None:
-    inbox = Inbox()
-    for change_time, is_warned in (("1", False), ("2", False), ("3", True)):
-        inbox.files["a.csv"] = File("a.csv", 1, MARCH_S, change_time, MARCH_S)
-        assert inbox.check() == ["a.csv"]
-        assert ("a.csv" in inbox.watcher.warning) is is_warned
+class Changing:
+    """A local file whose size and modification time stay the same."""
+
+    def __init__(self, folder: Path) -> None:
+        self.inbox, self.path, self._changes = Inbox(str(folder), settle_s=0), folder / "a.csv", 0
+
+    def write(self, text: str) -> None:
+        self.path.write_text(text)
+        self._changes += 1
+        self.inbox.files["a"] = File(str(self.path), 1, MARCH_S, str(self._changes), MARCH_S)
+
+    def runs(self, texts: str) -> list[int]:
+        return [self.write(text) or len(self.inbox.check()) for text in texts]
+
+
+def test_a_job_that_keeps_changing_its_files_metadata_stops_after_two_runs(tmp_path: Path) -> None:
+    file = Changing(tmp_path)
+    assert (file.runs("aa"), file.inbox.watcher.warning) == ([1, 1], "")
+    assert file.runs("aa") == [0, 0]
+    assert "a.csv" in file.inbox.watcher.warning
+    file.inbox.restart()
+    assert file.inbox.check() == []
+
+
+def test_overwrites_that_keep_the_size_and_time_all_run(tmp_path: Path) -> None:
+    assert Changing(tmp_path).runs("ababa") == [1] * 5
+
+
+def test_a_file_that_is_moved_back_runs_each_time(tmp_path: Path) -> None:
+    file = Changing(tmp_path)
+    for _ in range(4):
+        assert file.runs("a") == [1]
+        file.inbox.files.clear()
+        assert file.inbox.check() == []
+
+
+def test_an_overwrite_whose_event_was_not_committed_is_yielded_again(tmp_path: Path) -> None:
+    file = Changing(tmp_path)
+    file.runs("ab")
+    file.write("c")
+    next(file.inbox.source.check())
+    assert len(file.inbox.check()) == 1
 
 
 def test_a_version_is_remembered_only_after_its_yield_has_returned() -> None:
