@@ -22,9 +22,10 @@ def _search(seeds: range) -> int:
     for seed in seeds:
         outcome = outcome_of(seed)
         record = outcome.record
-        counts.update(runs=len(record.runs), faults=len(outcome.story.strikes), failures=bool(outcome.check))
+        counts.update(runs=len(record.runs), faults=len(outcome.story.strikes))
         counts["reported"] += any(is_reported for _at_s, is_reported in record.looks)
         if outcome.check:
+            counts["failures"] += 1
             print(f"seed {seed} fails: {outcome.failure}\n  replay: {PROGRAM} --replay {seed}", flush=True)
     print(f"seeds {seeds[0]} to {seeds[-1]}: {len(seeds)} runs, {counts['failures']} failures, commit {commit()}")
     print(f"{counts['runs']} event runs, {counts['faults']} faults, {counts['reported']} seeds with a reported watcher")
