@@ -206,6 +206,13 @@ def test_a_failed_hook_fails_the_attempt_but_not_its_models(shop: Shop) -> None:
 
 
 @long_only
+def test_a_model_that_appends_and_whose_hook_fails_gets_a_warning(shop: Shop) -> None:
+    model = "{{ config(materialized='incremental', post_hook='select misspelt') }} select 1 as a"
+    output = shop.run(BASE | {"dbt/models/log.sql": model}, FAILED)
+    assert any("model.shop.log" in line for line in output.splitlines() if line.startswith("warning:"))
+
+
+@long_only
 def test_a_test_whose_query_fails_is_not_bad_data(shop: Shop) -> None:
     output = shop.run(BASE | {"dbt/tests/known.sql": "select misspelt from {{ ref('days') }}"}, FAILED)
     assert "misspelt" in output.splitlines()[-1]

@@ -134,6 +134,23 @@ def graph(adapter: str = "duckdb") -> NodeGraph:
     return NodeGraph({"metadata": {"adapter_type": adapter}, "nodes": nodes, "macros": {}, **maps})
 
 
+@pytest.mark.parametrize(
+    ("config", "appends"),
+    [
+        ({}, True),
+        ({"unique_key": "id", "incremental_strategy": "append"}, True),
+        ({"unique_key": "id"}, False),
+        ({"incremental_strategy": "microbatch"}, False),
+        ({"materialized": "table"}, False),
+        ({"post-hook": []}, False),
+    ],
+)
+def test_only_a_model_that_appends_can_be_doubled_by_a_failed_hook(config: dict, appends: bool) -> None:
+    models = graph()
+    models.nodes[A]["config"] = {"materialized": "incremental", "post-hook": [{"sql": "grant"}], **config}
+    assert models.appends_before_hook(A) is appends
+
+
 def test_a_model_is_selected_with_its_file_and_a_test_without() -> None:
     assert graph().selector(A) == "fqn:p.old?rows.a,package:p,resource_type:model,file:a.sql"
     assert graph().selector("test.p.of_a") == "fqn:p.old?rows.a,package:p,resource_type:test"

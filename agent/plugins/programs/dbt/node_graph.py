@@ -14,6 +14,7 @@ from .models import views_on
 from .refresh_flag import ParsedProject
 
 _TESTS: Final = ("test", "unit_test")
+_REPLACING: Final = ("microbatch", "insert_overwrite", "replace_where")  # strategies that need no `unique_key`
 _NOT_IN_SELECTOR: Final = re.compile(r"[^\w.-]")  # such as a space or a comma in the name of a folder
 
 
@@ -34,6 +35,13 @@ class NodeGraph:
         """Return whether a node is built in batches."""
         strategy = self.nodes[node]["config"].get("incremental_strategy")
         return self.kind(node) == "incremental" and strategy == "microbatch"
+
+    def appends_before_hook(self, node: str) -> bool:
+        """Return whether a model adds rows without replacing any, and then runs a hook."""
+        config = self.nodes[node]["config"]
+        strategy = config.get("incremental_strategy")
+        appends = strategy == "append" or not (config.get("unique_key") or strategy in _REPLACING)
+        return self.kind(node) == "incremental" and appends and bool(config.get("post-hook") or config.get("post_hook"))
 
     def run_by(self, command: str, listed: Iterable[str]) -> set[str]:
         """Return those of the nodes of `dbt ls` that a command runs. Ephemeral models have no result of their own."""

@@ -197,6 +197,14 @@ class _Build:
             else:  # as for a hook, the failure applies to all models
                 results.append(Result("operation.dbt", "error", str(ending.failure("dbt", FAILED))))
         self.results = _masked(self._without_old_inputs(results))
+        self._warn_of_kept_rows()
+
+    def _warn_of_kept_rows(self) -> None:
+        """dbt 2 does not roll a model back when its hook fails, and reports that like any other error."""
+        for one in self.results:
+            if one.failed and one.node in self._nodes and self._graph.appends_before_hook(one.node):
+                risk = f"if the post_hook of {one.node} failed, its new rows were kept, and a retry can add them again"
+                warn(f"warning: {risk}; check the table for duplicates, and give the model a unique_key")
 
     def _without_old_inputs(self, results: Sequence[Result]) -> list[Result]:
         """Skip the nodes that are done below a failed model. With `on_error: continue`, they read its old table."""
