@@ -166,14 +166,15 @@ class Client:
         """Return a job's newest runs, as dicts with keys such as `id`, `name`, `params` and `state`.
 
         Args:
-            params: only runs with these values. A string also matches a file's name or an element of a list, and a
-                list matches runs that have all its elements.
+            params: only runs with these values. A string also matches an element of a list, and a list matches runs
+                that have all its elements. Files are compared by name.
             state: only runs in this state, such as "failed".
         """
         query = [("project", self.project), ("job", job), ("limit", str(min(limit, 1000))), ("consistent", "true")]
         query += [("state", state)] if state else []
         for name, wanted in (params or {}).items():
-            for one in map(_plain, wanted if isinstance(wanted, list | tuple) else [wanted]):
+            for value in wanted if isinstance(wanted, list | tuple) else [wanted]:
+                one = value.path.name if isinstance(value, File) else _plain(value)
                 query.append(("param", f"{name}={one if isinstance(one, str) else json.dumps(one)}"))
         found: list[dict[str, Any]] = []
         cursor: list[tuple[str, str]] = []

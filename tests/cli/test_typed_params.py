@@ -147,6 +147,7 @@ def test_a_file_arrives_from_the_cli_the_client_a_task_and_an_earlier_run(ask, f
         ["fixed.csv", "second", "second"],
         ["made.csv", "from a task", None],
     ]
+    assert [run["id"] for run in client.runs("load", params={"sheet": package.File(folder / "fixed.csv")})] == [fixed]
     assert "fixed.csv has second" in ok(ask, "job", "run", "shell", "--upload", "sheet=fixed.csv", "--follow").out
     assert client.result(started(ask, "consume", "--upload", "sheet=fixed.csv")) == "second"  # each attempt has a copy
     for wrong in ("sheet=absent.csv", "sheet=jobs", "shet=fixed.csv", "fixed.csv"):
