@@ -6,6 +6,7 @@ import ast
 import re
 from collections import defaultdict
 from collections.abc import Iterator
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
@@ -192,13 +193,20 @@ def _refusals(tree: ast.AST) -> Iterator[tuple[str, int, str]]:
             case ast.Assign(targets=[ast.Name(id=name)], value=value):
                 texts[name] = _text(value, texts)
             case ast.Call(func=ast.Name(id="Refusal"), args=[ast.Constant(value=str(code)), text, *status]):
-                given = status[0].value if status and isinstance(status[0], ast.Constant) else 400
-                assert isinstance(given, int)
-                yield code, given, _text(text, texts)
+                yield code, _status(status), _text(text, texts)
             case ast.Call(
                 func=ast.Name(id="unknown"), args=[ast.Constant(value=str(code)), ast.Constant(value=str(what)), *_]
             ):
                 yield code, 404, f"there is no {what} {_HOLE}"
+
+
+def _status(arguments: list[ast.expr]) -> int:
+    match arguments:
+        case [ast.Constant(value=int(status)), *_]:
+            return status
+        case [ast.Attribute(value=ast.Name(id="HTTPStatus"), attr=name), *_]:
+            return HTTPStatus[name].value
+    return 400
 
 
 def _in_order(node: ast.AST) -> Iterator[ast.AST]:

@@ -45,9 +45,9 @@ checks.positive_data_acceptance.expected-statuses = ["400", "401", "422", "429"]
 [checks.not_a_server_error]
 expected-statuses = ["2xx", "3xx", "4xx", "504"]
 
-# A schema cannot say what makes a job valid, nor that an earlier request has lowered a limit.
+# A schema cannot say what makes a job valid, that an earlier request has lowered a limit, or how long a value is.
 [checks.positive_data_acceptance]
-expected-statuses = ["2xx", "400", "404", "409", "410", "422", "429", "504"]
+expected-statuses = ["2xx", "400", "404", "409", "410", "416", "422", "429", "504"]
 
 # A list with too many items can also exceed the limit of a body.
 [checks.negative_data_rejection]
