@@ -108,6 +108,15 @@ class KeyPlayer:
             missing = self._listed_days(found | {"stale": []})
             self._warehouse.dismissed.update(place for place in missing if place[:2] in members)
             self.simulation.follow(command)
+            self._cancel_waiting_runs({key for _job, key in members})
+
+    def _cancel_waiting_runs(self, keys: set[str]) -> None:
+        """Follow a dismissal's note about the unfinished runs of some keys: cancel them, and dismiss again."""
+        simulation = self.simulation
+        for run in list(simulation.cluster.table.rows.runs.values()):
+            if run.job.partition(".")[2] in keys & self._warehouse.gone:
+                simulation.follow(f"prime run cancel {run.id}")
+                simulation.follow(f"prime problems dismiss shop/{run.job} --reason TEXT")
 
     def _until_rest_by_day(self) -> None:
         simulation = self.simulation
