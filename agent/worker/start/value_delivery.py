@@ -6,8 +6,8 @@ import asyncio
 import errno
 import os
 import shutil
-from collections.abc import AsyncIterable, Mapping, Sequence
-from typing import IO
+from collections.abc import AsyncIterable, Callable, Mapping, Sequence
+from typing import IO, TypeVar
 
 from agent.cluster.local_values import RESERVE_BYTES
 from agent.cluster.value_replication import Values
@@ -18,6 +18,8 @@ from agent.util.value_file import BYTES_MAX, gone_value, header_of, span_of
 from agent.worker.results.output_collector import VALUE
 from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.start.inputs import Source
+
+T = TypeVar("T")
 
 
 async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobStore, values: Values) -> None:
@@ -30,7 +32,7 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
         blob = await asyncio.to_thread(_deliver_if_small, source, number, folder, blobs)
         if blob is None:
             continue
-        with await asyncio.to_thread(folder.new_value, number) as file:
+        with await _open(folder.new_value, number) as file:
             try:
                 await _write(values.content(blob, source.position), file)
             except ValueGone as error:
@@ -49,7 +51,7 @@ async def deliver_uploads(files: Mapping[str, FileValue], folder: AttemptFolder,
         path = path_of(name, file)
         try:
             held = await values.find(file.upload)
-            with await asyncio.to_thread(folder.new_upload, path) as copy:
+            with await _open(folder.new_upload, path) as copy:
                 await _write(values.read(held, 0, held.size), copy)
         except ValueGone as error:
             await asyncio.to_thread((folder.directory / "in" / path).unlink, missing_ok=True)
@@ -80,7 +82,7 @@ async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: Attempt
         await asyncio.to_thread(missing.mkdir, 0o700, parents=True, exist_ok=True)
     await _need_room(size, folder, values)
     try:
-        with await asyncio.to_thread(partial.open, "xb") as file:  # fails beside another request of the pod
+        with await _open(partial.open, "xb") as file:  # fails beside another request of the pod
             try:
                 await _write(pieces, file)
                 await asyncio.to_thread(os.fsync, file.fileno())
@@ -91,6 +93,18 @@ async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: Attempt
                 partial.unlink(missing_ok=True)
     except FileExistsError:  # or it is left from before a restart; the pod tries again
         await asyncio.to_thread(partial.unlink, missing_ok=True)
+        raise
+
+
+async def _open(opener: Callable[[T], IO[bytes]], argument: T) -> IO[bytes]:
+    """Open a file in a thread. A cancellation cannot stop the thread, so it waits for the file and closes it."""
+    opening = asyncio.ensure_future(asyncio.to_thread(opener, argument))
+    try:
+        return await asyncio.shield(opening)
+    except asyncio.CancelledError:
+        await asyncio.wait({opening})
+        if opening.exception() is None:
+            opening.result().close()
         raise
 
 
