@@ -90,7 +90,7 @@ def test_an_event_of_stripe_becomes_one_row(agents: Agents, reader: Shell, datab
     body = reader.run('printf %s "$BODY"')[1].replace("evt_1", "evt_2")  # the same payment in another event
     now = reader.run("printf %s $NOW")[1]
     signature = stripe.WebhookSignature._compute_signature(f"{now}.{body}", "whsec_only_for_this_trial")
-    url = f"http://{agents.address}/api/v1/projects/payments/jobs/payment/webhook"
+    url = f"http://{agents.address}/api/v1/projects/billing/jobs/payment/webhook"
     response = urllib3.request("POST", url, body=body, headers={"Stripe-Signature": f"t={now},v1={signature}"})
     assert reader.run(f"prime run wait {response.json()['run_id']}")[0] == 0
     assert rows(database, "SELECT * FROM payments") == [("pi_1", 1900, "eur")]
