@@ -87,8 +87,8 @@ def _operation(route: Route) -> dict[str, Any]:
         operation["parameters"].append(
             {"name": "Range", "in": "header", "description": description, "schema": {"type": "string"}}
         )
-        content = {route.media: {"schema": {"type": "string", "format": "binary"}}}
-        operation["responses"]["206"] = {"description": "the requested range", "content": content}
+        # No schema: a range keeps the media type of the whole, but a piece of JSON is not JSON.
+        operation["responses"]["206"] = {"description": "the requested range", "content": {route.media: {}}}
     if route.any_body:
         operation["requestBody"] = {"required": True, "content": {"application/json": {"schema": {}}}}
     if route.binary_body:

@@ -101,7 +101,8 @@ def test_every_operation_says_what_it_answers_and_how_it_refuses() -> None:
             good = [status for status in operation["responses"] if status.startswith("2") and status != "206"]
             assert len(good) == 1, (method, path)
             for status, response in operation["responses"].items():
-                assert all(one["schema"] for one in response["content"].values()), (method, path, status)
+                schemas = [one.get("schema") for one in response["content"].values()]
+                assert schemas == [None] if status == "206" else all(schemas), (method, path, status)
             problem = operation["responses"]["500"]["content"]["application/problem+json"]
             assert problem["schema"] == {"$ref": "#/components/schemas/ProblemDetails"}
     assert len({one["operationId"] for all_ in made["paths"].values() for one in all_.values()}) == len(ROUTES)
