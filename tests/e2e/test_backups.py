@@ -120,7 +120,9 @@ class Story:
 
     def entries(self) -> list[catalog.Entry]:
         store = SnapshotStore(self.url)
-        (folder,) = store.generations()
+        if not (folders := store.generations()):  # the first backup has not begun
+            return []
+        (folder,) = folders
         return store.entries(folder)
 
     def counting(self) -> list[catalog.Name]:
