@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
+import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -59,6 +62,20 @@ def test_a_new_version_changes_only_the_files_that_differ_and_the_old_one_can_re
     assert contents(folder) == {"run.sh": "v2", "lib": "now a file", **of_steps}
     deploy(folder, FIRST)
     assert contents(folder) == FIRST | of_steps
+
+
+def test_python_never_runs_the_bytecode_of_a_replaced_version(folder: Path) -> None:
+    def imported() -> str:
+        command = [sys.executable, "-E", "-c", "import words; print(words.TITLE, end='')"]
+        return subprocess.check_output(command, cwd=folder, text=True)
+
+    deploy(folder, {"words.py": "TITLE = 1"})
+    first_s = int(time.time()) + 3600  # so that the next version cannot be later by chance
+    os.utime(folder / "words.py", (first_s, first_s))
+    assert imported() == "1"
+    deploy(folder, {"words.py": "TITLE = 2"})
+    assert (folder / "words.py").stat().st_mtime >= first_s + 1
+    assert imported() == "2"
 
 
 def test_a_file_that_the_job_no_longer_has_stays_if_a_step_changed_it(folder: Path) -> None:

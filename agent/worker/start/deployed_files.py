@@ -127,6 +127,7 @@ class Workdir:
             with closing_fd(os.open(_PARTIAL, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder)) as file:
                 for piece in content:
                     write_all(file, piece)
+                _date_after(file, name, folder)
                 self._hand_over(file, executable=member.executable)
             os.rename(_PARTIAL, name, src_dir_fd=folder, dst_dir_fd=folder)
 
@@ -160,6 +161,17 @@ def _make_folder(name: str, parent: int) -> bool:
     except FileExistsError:
         return False
     return True
+
+
+def _date_after(file: int, replaced: str, folder: int) -> None:
+    """Give a new file a later second than the one that it replaces, if any.
+
+    Python compares only the size and whole seconds, so it could otherwise run the bytecode of the replaced version.
+    """
+    with contextlib.suppress(FileNotFoundError):
+        earliest_s = int(os.lstat(replaced, dir_fd=folder).st_mtime) + 1
+        if os.fstat(file).st_mtime < earliest_s:
+            os.utime(file, (earliest_s, earliest_s))
 
 
 def _digest(name: str, folder: int) -> str | None:
