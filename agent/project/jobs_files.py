@@ -387,7 +387,9 @@ def _scratch() -> Iterator[Path]:
     import tempfile
 
     with tempfile.TemporaryDirectory(prefix="prime-jobs-") as name:
-        shutil.copytree(_HOME / "prime", Path(name, "lib", "prime"))  # without the packages beside it
+        # Another process may be compiling prime. Its temporary files disappear when it renames them.
+        temporary = shutil.ignore_patterns("*.pyc.*")
+        shutil.copytree(_HOME / "prime", Path(name, "lib", "prime"), ignore=temporary)  # without the packages beside it
         yield Path(name).resolve()
 
 

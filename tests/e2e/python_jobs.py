@@ -168,7 +168,7 @@ def save_frame_image(folder: Path) -> Path:
     installed = Path(sysconfig.get_path("purelib"))
     packages = folder / "env" / installed.relative_to(sys.prefix)
     for name in ("pandas", "numpy", "numpy.libs", "dateutil"):
-        shutil.copytree(installed / name, packages / name, ignore=shutil.ignore_patterns("tests"))
+        shutil.copytree(installed / name, packages / name, ignore=shutil.ignore_patterns("tests", "*.pyc.*"))
     shutil.copy(installed / "six.py", packages)
     return save_image(folder / "image.tar", FRAME_IMAGE, folder / "env")
 

@@ -88,6 +88,7 @@ def dag() -> Iterator[ModuleType]:
             module = ModuleType(name)
             vars(module).update(names)
             patch.setitem(sys.modules, name, module)
+        patch.setattr(sys, "dont_write_bytecode", True)  # other tests copy the examples meanwhile
         spec = importlib.util.spec_from_file_location("prime_dag", DAG_FILE)
         assert spec is not None
         assert spec.loader is not None

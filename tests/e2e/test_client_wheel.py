@@ -57,8 +57,9 @@ print(*(package.name for package in importlib.metadata.distributions()))
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The wheel, built from a copy of the source."""
     source = tmp_path_factory.mktemp("source")
+    generated = shutil.ignore_patterns("build", "*.egg-info", "__pycache__")
     for folder in ("prime", "deploy/client"):
-        shutil.copytree(ROOT / folder, source / folder, ignore=shutil.ignore_patterns("build", "*.egg-info"))
+        shutil.copytree(ROOT / folder, source / folder, ignore=generated)
     (source / "agent").symlink_to(ROOT / "agent")
     build = "from setuptools.build_meta import build_wheel; build_wheel('.')"
     subprocess.run([sys.executable, "-c", build], cwd=source / "deploy/client", check=True)

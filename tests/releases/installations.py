@@ -42,7 +42,7 @@ def unpack_earlier(folder: Path, commit: str = EARLIER) -> Path:
 def copy_current(folder: Path) -> Path:
     """Put the packages of this clone into a folder, with their compiled files, and return it."""
     for package in PACKAGES:
-        shutil.copytree(ROOT / package, folder / package)
+        shutil.copytree(ROOT / package, folder / package, ignore=shutil.ignore_patterns("*.pyc.*"))  # being renamed
     return folder
 
 
