@@ -102,14 +102,14 @@ def has_argument(job: JobSpec, source: Mapping[str, str], name: str = "") -> boo
     return any(call_has_source(call, json.dumps(source), name) for call in calls)
 
 
-def reads_annotations(job: JobSpec) -> bool:
+def _reads_annotations(job: JobSpec) -> bool:
     """Return whether a job's tasks convert a param or the partition key by its annotation."""
     return has_argument(job, {"param": ANNOTATED}) or has_argument(job, {"partition": ANNOTATED})
 
 
 def has_typed_arguments(job: JobSpec) -> bool:
     """Return whether a job's functions need a `python` plugin that knows `typed_params`."""
-    return reads_annotations(job) or (has_sources(job) and any(map(_is_typed, job.params.values())))
+    return _reads_annotations(job) or (has_sources(job) and any(map(_is_typed, job.params.values())))
 
 
 def _is_typed(param: ParamSpec) -> bool:

@@ -25,7 +25,6 @@ from agent.leases.interface import FOREVER, LeaseGuard
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.runtable.rows.messages import Message, code_of, joined, message_in, message_of
 from agent.runtable.rows.model import InstanceKind, Reason, Run, policy_of
 from agent.security.keyring import SecretError
@@ -561,7 +560,7 @@ class AttemptRunner:
         attempt.fetched = await fetch_closed(executor, attempt.name, self._settings.attempts, directory)
         if note.exit_code != 0:
             attempt.fetched = {**attempt.fetched, VALUE: None}
-        if note.reason is not None and self.replica.table.rows.level >= levels.ERROR_LINES:
+        if note.reason is not None:
             attempt.failure = note
         current = self._preparer.secrets(self.replica.table, run)
         collected = await self._preparer.collect_outputs(attempt, run, current, outputs_of_run(run))

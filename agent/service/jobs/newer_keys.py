@@ -15,7 +15,6 @@ from functools import cache
 import msgspec
 
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.python_calls import reads_annotations
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
 from agent.service.context import Context
@@ -60,8 +59,6 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
-    if reads_annotations(blob.job):
-        yield "typed_params"
     texts = (msgspec.json.encode(blob.job), *assets)
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
-from agent.runtable import levels
-from tests.api.asking import JOBS
 from tests.api.harness import in_loop
 from tests.api.repairing import REPLAYS, Warehouse, day, hook, job, warehouse
 
@@ -108,13 +105,3 @@ async def test_p13_a_dry_run_cannot_be_the_run_of_a_tick(tmp_path: Path) -> None
         await agent.ok("POST", REPLAYS, replay | {"params": {"dry_run": False}})
         await house.rest()
         assert (written(house), await house.wrong()) == (["fetch", "load"], (0, 0))
-
-
-@in_loop
-async def test_a_mixed_cluster_rejects_conditions(tmp_path: Path) -> None:
-    async with warehouse(tmp_path) as house:
-        house.agent.replica.table.rows.level = levels.PREVIOUS
-        of_hook = with_steps([hook("tell", "post") | {"when": True}], load=step())
-        for file in (with_steps(load=step(when=True)), of_hook):
-            sent = {"specs": [{"path": "dag/job.yaml", "yaml": json.dumps(file)}]}
-            assert await house.agent.refused("POST", JOBS, sent) == (409, "feature_level")

@@ -1,6 +1,5 @@
 """What an agent refuses while the cluster still has agents of an earlier release."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -41,29 +40,6 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         assert named in refusal["detail"]
         agent.replica.table.rows.level = levels.NEWEST
         await agent.ok("POST", JOBS, sent)
-
-
-@pytest.mark.parametrize(
-    ("keys", "step"),
-    [
-        ({"env": {"A": "1"}}, {}),
-        ({"secrets": ["A"]}, {}),
-        ({"workdir": "shared"}, {}),
-        ({"volumes": ["archive:/archive"]}, {}),
-        ({}, {"env": {"A": "1"}}),
-        ({}, {"secrets": ["A"]}),
-        ({}, {"memory": "1Gi"}),
-        ({}, {"memory_limit": "1Gi"}),
-    ],
-)
-@in_loop
-async def test_so_does_a_job_with_a_key_for_existing_scripts(tmp_path: Path, keys: dict, step: dict) -> None:
-    steps = {"a": {"task": "shell", "config": {"SCRIPT": "true"}, **step}}
-    job = {"version": 3, "name": "new", "owner": "me", "steps": steps, **keys}
-    async with prime(tmp_path) as agent:
-        agent.replica.table.rows.level = levels.PREVIOUS
-        sent = {"specs": [{"path": "new/job.yaml", "yaml": json.dumps(job)}]}
-        assert await agent.refused("POST", JOBS, sent) == REFUSED
 
 
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:

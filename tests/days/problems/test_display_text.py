@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from agent.days.problems.survey.causes import Cause
-from agent.runtable import levels
 from agent.runtable.rows.messages import Message
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
@@ -66,21 +65,6 @@ async def test_a_terminal_rewords_an_expired_approval_and_scripts_still_find_it(
             assert (view["message"], view["message_text"]) == (RELEASED, SHOWN)
         for text, ticks in ((RELEASED, 1), (SHOWN, 1), ("something else", 0)):
             assert len((await agent.ok("POST", PLANS, {"project": "p", "match": text}))["plan"]["ticks"]) == ticks
-
-
-@in_loop
-async def test_a_mixed_cluster_stores_no_display_text_and_derives_the_same_id(tmp_path: Path) -> None:
-    ids = set()
-    for level in (levels.PREVIOUS, levels.NEWEST):
-        (root := tmp_path / str(level)).mkdir()
-        async with alerted(root) as told:
-            rows = told.house.agent.replica.table.rows
-            rows.level = level
-            await let_approval_expire(told, "problem")
-            await told.news()
-            ids.add((await problems(told.house.agent))["problems"][0]["id"])
-            assert {bool(row.facts.why_text) for row in rows.announced.values()} == {level == levels.NEWEST}
-    assert len(ids) == 1
 
 
 @in_loop

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from prime._dag_contract import ALIAS
 
-from ..reporting import Failure, say, warn
+from ..reporting import Failure, warn
 from . import record
 from .attempt import Attempt
 from .names import Event, names_of, source_fields
@@ -26,7 +26,6 @@ EVENTS_MAX: Final = 100
 BYTES_MAX: Final = 240 * 1024  # of a history; a row holds 256 KiB
 EVENT_BYTES_MAX: Final = 64 * 1024
 TRIES_MAX: Final = 200  # of a write that other tasks overtake
-_OF_OLD_AGENTS: Final = ("feature_level", "not_found")
 
 History = dict[str, Any]
 _EMPTY: Final[History] = {"events": [], "dropped": None}
@@ -47,9 +46,6 @@ def add(attempt: Attempt, events: Sequence[Event], update: str) -> None:
         try:
             _append(shelf, name, entries)
         except Failure as failure:
-            if code_of(failure) in _OF_OLD_AGENTS:
-                say(f"the event history of {name} begins once all agents are upgraded")
-                continue
             _warn_of_loss(attempt, name, str(failure))
             with suppress(Failure):  # the run has the warning
                 _append(shelf, name, [_placeholder(entries[0], "prime could not store it")], may_grow=False)
