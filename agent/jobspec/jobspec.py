@@ -34,6 +34,12 @@ COMMAND_EVERY_S: Final = 60.0
 WAIT_S_MIN: Final = 5.0  # between two tries that use up no retry: each is some entries in the log
 
 
+class Edition(StrEnum):
+    """A set of safer rules that a job opts into. `editions.py` lists them."""
+
+    E2027 = "2027"
+
+
 class HookType(StrEnum):
     """When a hook runs."""
 
@@ -703,6 +709,8 @@ class JobSpec:
     partition: str | UnsetType = UNSET  # a member's key, which comes from `partitions.member_spec` and never a file
     feeds: FeedSpec | UnsetType = UNSET  # of a watcher, which comes from `watchers.watcher_spec` and never a file
     run_name: str | UnsetType = UNSET  # a template, see `render/run_names.py`
+    edition: Edition | UnsetType = UNSET  # ask `editions.rules_of` for what it means
+    allow: tuple[str, ...] | UnsetType = UNSET  # the named checks that the job silences
 
     def retry_of(self, spec: TaskSpec | HookSpec) -> RetrySpec:
         """Return the retries of the task, a step or a hook."""

@@ -11,6 +11,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from agent.jobspec.files import edition
+from agent.jobspec.jobspec import Edition
 from agent.schema.keys import NAME, TEXT, TEXT_OR_TEXTS, TEXTS_BY_NAME, Schema, descriptions_of, keys_of
 from agent.testing.case import World
 from agent.testing.expected_values import OF_INSTANCE, OF_TEST
@@ -20,6 +22,7 @@ NO_EFFECT: Final = "no effect"
 _LINK: Final = re.compile(r"\[([^\[\]]+)\]\([^()]+\)")
 _STEP: Final = re.compile(r"\[\]|[^.\[]+")
 _ITEM: Final = "[]"
+EDITION: Final[Schema] = {"enum": [*map(int, Edition), *map(str, Edition), edition.NONE, None]}
 
 
 def _mapping(properties: Mapping[str, Any] | None = None) -> Schema:
@@ -80,6 +83,7 @@ def _at(root: Schema, path: str) -> Schema:
 
 
 def _of_job(root: Schema) -> Iterator[tuple[str, Schema]]:
+    yield "edition", EDITION
     for path in ("trigger.files", "trigger.watch"):
         yield path, _or_text(_at(root, path))
 

@@ -10,7 +10,7 @@ Merging works on located nodes, before any value is read from them. So an inheri
 - a job with `steps` inherits only the window of `task`. Steps that call functions inherit its other keys;
 - of a window a job inherits only the keys that its version has;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
-- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []`,
+- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []`, `allow: []`,
   `secrets: []` and `artifacts: []` inherit none;
 - any other list is taken whole, and so are `partitions` and the body of a webhook.
 """
@@ -36,7 +36,7 @@ LIST_KEYS: Final = {
 """Lists that merge item by item, with the keys that identify an item."""
 
 _CLEARABLE: Final = frozenset(  # `[]` inherits no items
-    {"files", *(f"{holder}{key}" for holder in ("", "task.", "hooks[].") for key in ("secrets", "artifacts"))}
+    {"files", "allow", *(f"{holder}{key}" for holder in ("", "task.", "hooks[].") for key in ("secrets", "artifacts"))}
 )
 UNIONS: Final = _CLEARABLE | {"behavior.notify[].channels"}
 

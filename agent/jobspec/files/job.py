@@ -24,6 +24,7 @@ from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
+from agent.jobspec.files.edition import read_edition, with_edition
 from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
@@ -220,6 +221,7 @@ def _without_wrong_window(job: JobSpec, problems: Sequence[Problem]) -> JobSpec:
 def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     """Read the keys of a job."""
     version = _version(reader)
+    edition = read_edition(reader)
     schedule = _schedule(reader.child("schedule"))
     written = [(item, _dependency(item)) for item in reader.children("dependencies", "; write `- job: NAME`")]
     name = reader.required("name", _JOB_EXPECTED, pattern=JOB_NAME)
@@ -261,6 +263,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_workdir(with_partitions(job, reader), reader)
+    job = with_edition(job, edition, reader)
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)

@@ -26,6 +26,8 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain: dict[str, Any] = _plain(job)
     plain.pop("partition", None)
     plain.pop("feeds", None)
+    if job.edition:
+        plain["edition"] = int(job.edition)
     if job.schedule.continuous:
         del plain["schedule"]["continuous"]
         plain["schedule"]["interval"] = CONTINUOUS

@@ -1,0 +1,1 @@
+"""Tests of editions: each rule, with and without one."""
