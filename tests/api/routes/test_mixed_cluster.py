@@ -42,6 +42,15 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         await agent.ok("POST", JOBS, sent)
 
 
+@pytest.mark.parametrize("keys", ["edition: 2027", "allow: [unquoted]"])
+@in_loop
+async def test_an_edition_waits_for_the_last_upgrade(tmp_path: Path, keys: str) -> None:
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.PREVIOUS
+        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", f"{keys}\n")}]}
+        assert await agent.refused("POST", JOBS, sent) == REFUSED
+
+
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:
     assert newer_keys.released_keys() <= job_keys(), "a renamed type or field must be renamed in the record too"
 
