@@ -1,0 +1,1 @@
+INSERT INTO arrivals VALUES ('{{ .GLOBAL__REGION }}')

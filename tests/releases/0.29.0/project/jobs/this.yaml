@@ -1,0 +1,3 @@
+version: 3
+owner: data
+env: {REGION: "{{ .GLOBAL__REGION }}"}
