@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict
 from datetime import datetime
 
 import msgspec
@@ -236,7 +235,7 @@ def jobs_applied(done: Accepted) -> c.JobsAppliedView:
 
 def problems(items: Iterable[Problem]) -> list[s.ProblemView]:
     """Convert errors and warnings in submitted files."""
-    return [s.ProblemView(**asdict(problem)) for problem in items]
+    return [s.ProblemView(**problem.as_dict()) for problem in items]
 
 
 def job(project: str, name: str, row: Job, schedules: Schedules) -> c.JobView:

@@ -1629,6 +1629,8 @@ class ProblemView(TypedDict, closed=True):
     code: str
     name: str
     hint: str
+    check: NotRequired[str]
+    advisory: NotRequired[bool]
 
 class ProblemsAnswer(TypedDict, closed=True):
     open_ticks: int

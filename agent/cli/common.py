@@ -482,7 +482,7 @@ def project_option(command: F) -> F:
 
 def problem_view(problem: Problem) -> api.ProblemView:
     """Return a problem in its JSON form."""
-    return {
+    view: api.ProblemView = {
         "file": problem.file,
         "line": problem.line,
         "column": problem.column,
@@ -493,6 +493,18 @@ def problem_view(problem: Problem) -> api.ProblemView:
         "name": problem.name,
         "hint": problem.hint,
     }
+    if problem.check:
+        view["check"] = str(problem.check)
+    if problem.advisory:
+        view["advisory"] = True
+    return view
+
+
+def split_advisories(warnings: Iterable[api.ProblemView]) -> tuple[list[api.ProblemView], list[api.ProblemView]]:
+    """Return the warnings that stdout may count or list, and the advisories, which must not fail a script."""
+    listed_warnings = list(warnings)
+    advisories = [warning for warning in listed_warnings if warning.get("advisory")]
+    return [warning for warning in listed_warnings if not warning.get("advisory")], advisories
 
 
 def show_problems(problems: Iterable[Problem | api.ProblemView], folder: Folder | None) -> None:

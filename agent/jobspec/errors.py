@@ -15,9 +15,9 @@ Readers (`parse_job`, `parse_plugin`, ...) collect `Problem` values and raise no
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from agent.util.text import with_hint
 
@@ -59,6 +59,9 @@ class Problem:
     `key` is the path of the key, such as `behavior.retry.count` or `hooks[1].name`; it is empty for the whole text. A
     long key or message loses its middle, because both may repeat the user's text, and a text can have many problems.
     `hint` says what to do. It is appended to `message`, and a terminal shows it on its own line.
+
+    `check` is the name that silences a warning in `allow` (`check_names.py`). An `advisory` is a warning that 0.29.0
+    did not give. The CLI prints it to stderr, but leaves it out of the counts and lists that scripts read from stdout.
     """
 
     file: str
@@ -70,6 +73,8 @@ class Problem:
     code: Code = Code.OTHER
     name: str = ""  # of the missing secret or param
     hint: str = ""
+    check: str = ""
+    advisory: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "message", with_hint(self.message, self.hint))
@@ -77,6 +82,10 @@ class Problem:
             if len(text := getattr(self, name)) > most:
                 half = most // 2 - len(_LEFT_OUT)
                 object.__setattr__(self, name, f"{text[:half]}{_LEFT_OUT}{text[-half:]}")
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the fields for a JSON document, which has `check` and `advisory` only if they are set."""
+        return {name: value for name, value in asdict(self).items() if value or name not in ("check", "advisory")}
 
     def __str__(self) -> str:
         key = f"{self.key}: " if self.key else ""

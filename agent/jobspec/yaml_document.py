@@ -101,9 +101,10 @@ class Problems:
         code: Code = Code.OTHER,
         *,
         hint: str = "",
+        check: str = "",
     ) -> None:
         """Add one problem."""
-        self.extend((Problem(*position, key, message, severity, code, hint=hint),))
+        self.extend((Problem(*position, key, message, severity, code, hint=hint, check=check),))
 
     def extend(self, problems: Iterable[Problem]) -> None:
         """Add problems found elsewhere."""

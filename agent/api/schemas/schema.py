@@ -36,6 +36,8 @@ class ProblemView(View, frozen=True):
     - `code`: such as `no_secret` or `no_param`. Most problems have none.
     - `name`: of the missing secret or param, else empty.
     - `hint`: the part of `message` that says what to do. Not every problem sets it.
+    - `check`: the name that silences the problem in a job's `allow`. Only named checks set it.
+    - `advisory`: set on a warning that was added after 0.29.0, for a job without an edition.
     """
 
     file: str
@@ -47,6 +49,8 @@ class ProblemView(View, frozen=True):
     code: str = ""
     name: str = ""
     hint: str = ""
+    check: str | msgspec.UnsetType = msgspec.UNSET
+    advisory: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class ProblemDetails(View, frozen=True):

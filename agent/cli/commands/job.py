@@ -38,6 +38,7 @@ from agent.cli.commands.submission import (
 )
 from agent.cli.commands.uploads import refuse_with_spec, upload_option, uploaded
 from agent.cli.common import (
+    split_advisories,
     REFUSED,
     RUN_FAILED,
     USAGE,
@@ -622,10 +623,12 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
         fail(f"there is nothing to check: {no_project(where)}", USAGE)
     errors = placed(report.of(Severity.ERROR), folder)
     warnings = placed(report.of(Severity.WARNING), folder)
+    for_scripts, advisories = split_advisories(warnings)
     if formatting.wants_document():
-        lists = {"errors": errors, "warnings": warnings}
+        formatting.problems(advisories)
+        lists = {"errors": errors, "warnings": for_scripts, **({"advisories": advisories} if advisories else {})}
         views = {
-            name: [without(problem, "severity", "code", "name", "hint") for problem in problems]
+            name: [without(problem, "severity", "code", "name", "hint", "advisory") for problem in problems]
             for name, problems in lists.items()
         }
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}
@@ -633,7 +636,8 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     else:
         formatting.problems([*errors, *warnings])
         tested = [(len(tests.cases), "test")] if tests is not None and tests.cases else []
-        counts = (report.jobs, "job"), *tested, (len(errors), "error"), (len(warnings), "warning")
+        counted_warnings = warnings if sys.stdout.isatty() else for_scripts
+        counts = (report.jobs, "job"), *tested, (len(errors), "error"), (len(counted_warnings), "warning")
         click.echo(", ".join(count(*counted) for counted in counts))
         if dags:
             click.echo(dag_summary(dags))

@@ -12,6 +12,7 @@ import click
 
 from agent.cli import api
 from agent.cli.common import (
+    split_advisories,
     CHANGES,
     REFUSED,
     RUN_FAILED,
@@ -104,7 +105,10 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     unused = unused_state_in([*planned, between])
     view["unused_state"] = [without(one, "note") for one in unused]
     notes += [f"! {plain(one['note'])}" for one in unused]
+    warnings, advisories = split_advisories(warnings)
     view["warnings"] = warnings
+    if advisories:
+        view["advisories"] = advisories
     view["notes"] = job_notes
     if _is_markdown():  # a pull request shows only stdout
         notes += _warning_lines(warnings, further)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from agent.jobspec.check_names import Check
 from agent.jobspec.checks.config_names import READ_BY
 from agent.jobspec.environment import Variable, written_variables
 from agent.jobspec.errors import Problem, Severity
@@ -37,7 +38,7 @@ def _problems(variable: Variable, key: str, readers: Mapping[str, str]) -> Itera
         written = f' as {name}: "{variable.template}"' if variable.is_secret else ""
         yield Problem("", 1, 1, key, message, hint=f"set it in the task's `config`{written}, or choose another name")
     elif warning := unexpanded(variable.template, IN_JOB):
-        yield Problem("", 1, 1, key, warning, Severity.WARNING)
+        yield Problem("", 1, 1, key, warning, Severity.WARNING, check=Check.NOT_EXPANDED)
 
 
 def _settings_of(plugin: Plugin) -> set[str]:

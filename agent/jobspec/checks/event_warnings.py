@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Container, Iterator, Mapping
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.check_names import Check
 from agent.jobspec.checks.sql_warnings import NO_TEXT
 from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem, Severity
@@ -34,7 +36,8 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
     job = bundle.job
     if not (job.trigger or any(param.is_free_text for param in job.params.values())):
         return []
-    found = list(islice(_Scripts(job, assets).warnings(bundle), _WARNINGS_MAX))
+    injections = islice(_Scripts(job, assets).warnings(bundle), _WARNINGS_MAX)
+    found = [replace(warning, check=Check.UNQUOTED) for warning in injections]
     for name in secrets_of(job.trigger.watch).values() if job.trigger and job.trigger.watch else ():
         if name not in secrets:
             message = f"the watcher cannot start until you set this secret: `prime secret set {name}`"
@@ -46,7 +49,7 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
         found.append(Problem(spec_file(job), 1, 1, "trigger.webhook.secret", message, Severity.WARNING))
     if job.behavior.overlap is Overlap.SKIP:
         message = "events over the concurrency limit are accepted but never run; use `overlap: queue` to run them all"
-        found.append(Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING))
+        found.append(Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING, check=Check.DROPPED_EVENTS))
     for key, header in _stored_headers(job.trigger.webhook):
         if _CREDENTIAL.search(header) and not _ID_KEY.search(header):
             message = f"any viewer can read an event's {header} header; remove it if it contains credentials"

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
+from agent.jobspec.check_names import Check
 from agent.jobspec.checks.config_names import miswritten_names
 from agent.jobspec.checks.dbt_checks import dbt2_problems
 from agent.jobspec.checks.environment_checks import environment_problems
@@ -50,7 +51,7 @@ COMMANDS_MAX: Final = 20  # each is an instance of every run, and runs again and
 class _Report(Protocol):
     """Reports a problem at a key."""
 
-    def __call__(self, key: str, message: str, severity: Severity = Severity.ERROR) -> None: ...
+    def __call__(self, key: str, message: str, severity: Severity = Severity.ERROR, check: str = "") -> None: ...
 
 
 def check_job(
@@ -82,11 +83,11 @@ def check_job(
     problems = Problems()
     known = {**BUILTIN, **plugins}
 
-    def report(key: str, message: str, severity: Severity = Severity.ERROR) -> None:
+    def report(key: str, message: str, severity: Severity = Severity.ERROR, check: str = "") -> None:
         alias = key.replace("metadata.scheduler.", "metadata.airflow.")  # the key as the author wrote it
         if positions and key not in positions and alias in positions:
             key = alias
-        problems.add(_place(key, file, positions or {}), key, message, severity)
+        problems.add(_place(key, file, positions or {}), key, message, severity, check=check)
 
     _check_for_each(job, report)
     if len(job.hooks) > HOOKS_MAX:
@@ -114,7 +115,7 @@ def check_job(
     _check_inputs(job, report)
     _check_store(job, report)
     for key, message, severity in notifications.problems(job):
-        report(key, message, severity)
+        report(key, message, severity, Check.SILENT_ALERT if severity is Severity.WARNING else "")
     if cycle := _cycle(job, known):
         remedy = "break it in `after` or in a plugin's dependson"
         report("hooks", f"the hooks form a dependency cycle: {' -> '.join(cycle)}; {remedy}")
@@ -200,7 +201,7 @@ def _check_needs_ticks(job: JobSpec, presets: Collection[str] | None, report: _R
     if find_preset(known, job.task.window.preset) == "built in":
         message = "with the incremental window, later runs do not cover a failed tick"
         message += "; track the last window end in `state`" if job.state else "; use `all` or a different window"
-        report("behavior.needs_ticks", message, Severity.WARNING)
+        report("behavior.needs_ticks", message, Severity.WARNING, Check.LOST_TICKS)
 
 
 def _check_preset(path: str, preset: str, presets: Collection[str], report: _Report) -> None:
@@ -220,7 +221,8 @@ def _check_assets(task: str, known: Mapping[str, Plugin], assets: Collection[str
     if plugin is None:
         return
     for asset, right in _misnamed_assets(assets, plugin):
-        report("assets", f"the {task} plugin reads {right}, not {asset}; rename the asset", Severity.WARNING)
+        message = f"the {task} plugin reads {right}, not {asset}; rename the asset"
+        report("assets", message, Severity.WARNING, Check.IGNORED_SETTING)
 
 
 def _misnamed_assets(assets: Collection[str], plugin: Plugin) -> Iterator[tuple[str, str]]:
@@ -319,7 +321,7 @@ def _check_instance(
         report(f"{path}.version", str(error))
     _warn_of_unexpanded(f"{path}.config", {**instance.config, plugin.script_key: ""}, report)
     for name, message in miswritten_names(instance.config, plugin):
-        report(f"{path}.config.{name}", message, Severity.WARNING)
+        report(f"{path}.config.{name}", message, Severity.WARNING, Check.IGNORED_SETTING)
     config = {**plugin.default_config, **instance.config}
     if plugin is CONTAINER and not config.get(CONTAINER.image_key, "").strip():
         report(f"{path}.config", "the container plugin requires IMAGE in its config; set it to the image to run")
@@ -336,7 +338,7 @@ def _check_instance(
 def _warn_of_unexpanded(path: str, values: Mapping[str, str], report: _Report) -> None:
     for key, value in values.items():
         if message := unexpanded(value, IN_JOB):
-            report(f"{path}.{key}", message, Severity.WARNING)
+            report(f"{path}.{key}", message, Severity.WARNING, Check.NOT_EXPANDED)
 
 
 def _check_rule(hook: HookSpec, path: str, plugin: Plugin | None, report: _Report) -> None:
@@ -427,7 +429,7 @@ def _check_config(instance: TaskSpec | HookSpec, path: str, report: _Report) -> 
         if "{{" not in text and (message := argument_problem(text.strip(), name)) is not None:
             report(key, message)
     for name, message in ignored_variables(instance).items():
-        report(f"{path}.config.{name}", message, Severity.WARNING)
+        report(f"{path}.config.{name}", message, Severity.WARNING, Check.IGNORED_SETTING)
 
 
 def ignored_variables(instance: TaskSpec | HookSpec) -> dict[str, str]:

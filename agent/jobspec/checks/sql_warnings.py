@@ -5,10 +5,12 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.check_names import Check
 from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import task_path, tasks_of, written_instances
@@ -85,9 +87,10 @@ def sql_warnings(bundle: Bundle, assets: Mapping[str, bytes], tasks: Iterable[Co
     specs = tasks_of(job)
     own = ((by_key.get(task_path(specs[task.instance])), task.left_out) for task in tasks)
     late = {path: why for one, left_out in own for path, why in left_out.items() if one and one.runs(path)}
+    injections = islice(_Quoting(job, texts).warnings(instances), _WARNINGS_MAX)
     return [
         *(_warning(path, f"the task cannot see this file, so it will not run: {why}") for path, why in late.items()),
-        *islice(_Quoting(job, texts).warnings(instances), _WARNINGS_MAX),
+        *(replace(warning, check=Check.UNQUOTED) for warning in injections),
         *(_warning(path, message) for path, message in idle),
         *(_warning(path, "this check contains no query and has no effect") for path in islice(empty, _WARNINGS_MAX)),
     ]
@@ -120,7 +123,7 @@ def _is_empty_check(instances: Collection[SqlInstance], path: str, text: str) ->
 
 
 def _warning(path: str, message: str) -> Problem:
-    return Problem(path, 1, 1, "", message, Severity.WARNING)
+    return Problem(path, 1, 1, "", message, Severity.WARNING, check=Check.IGNORED_SETTING)
 
 
 class _Quoting:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from agent.jobspec.bundle import Bundle, executor_of
+from agent.jobspec.check_names import Check
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.files.workdir import KEY
@@ -38,7 +39,8 @@ def workdir_problems(bundle: Bundle) -> Iterator[Problem]:
         if supports_workdir(bundle.plugins[task.name]) and _has_concurrent_items(job, task):
             message = "its items run concurrently in the same `workdir`, so they can overwrite each other's files"
             hint = "set `at_once: 1`, or make sure that each item writes to its own paths"
-            yield _problem(job, f"{task_path(task)}.for_each", message, hint, Severity.WARNING)
+            key = f"{task_path(task)}.for_each"
+            yield Problem(spec_file(job), 1, 1, key, message, Severity.WARNING, hint=hint, check=Check.SHARED_ITEMS)
 
 
 def _why_unusable(bundle: Bundle) -> Problem:
@@ -60,5 +62,5 @@ def _has_concurrent_items(job: JobSpec, task: TaskSpec) -> bool:
     return 1 not in limits
 
 
-def _problem(job: JobSpec, key: str, message: str, hint: str, severity: Severity = Severity.ERROR) -> Problem:
-    return Problem(spec_file(job), 1, 1, key, message, severity, hint=hint)
+def _problem(job: JobSpec, key: str, message: str, hint: str) -> Problem:
+    return Problem(spec_file(job), 1, 1, key, message, hint=hint)

@@ -29,6 +29,7 @@ from agent.jobspec.checks.job_checks import (
 )
 from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.partition_sql import partition_sql_warnings
+from agent.jobspec.checks.review import review
 from agent.jobspec.checks.trigger_checks import Links, conflicts
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import (
@@ -375,7 +376,7 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     problems += syntax_problems(folder, job, spec, elsewhere=elsewhere)
     if unlisted:  # in place of the warning that the list is missing
         problems = [*(problem for problem in problems if problem.key != unlisted[0].key), *unlisted]
-    return parsed, in_text_order(problems, file.path), resources
+    return parsed, in_text_order(review(spec, problems), file.path), resources
 
 
 def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:

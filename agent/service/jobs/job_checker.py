@@ -19,6 +19,7 @@ from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, unrelated, without_reported
 from agent.jobspec.checks.job_checks import check_job, encoding_problems, relocate
 from agent.jobspec.checks.lookback_checks import lookback_problems
+from agent.jobspec.checks.review import review
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
 from agent.jobspec.file_archive import Listing
@@ -200,6 +201,7 @@ class JobChecker:
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
             problems += sent_files_problems(file, parsed, plugins, listings)
+            problems = review(parsed.draft, problems, promote=scope is not None)
             return CheckedFile(parsed, in_text_order(problems, file.path), resources)
 
         return judge

@@ -1,0 +1,41 @@
+"""The names of the checks that a job can silence with `allow` (docs/editions.md#named-checks).
+
+To add a check, name it here and create its warnings with `advisory`. Before a job is applied, `checks/review.py` drops
+the warnings that it allows, and turns those that its edition forbids into errors. A check that runs during an attempt
+asks `is_allowed` instead.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.jobspec import JobSpec
+
+
+class Check(StrEnum):
+    """A named check. Jobs store these names, so a released one is never removed."""
+
+    NOT_EXPANDED = "not_expanded"
+    UNQUOTED = "unquoted"
+    IGNORED_SETTING = "ignored_setting"
+    SILENT_ALERT = "silent_alert"
+    DROPPED_EVENTS = "dropped_events"
+    LOST_TICKS = "lost_ticks"
+    SHARED_ITEMS = "shared_items"
+    COMPARISON = "comparison"
+    IGNORED_EVENT = "ignored_event"
+    REMOVED_VARIABLE = "removed_variable"
+
+    # Checked during a run
+    EDITED_FILES = "edited_files"
+
+
+def is_allowed(job: JobSpec, check: str) -> bool:
+    """Return whether a job silences a check."""
+    return check in (job.allow or ())
+
+
+def advisory(check: Check, key: str, message: str, hint: str = "") -> Problem:
+    """Return a check's warning about a key of a job. `relocate` finds the key's file and line."""
+    return Problem("", 1, 1, key, message, Severity.WARNING, hint=hint, check=check, advisory=True)
