@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from agent.jobspec.check_names import Check
 from agent.jobspec.jobspec import Edition, JobSpec
 
 
@@ -26,7 +27,7 @@ class Rules:
             with a window.
         serial_success_runs: a job with `trigger.success` has one active run, unless it sets its own limit.
         alerts_without_schedule: `on: problem` also reports the failures of on-demand and webhook jobs.
-        checks_are_errors: the named checks reject a job instead of warning, unless it lists them in `allow`.
+        error_checks: the named checks that reject a job instead of warning, unless it lists them in `allow`.
         edited_files_fail: an attempt that changes or deletes a deployed file fails, and is not retried.
         fresh_folder_for_new_code: the repair of a changed job keeps nothing from the run's shared folder.
         manual_run_at_latest_tick: a manual run with an incremental window covers the latest tick's period.
@@ -41,7 +42,7 @@ class Rules:
     frees_variable_names: bool = False
     serial_success_runs: bool = False
     alerts_without_schedule: bool = False
-    checks_are_errors: bool = False
+    error_checks: frozenset[Check] = frozenset()
     edited_files_fail: bool = False
     fresh_folder_for_new_code: bool = False
     manual_run_at_latest_tick: bool = False
@@ -60,7 +61,20 @@ RULES: Final[Mapping[Edition, Rules]] = {
         frees_variable_names=True,
         serial_success_runs=True,
         alerts_without_schedule=True,
-        checks_are_errors=True,
+        error_checks=frozenset(
+            {
+                Check.NOT_EXPANDED,
+                Check.UNQUOTED,
+                Check.IGNORED_SETTING,
+                Check.SILENT_ALERT,
+                Check.DROPPED_EVENTS,
+                Check.LOST_TICKS,
+                Check.SHARED_ITEMS,
+                Check.COMPARISON,
+                Check.IGNORED_EVENT,
+                Check.REMOVED_VARIABLE,
+            }
+        ),
         edited_files_fail=True,
         fresh_folder_for_new_code=True,
         manual_run_at_latest_tick=True,

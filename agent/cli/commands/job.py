@@ -38,7 +38,6 @@ from agent.cli.commands.submission import (
 )
 from agent.cli.commands.uploads import refuse_with_spec, upload_option, uploaded
 from agent.cli.common import (
-    split_advisories,
     REFUSED,
     RUN_FAILED,
     USAGE,
@@ -60,6 +59,7 @@ from agent.cli.common import (
     reason_option,
     show_applied,
     show_problems,
+    split_advisories,
     with_reason,
     without,
 )

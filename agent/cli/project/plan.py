@@ -12,7 +12,6 @@ import click
 
 from agent.cli import api
 from agent.cli.common import (
-    split_advisories,
     CHANGES,
     REFUSED,
     RUN_FAILED,
@@ -26,6 +25,7 @@ from agent.cli.common import (
     plan_format_option,
     python_option,
     show_problems,
+    split_advisories,
     without,
 )
 from agent.cli.lazy import Command

@@ -49,7 +49,9 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
         found.append(Problem(spec_file(job), 1, 1, "trigger.webhook.secret", message, Severity.WARNING))
     if job.behavior.overlap is Overlap.SKIP:
         message = "events over the concurrency limit are accepted but never run; use `overlap: queue` to run them all"
-        found.append(Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING, check=Check.DROPPED_EVENTS))
+        found.append(
+            Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING, check=Check.DROPPED_EVENTS)
+        )
     for key, header in _stored_headers(job.trigger.webhook):
         if _CREDENTIAL.search(header) and not _ID_KEY.search(header):
             message = f"any viewer can read an event's {header} header; remove it if it contains credentials"

@@ -21,6 +21,7 @@ from collections.abc import Collection, Sequence
 from functools import lru_cache
 from typing import Final
 
+from agent.jobspec.check_names import Check
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, compose, is_null
 from agent.jobspec.yaml_document import Sequence as SequenceNode
@@ -108,7 +109,7 @@ def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
             f"does not apply to the steps in {job.position.file}, which will start without approval; "
             "set `approval` on a step"
         )
-        problems.add(approval.position, "task.approval", message, Severity.WARNING)
+        problems.add(approval.position, "task.approval", message, Severity.WARNING, check=Check.IGNORED_SETTING)
     return _with(job, "steps", steps)
 
 
