@@ -1,7 +1,7 @@
 """`make release-data`: keep what this checkout stores, in tests/releases/VERSION.
 
 Run it on the commit that is released. An agent runs jobs of every kind, is asked every question, and ends. Later
-releases open its directory.
+releases open its directory, and that of a second agent, which runs DAGs (`asset_data.py`).
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from agent.client.client import Client
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.framework.waiting import until
+from tests.releases import asset_data
 
 ROOT: Final = Path(__file__).parents[2]
 HERE: Final = Path(__file__).parent
@@ -72,6 +73,7 @@ def main(name: str) -> None:
     (HERE / name).mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder)
+        asset_data.record(root)
         agent = AgentProcess(root / "one", "--executors", "process", "--database", f"sqlite:///{root}/mirror.db")
         agent.start()
         try:
@@ -88,7 +90,8 @@ def main(name: str) -> None:
 
 def _without_sockets(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
     """Leave out what an agent makes anew, and the log's preallocated file, which holds nothing."""
-    return None if member.name.endswith((".sock", "log/spare", "agent.json", "clock.json")) else member
+    omitted = (".sock", "log/spare", "agent.json", "clock.json", "attempts-programs", "attempts-servers")
+    return None if member.name.endswith(omitted) else member
 
 
 def _prime(agent: AgentProcess, *words: str, folder: Path = ROOT, stdin: str | None = None) -> None:

@@ -3,7 +3,7 @@
 `data.tar.gz` in the folder of a release was made by it (`data.py`). It has the directory of an agent that was stopped
 (`one/`), its database and its snapshot, and in `MANIFEST.json` every answer that the HTTP API gave then. The agent that
 opens it has the wall clock of that day: nothing is past its retention period. That of 0.1.0 also has
-the snapshot of a cluster of three with its key.
+the snapshot of a cluster of three with its key. Since 0.29.0, `assets/` is the directory of an agent that ran DAGs.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from tests.e2e.chaos.site import wall_clock
 from tests.e2e.ports import free_ports, moved_port
 from tests.framework.times import time_at
 from tests.framework.waiting import until
+from tests.releases import asset_data
 
 FIRST: Final = "0.1.0"
 RELEASES: Final = sorted(path.parent.name for path in Path(__file__).parent.glob("*/data.tar.gz"))
@@ -266,6 +267,19 @@ def test_the_ticks_that_the_release_has_replayed_are_the_only_successes_in_the_r
     until(lambda: agent.client().get(route)["complete"])
     ranges = [one for one in agent.client().get(route)["ranges"] if one["state"] == "success"]
     assert [(time_at(one, "first"), one["count"]) for one in ranges] == [(datetime(2026, 3, 3, 2, tzinfo=UTC), 4)]
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("root", ["0.29.0"], indirect=True)
+def test_a_pending_partition_is_completed_and_its_dag_reads_the_past_events(root: Path, clock: dict[str, str]):
+    agent = asset_data.agent_in(root, clock)
+    agent.start()
+    try:
+        asset_data.load(agent, asset_data.LATER_DAYS)
+        week = asset_data.RECORDED_DAYS + asset_data.LATER_DAYS
+        assert asset_data.read_by_weekly(agent) == {"consumed": week, "past": week}
+    finally:
+        agent.leave()
 
 
 @pytest.mark.parametrize("root", [FIRST], indirect=True)
