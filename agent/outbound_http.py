@@ -28,7 +28,6 @@ from aiohttp import AddrInfoType
 from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL, Query
 
-from agent.util import authorities
 from agent.util.proxies import Proxy
 
 TIMEOUT_S: Final = 10.0  # for a request, from name resolution to the response
@@ -151,8 +150,6 @@ class Client:
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request. Redirects are not followed. Raises ReservedAddress, ClientError, OSError, ValueError."""
         check(url)
-        if url.scheme == "https":
-            await authorities.load()
         way = self._proxy.way_to(url.raw_host or "", url.port)
         async with self._session.request(
             method, url, headers=headers, params=params, data=data, allow_redirects=False, proxy=way

@@ -34,14 +34,11 @@ at_start = set(sys.modules)
 import agent.api.all_routes, agent.days.parts, agent.project.checks.task_inputs
 print(json.dumps([sorted(at_start), sorted(sys.modules.keys() - at_start)]))
 """
-AUTHORITIES = """
-import ssl
-from agent.util import authorities
-with authorities.deferred():
-    context = ssl.create_default_context()
-before = len(context.get_ca_certs())
-context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="localhost")
-print([before, len(context.get_ca_certs()), len(ssl.create_default_context().get_ca_certs())])
+CERTIFICATES = """
+from agent.daemon.imports import import_agent
+import_agent()
+import aiohttp.connector
+print([len(aiohttp.connector._SSL_CONTEXT_VERIFIED.get_ca_certs())])
 """
 
 
@@ -67,10 +64,10 @@ def test_what_is_loaded_later_survives_an_upgrade_of_the_installation(modules: l
     assert {name.partition(".")[0] for name in later} - sys.stdlib_module_names <= set(PACKAGES)
 
 
-def test_a_deferred_context_reads_the_authorities_before_its_first_connection() -> None:
-    before, after, expected = printed_by(AUTHORITIES, SSL_CERT_FILE=certifi.where())
-    assert (before, after) == (0, expected)
-    assert expected > 0
+def test_an_agent_reads_the_ca_certificates_at_its_start() -> None:
+    """The file may be gone by the time of the first HTTPS request."""
+    [count] = printed_by(CERTIFICATES, SSL_CERT_FILE=certifi.where())
+    assert count > 0
 
 
 @in_virtual_time
