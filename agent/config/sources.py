@@ -57,6 +57,7 @@ _KUBERNETES: Final = re.compile(
 )
 """Variables that Kubernetes sets in a pod for services whose names begin with `prime` ("Service", its manual)."""
 BY_KEY: Final = {setting.key: setting for setting in SETTINGS.values() if not setting.hidden}
+_FLAG_ONLY: Final = frozenset({"private"})  # an agent that inherited PRIME_PRIVATE would silently run no schedules
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +137,8 @@ def gather(flags: Mapping[str, str], environment: Mapping[str, str], file: Path 
     in_file, errors = _read(file) if file is not None else ({}, [])
     given_texts = dict(in_file or {})
     for setting in SETTINGS.values():
-        if given := environment.get(setting.variable):
+        given = environment.get(setting.variable)
+        if given and setting.field not in _FLAG_ONLY:
             given_texts[setting.field] = GivenText(given, setting.variable)
         if setting.field in flags:
             given_texts[setting.field] = GivenText(flags[setting.field], setting.flag)

@@ -38,6 +38,12 @@ def test_a_flag_counts_before_the_environment_and_that_before_the_file(file: Pat
     assert (found.config.pull, found.where("pull")) == ("missing", "default")
 
 
+def test_only_its_flag_makes_an_agent_private(file: Path) -> None:
+    found = gather({}, {"PRIME_PRIVATE": "true"}, file)
+    assert (found.config.private, found.errors, found.unrecognized) == (False, [], ())
+    assert gather({"private": "true"}, {}, file).config.private
+
+
 def test_all_that_is_wrong_is_told_at_once_with_its_place_in_the_order_of_the_file(file: Path) -> None:
     file.write_text(
         'data_dir = "d"\nslots = "3"\n\n  "pull" = "no"\nbind = "10.0.0.1:1"\njoin = ["a"]\nbootstrap-expect = 3\n'
