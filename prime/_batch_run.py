@@ -1,4 +1,4 @@
-"""The `run` of a batch, which notices if a function takes its days from anything but the whole window.
+"""Watches the `run` of a batch, to notice if a function takes its days from anything but the whole window.
 
 An apply warns about what the function's own source shows. This also sees the code that the function passes `run` to.
 """
@@ -20,18 +20,26 @@ _IGNORED: Final = re.compile(r"#.*\bprime: *ignore +(partitions *, *)?batch_size
 _read: Final[set[str]] = set()  # a task makes only one call
 
 
-class BatchRun(prime.Run):
-    """A run that records which of its attributes are read."""
+def watch(run: prime.Run) -> None:
+    """Record which attributes of a run are read.
 
-    def __getattribute__(self, name: str) -> Any:
-        _read.add(name)
-        return super().__getattribute__(name)
+    This extends the class in the task's process. A subclass would break code that looks up `type(run)`.
+    """
+    plain_repr = prime.Run.__repr__
 
-    def __repr__(self) -> str:
+    def recording_getattribute(self: object, name: str) -> Any:
+        if self is run:
+            _read.add(name)
+        return object.__getattribute__(self, name)
+
+    def unrecorded_repr(self: Any) -> str:
         before = set(_read)
-        text = super().__repr__()
+        text = plain_repr(self)
         _read.intersection_update(before)  # printing the window does not load it
         return text
+
+    prime.Run.__getattribute__ = recording_getattribute  # type: ignore[method-assign]
+    prime.Run.__repr__ = unrecorded_repr  # type: ignore[method-assign]
 
 
 def warn(function: Callable[..., Any]) -> None:

@@ -17,6 +17,8 @@ BATCHED["batch_size"] = 2
 
 def read(run, *names):
     print(run)
+    assert type(run) is prime.Run
+    print(run)
     return len([getattr(run, name) for name in names])
 
 
