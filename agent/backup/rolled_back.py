@@ -18,7 +18,11 @@ class RolledBack(NamedTuple):
 def rolled_back(rows: TableImage) -> list[RolledBack]:
     """Return the kinds of state that an operator must check. A kind without names may have been set later."""
     pools = [f"{name}/{pool}" for name, project in rows.projects.items() for pool in project.sizes]
-    disabled = [path for path, schedule in rows.schedules.items() if schedule.off and _is_applied(rows, path)]
+    disabled = {path for path, schedule in rows.schedules.items() if schedule.off and _is_applied(rows, path)}
+    for path, triggered in rows.triggered.items():
+        if triggered.off:
+            project, _, job = path.partition("/")
+            disabled.add(f"{project}/{triggered.starts.target or job}")  # users know a watcher by the job it starts
     with_state = [path for path in rows.states if _is_applied(rows, path)]
     return [
         RolledBack("partition keys", sorted(rows.partition_sets), "prime partition list"),

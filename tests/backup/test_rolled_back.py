@@ -7,8 +7,9 @@ from msgspec.structs import replace
 from agent.backup.rolled_back import rolled_back
 from agent.runtable.rows.catalog_rows import PoolSize
 from agent.runtable.rows.partition_rows import KeyDates, PartitionSet
-from agent.runtable.rows.schedule_rows import Off, OffReason
+from agent.runtable.rows.schedule_rows import Off, OffReason, Starts
 from agent.runtable.rows.state_rows import StoredState
+from agent.runtable.rows.triggered_rows import Triggered
 from tests.leader.scheduling import Timeline, at
 
 
@@ -31,3 +32,12 @@ def test_it_names_the_sets_pools_and_applied_jobs_that_have_such_state() -> None
         "disabled jobs": ["p/paused"],
         "job state": ["p/paused"],
     }
+
+
+def test_it_names_disabled_triggered_jobs_and_the_jobs_of_disabled_watchers() -> None:
+    rows = Timeline(at("03-01 12:00")).driver.table.rows
+    off = Off(OffReason.OPERATOR, 0)
+    rows.triggered["p/active"] = Triggered(Starts(continuous=True))
+    rows.triggered["p/report"] = Triggered(Starts(success=("load",)), off)
+    rows.triggered["p/load.watch"] = Triggered(Starts(continuous=True, target="load"), off)
+    assert {state.kind: state.names for state in rolled_back(rows)}["disabled jobs"] == ["p/load", "p/report"]
