@@ -9,6 +9,7 @@ from agent.runtable import commands as c
 from agent.runtable.assignment import lent_slots
 from tests.api.harness import AGENT, Prime, in_loop, prime
 from tests.api.tasks import Task, apply, running
+from tests.cli import terminal
 
 
 async def slot(task: Task, state: str) -> tuple[int, object]:
@@ -34,6 +35,19 @@ async def test_a_waiting_task_goes_on_when_the_work_in_its_slot_has_ended(tmp_pa
         assert (back.done(), await lends(agent, parent)) == (False, True)
         agent.engine.release(child.attempt)
         assert (await back, await lends(agent, parent)) == ((200, True), False)
+
+
+@in_loop
+async def test_the_cluster_status_mentions_a_task_that_runs_without_a_slot(tmp_path: Path) -> None:
+    async with prime(tmp_path, slots=1) as agent:
+        command = ("--host", str(agent.client.make_url("")), "cluster", "status")
+        await apply(agent, "asks", api=True)
+        task = await running(agent, "asks")
+        working = await asyncio.to_thread(terminal.prime, *command)
+        await slot(task, "waiting")
+        waiting = await asyncio.to_thread(terminal.prime, *command)
+        assert ("1/1" in working.out, working.err) == (True, "")
+        assert ("0/1" in waiting.out, "1 task" in waiting.out, "1 task" in waiting.err) == (True, False, True)
 
 
 @in_loop

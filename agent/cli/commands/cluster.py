@@ -111,6 +111,10 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
     ]
     capacity = ["SLOTS", "MEMORY"] if has_memory else ["SLOTS"]
     formatting.table(["AGENT", "ROLE", "STATE", "HTTP", *capacity, "EXECUTORS", "LABELS", "LAG", "VERSION"], rows)
+    for agent in cluster_state["agents"]:
+        if without_slot := agent["running"] - agent.get("slots_used", agent["running"]):
+            tasks = count(without_slot, "task")
+            formatting.note(f"note: {agent['id']} is also running {tasks} without a slot (waiting tasks and watchers)")
     if "clock" in cluster_state:  # older agents do not report it
         show_troubles(cluster_state["clock"])
     mirror = cluster_state["mirror"]
