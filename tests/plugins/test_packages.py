@@ -118,10 +118,41 @@ def test_a_local_package_is_built_from_its_sources_and_the_task_still_gets_its_b
         "billing/billing/__init__.py": "RATE = 20",
         "billing/build/lib/billing/__init__.py": "RATE = 19",  # written later, so setuptools would keep it
         "billing/build/lib/billing/removed.py": "",
+        "billing/build/lib/de.txt": "7",  # from a generator
+        "billing/setup.py": """import glob, shutil, setuptools
+for file in glob.glob("build/lib/*.txt"):
+    shutil.copy(file, "billing")
+setuptools.setup(packages=["billing"], package_data={"billing": ["*.txt"]})
+""",
         "main.py": """import billing, os
+assert "de.txt" in os.listdir(billing.__path__[0])
 print("got", billing.RATE, "removed.py" in os.listdir(billing.__path__[0]), end=" ")
 print(*sorted(os.listdir("billing/build/lib/billing")))
 """,
     }
     code, output = online_host(tmp_path).run("python", files, REQUIREMENTS="requirements.txt", **online())
     assert (code, "got 20 False __init__.py removed.py" in output) == (0, True), output
+
+
+HATCH = '[build-system]\nrequires = [\n  "hatchling",\n  "setuptools-scm",\n]\nbuild-backend = "hatchling.build"\n'
+WRAPPER = '[build-system]\r\nrequires = ["setuptools>=70"]\r\nbuild-backend = "backend"\r\n'
+
+
+@pytest.mark.parametrize(
+    ("project", "files", "hidden"),
+    [
+        ("", "tax/__init__.py build/lib/tax/__init__.py", "lib/tax"),
+        ("", "src/tax/__init__.py build/lib/tax/__init__.py build/lib/old.py build/lib/de.txt", "lib/old.py lib/tax"),
+        ("", "code/rates.py sql/a.sql build/lib/tax/rates.py build/lib/sql/a.sql", "lib/sql lib/tax"),
+        ("", "fast.c build/lib.linux-x86_64-cpython-312/fast.so build/lib.a", "lib.linux-x86_64-cpython-312"),
+        ("", "tax/__init__.py tax/de.txt build/lib/de.txt build/lib/tax/native.so", ""),
+        ("", "tax/__init__.py build/lib/generated/__init__.py", ""),
+        (HATCH, "tax/__init__.py build/lib/tax/__init__.py", ""),
+        (WRAPPER, "tax/__init__.py build/lib/tax/__init__.py", "lib/tax"),
+    ],
+)
+def test_only_the_copies_of_setuptools_are_hidden_from_a_build(project, files, hidden, tmp_path, monkeypatch):
+    write(tmp_path / "local", {"pyproject.toml": project, **dict.fromkeys(files.split(), "")})
+    monkeypatch.chdir(tmp_path)
+    leftovers = request_of({}, ["./local"], None).leftovers
+    assert [str(path.relative_to("local/build")) for path in leftovers] == hidden.split()

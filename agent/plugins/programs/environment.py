@@ -303,19 +303,23 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
 
 
 @contextlib.contextmanager
-def _set_aside(folders: Iterable[Path]) -> Iterator[None]:
-    """Hide folders from a build, and then put them back, because the task may read them."""
+def _set_aside(paths: Iterable[Path]) -> Iterator[None]:
+    """Hide files and folders from a build, and then put them back, because the task may read them."""
     import shutil
 
-    writable = (folder for folder in folders if os.access(folder.parent, os.W_OK))  # setuptools cannot build elsewhere
-    hidden = {folder: folder.rename(folder.with_name(f".{folder.name}.aside")) for folder in writable}
+    hidden = {}
+    for path in paths:
+        aside = path.parent.with_name(f".{path.parent.name}.{path.name}.aside")  # all of `build/lib` gets installed
+        if os.access(path.parent, os.W_OK) and os.access(aside.parent, os.W_OK):  # otherwise setuptools cannot build
+            hidden[path] = path.rename(aside)
     try:
         yield
     finally:
-        for folder, aside in hidden.items():
-            with contextlib.suppress(FileNotFoundError):
-                shutil.rmtree(folder)
-            aside.rename(folder)
+        for path, aside in hidden.items():
+            if path.is_dir():
+                shutil.rmtree(path)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            aside.replace(path)
 
 
 def _sync(folder: Path) -> None:

@@ -30,7 +30,9 @@ _VARIABLE: Final = r"\$\{(\w+)\}"
 _INPUTS: Final = "/<in>"  # stands for the path of `in/`, which can have spaces
 _ARCHIVES: Final = (".whl", ".gz", ".zip")
 _PROJECT_FILES: Final = ("pyproject.toml", "uv.lock")
-_BUILD_FOLDERS: Final = ("build/lib", "build/lib.*", "build/bdist.*")
+_BUILD_SYSTEM: Final = r"(?ms)^\s*\[\s*build-system\s*\](.*?)(?=^\s*\[|\Z)"
+_SETUPTOOLS: Final = r"""["'](setuptools|pbr)(?![-\w])"""  # as the backend, or as a requirement of another one
+_PLATFORM_FOLDERS: Final = ("build/lib.*-*", "build/bdist.*-*")  # only setuptools uses names like lib.linux-x86_64
 _INSTALL: Final = ("pip", "install", "--no-editable")  # a link to the attempt's folder would not outlast the attempt
 
 
@@ -46,7 +48,7 @@ class Request(NamedTuple):
         python: a version, a range of versions or a path; "" = the interpreter of this program.
         install: the arguments of uv that install its packages; () = it has none.
         source: where the packages are declared, for messages.
-        leftovers: the folders in which earlier builds have left copies of its local packages.
+        leftovers: the files and folders that earlier builds have copied from its local packages.
     """
 
     key: str
@@ -210,7 +212,7 @@ class _Inputs:
                 continue
             self._seen.add(path)
             files = [path] if path.is_file() else sorted(file for file in path.rglob("*") if _is_source(file))
-            leftovers = _build_leftovers(path)
+            leftovers = _build_leftovers(path, files)
             self.leftovers += leftovers
             files = [file for file in files if not any(map(file.is_relative_to, leftovers))]
             self.parts += [(str(file), hashlib.sha256(file.read_bytes()).hexdigest()) for file in files]
@@ -219,11 +221,41 @@ class _Inputs:
                 self.add_declaration(_text(declaration), declaration.parent, is_toml=declaration.suffix == ".toml")
 
 
-def _build_leftovers(package: Path) -> list[Path]:
-    """Return the folders with setuptools' copies of a package. It would prefer them to sources that look older."""
-    if not any((package / manifest).is_file() for manifest in ("pyproject.toml", "setup.py")):
+def _build_leftovers(package: Path, files: Sequence[Path]) -> list[Path]:
+    """Return setuptools' copies among a package's files. It would prefer them to sources that look older.
+
+    Other tools write to `build/lib` too, and the build may need their output. That folder therefore has leftovers only
+    if it repeats a module of the sources, and even then only its modules and packages count.
+    """
+    if not _uses_setuptools(package):
         return []
-    return sorted(folder for pattern in _BUILD_FOLDERS for folder in package.glob(pattern))
+    leftovers = [folder for pattern in _PLATFORM_FOLDERS for folder in package.glob(pattern)]
+    lib = package / "build" / "lib"
+    built = [file for file in files if file.is_relative_to(lib)]
+    sources = [file for file in files if not file.is_relative_to(lib.parent)]
+    if _module_names(built) & _module_names(sources):
+        source_folders = {file.parent.name for file in sources}
+        for file in built:
+            top = file.relative_to(lib).parts[0]
+            if file.suffix == ".py" or top in source_folders:
+                leftovers.append(lib / top)
+    return sorted(set(leftovers))
+
+
+def _uses_setuptools(package: Path) -> bool:
+    """Return whether a folder is a package that setuptools builds, as it does if no backend is named."""
+    project = package / "pyproject.toml"
+    if not project.is_file():
+        return (package / "setup.py").is_file()
+    build_system = re.search(_BUILD_SYSTEM, _text(project))
+    if build_system is None or "build-backend" not in build_system[1]:
+        return True
+    return re.search(_SETUPTOOLS, build_system[1]) is not None
+
+
+def _module_names(files: Iterable[Path]) -> set[str]:
+    """Return the last part of each module's name, which stays the same whatever the layout of the sources."""
+    return {file.parent.name if file.stem == "__init__" else file.stem for file in files if file.suffix == ".py"}
 
 
 def _paths(text: str, folder: Path, *, is_toml: bool) -> Iterator[Path]:
