@@ -487,6 +487,7 @@ def _last_task(run: _Json) -> _Json | None:
     tasks = [one for one in run["instances"] if one["type"] == "task" and not one["item_of"]]
     if not tasks:
         raise RunFailed(f"the run {run['id']} of {run['job']} has no value: it was imported", run)
-    awaited = {name for one in tasks for name in one.get("after", ())}
+    approvals = [instance for instance in run["instances"] if instance["hook_type"] == "approval"]
+    awaited = {name for one in (*tasks, *approvals) for name in one.get("after", ())}  # an approval takes over `after`
     task, *others = (one for one in tasks if one["name"] not in awaited)
     return None if others else dict(task)
