@@ -59,6 +59,13 @@ class Basis(NamedTuple):
     causes_read: int = 0  # always 0 for a result that does not depend on causes
 
 
+class Matches(NamedTuple):
+    """The ticks that a text selects, by job. by_display_text: those whose cause has the text only in `why_text`."""
+
+    ticks: dict[JobKey, list[Ticks]]
+    by_display_text: dict[JobKey, list[Ticks]]
+
+
 @dataclass(frozen=True, slots=True)
 class Kept(Generic[T]):
     """A result to use again.
@@ -270,29 +277,29 @@ class Problems:
             raise Refusal("causes_unread", text, 503, retry_after_s=5)
         return survey
 
-    async def select(
-        self, ids: Collection[str] = (), match: str = "", reach: Reach = UNLIMITED
-    ) -> dict[JobKey, list[Ticks]]:
+    async def select(self, ids: Collection[str], reach: Reach = UNLIMITED) -> dict[JobKey, list[Ticks]]:
         """Return the ticks of some groups by job: open roots with the open ticks that they hold up, or stale ticks.
 
-        `match` also selects the roots whose own cause has this text, in any case and either wording.
         Raises Refusal as `complete`.
         """
-        survey = await self.complete(() if match else ids, reach)  # a match always needs the causes
-        _check_ids(survey, ids)
-        graph = survey.graph
-        roots = await paced(_selected_roots(survey, ids, match.casefold()))
-        below = await paced(open_below(graph, roots))
-
-        by_job: dict[JobKey, list[Ticks]] = {}
-        for number in (*roots, *below):
-            node = graph.nodes[number]
-            if node.why_open is not None and not graph.is_hidden_from_caller(node.ticks.path):
-                by_job.setdefault(node.ticks.key, []).append(node.ticks)
+        survey = await self.complete(ids, reach)
+        by_job = await _with_ticks_below(survey.graph, await paced(_selected_roots(survey, ids)))
         for root in stale_roots(survey.census, ids):
             for ticks in survey.census.marked_and_stale(root):
                 by_job.setdefault(ticks.key, []).append(ticks)
         return by_job
+
+    async def match(self, text: str, reach: Reach = UNLIMITED) -> Matches:
+        """Return the roots whose own cause has a text, in any case, with the open ticks that they hold up.
+
+        Raises Refusal as `complete`.
+        """
+        survey = await self.complete((), reach)
+        by_fixed_wording, by_display_text = await paced(_matching_roots(survey, text.casefold()))
+        return Matches(
+            await _with_ticks_below(survey.graph, sorted((*by_fixed_wording, *by_display_text))),
+            await _with_ticks_below(survey.graph, by_display_text),
+        )
 
 
 def unread_runs(graph: WaitGraph) -> list[EndedRun]:
@@ -304,18 +311,39 @@ def unread_runs(graph: WaitGraph) -> list[EndedRun]:
     return sorted(graph.unread, key=graph.unread.__getitem__)
 
 
-def _selected_roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Sequence[int]]:
-    """Return the roots that one of some ids selects, or whose cause contains a text in lower case."""
+async def _with_ticks_below(graph: WaitGraph, roots: Sequence[int]) -> dict[JobKey, list[Ticks]]:
+    """Return some roots and the open ticks that they hold up, by job."""
+    below = await paced(open_below(graph, roots))
+    by_job: dict[JobKey, list[Ticks]] = {}
+    for number in (*roots, *below):
+        node = graph.nodes[number]
+        if node.why_open is not None and not graph.is_hidden_from_caller(node.ticks.path):
+            by_job.setdefault(node.ticks.key, []).append(node.ticks)
+    return by_job
+
+
+def _selected_roots(survey: Survey, ids: Collection[str]) -> Steps[Sequence[int]]:
+    """Return the roots that one of some ids selects."""
     roots = []
     for number, group in survey.group_of.items():
-        cause = general_cause(survey.graph, number)
-        lines = (cause.output, cause.exception, cause.group_line)
-        wordings = (cause.why, cause.why_text)
-        has_text = text and any(text in f"{why}: {line}".casefold() for why in wordings for line in lines)
-        if has_text or group.is_selected(number, ids):
+        if group.is_selected(number, ids):
             roots.append(number)
         yield
     return roots
+
+
+def _matching_roots(survey: Survey, text: str) -> Steps[tuple[list[int], list[int]]]:
+    """Return the roots whose cause has a lowercase text in its fixed wording, and those with it only on display."""
+    by_fixed_wording, by_display_text = [], []
+    for number in survey.group_of:
+        cause = general_cause(survey.graph, number)
+        lines = (cause.output, cause.exception, cause.group_line)
+        if any(text in f"{cause.why}: {line}".casefold() for line in lines):
+            by_fixed_wording.append(number)
+        elif any(text in f"{cause.why_text}: {line}".casefold() for line in lines):
+            by_display_text.append(number)
+        yield
+    return by_fixed_wording, by_display_text
 
 
 def _are_all_stale(census: Census, ids: Collection[str]) -> bool:

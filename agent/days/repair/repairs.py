@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from agent.days.gaps.draft_table import with_added_ticks
 from agent.days.problems.census.open_ticks import OpenTickFinder
-from agent.days.problems.problems import Problems
+from agent.days.problems.problems import Matches, Problems
 from agent.days.repair.goal import GoalWriter, repair_id_of
 from agent.days.repair.planning.batch_plans import plan_batches
 from agent.days.repair.planning.plan import RepairPlan
@@ -32,7 +32,7 @@ from agent.days.tables.outdated_models import OutdatedModels
 from agent.errors import Refusal
 from agent.jobspec.timeline import Bounds
 from agent.lineage.job_keys import path_of, record_of
-from agent.lineage.times import Stretch
+from agent.lineage.times import Stretch, intersection
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.rows.catalog_rows import Role
@@ -49,6 +49,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
 from agent.service.submit.runs import MINTED_KEEP_MS, Runs, check_request, request_key
 from agent.util.pacing import in_slices
+from agent.util.text import listed
 
 TRIES: Final = 5  # plans of one request, if other repairs take its ticks meanwhile
 
@@ -170,14 +171,16 @@ class Repairs:
         problems = self._problems
         readable = Reach.of(request.rights)
         of_problems = await problems.select(ids=request.problems, reach=readable) if request.problems else {}
-        matching = await problems.select(match=request.match, reach=readable) if request.match else None
+        matches = await problems.match(request.match, readable) if request.match else None
         finder = await problems.finder()
         if request.backfill is not None:
             reach = Reach.of(request.rights, role)
             return await select_days(self._catalog, request, finder.now_ms, reach), finder
-        selection = select(finder.table, request, finder.now_ms, of_problems, matching, role)
+        selection = select(finder.table, request, finder.now_ms, of_problems, matches.ticks if matches else None, role)
         if request.days is not None:
             await self._narrow(selection, request.days, finder, old_code=request.old_code)
+        if matches is not None:
+            selection.notes += _warnings_on_wording(selection, request.match, matches)
         if request.old_code:
             await add_old_code(selection, self._catalog, finder.timelines, full_refresh=request.full_refresh)
         if request.all_listed:
@@ -248,3 +251,18 @@ class Repairs:
             address=caller.address,
             why=one_line(why),
         )
+
+
+def _warnings_on_wording(selection: Selection, text: str, matches: Matches) -> list[str]:
+    """Return a warning if `--match` selects ticks by a wording that scripts do not see, and that can change."""
+    paths = [
+        path_of(key)
+        for key, ranges in matches.by_display_text.items()
+        if intersection(selection.periods.get(key, []), [Stretch(ticks.first_ms, ticks.last_ms) for ticks in ranges])
+    ]
+    if not paths:
+        return []
+    return [
+        f"warning: --match {text!r} selects ticks of {listed(sorted(paths))} only because of their cause's display "
+        "text, which may change; in scripts, match the `why` of `prime problems -o json`, or select jobs by name"
+    ]

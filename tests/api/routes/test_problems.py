@@ -76,7 +76,7 @@ async def test_waits_and_ended_runs_lead_to_one_root_in_every_view(tmp_path: Pat
         assert attention["report"]["output"] == COLUMN
         assert await open_by_metric(agent) == {"failed": 1, "blocked": 2, "upstream_failed": 2}
         selected = await agent.service.problems.select([problem["id"]])
-        assert selected == await agent.service.problems.select(match="Column")
+        assert selected == (await agent.service.problems.match("Column")).ticks
         assert len(selected) == 5
 
         await apply(agent, "load", MOCK_EXIT_CODE=fails_on(5), MOCK_ERRORS=f"rows\n{COLUMN}\n")

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.api.backfilling import daily
 from tests.api.harness import in_loop
 from tests.api.repairing import (
     BAD,
@@ -181,6 +182,22 @@ async def test_a_dismissed_tick_behind_a_stopped_catch_up_gets_no_run_when_its_i
         await house.agent.ok("POST", f"{JOB}/cum/imported", {"scheduled_at": day(3), "state": "success"})
         await dismiss(house, "cum", until=day(4))
         assert await house.plan() == (["load 4", "load 5"], {"cum 5": "below"})
+
+
+@in_loop
+async def test_a_plan_warns_if_only_the_display_text_of_a_cause_matches(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(daily("load"), daily("other"))
+        await house.agent.ok("POST", f"{JOB}/load/imported", {"scheduled_at": day(3), "state": "failed"})
+
+        async def planned(**sent: object) -> tuple[int, int]:
+            plan = (await house.agent.ok("POST", PLANS, {"project": "p", **sent}))["plan"]
+            return plan["total"] + plan["left_out_total"], sum("--match" in note for note in plan["notes"])
+
+        assert await planned(match="has reported") == (1, 0)
+        assert await planned(match="a failure") == (1, 0)
+        assert await planned(match="scheduler reported") == (1, 1)
+        assert await planned(match="scheduler reported", jobs=["other"]) == (0, 0)
 
 
 @in_loop
