@@ -15,6 +15,7 @@ from agent.runtable.rows.schedule_rows import OffReason, OnStale
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
+from agent.runtable.ticks.record_limits import unvouched_ms
 from agent.runtable.ticks.tick_data import Reading, changed_at, has_newer_data
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run, tick_run
@@ -40,14 +41,11 @@ def may_hide_success(table: Table, key: JobKey, state: TickState) -> bool:
 
 
 def may_hide_missing(table: Table, key: JobKey, tick_ms: int) -> bool:
-    """Return whether a forgotten tick may never have been loaded.
-
-    A record's oldest range can hide anything: failures that 0.28.0 forgot, and the days before the job's first run.
-    """
+    """Return whether a forgotten tick may never have been loaded."""
     record = record_of(table, key)
     if record.states.at(tick_ms) is not TickState.FORGOTTEN:
         return False
-    return tick_ms <= record.states.ends[0] or record.forgotten_missing.covers(tick_ms)
+    return tick_ms <= unvouched_ms(record) or record.forgotten_missing.covers(tick_ms)
 
 
 def is_forgotten(table: Table, key: JobKey, tick_ms: int) -> bool:

@@ -52,3 +52,19 @@ def test_a_backfill_or_named_tick_loads_a_forgotten_day_only_if_it_may_be_missin
         assert await project.problems() == (0, 0)
 
     Project((LOAD,)).play(story)
+
+
+@pytest.mark.parametrize("is_trimmed", [False, True])
+def test_each_of_several_backfills_loads_its_part_of_the_oldest_forgotten_days(is_trimmed):
+    async def story(project):
+        await project.apply()
+        await project.backfill(3, 3)
+        table = project.cluster.table
+        ((path, record),) = table.rows.records.items()
+        oldest = Span(NEVER, SECOND_TICK_MS + DAY * HOUR, TickState.FORGOTTEN)
+        table.put_record(path, replace(record, states=record.states.put(oldest), trimmed=is_trimmed))
+
+        for day in range(3):
+            assert await project.backfill(day, day) == [("load", FIRST + day * DAY)]
+
+    Project((LOAD,)).play(story)

@@ -334,6 +334,7 @@ class TickRecord(FrozenRow, frozen=True):
         trimmed: it has forgotten old ticks that needed no work.
         forgotten_missing: the periods in which missing ticks were forgotten, until their state changes. They are
             `overlap_skipped` if these were all left out on purpose, and otherwise `failed`.
+        unvouched_ms: forgotten ticks up to this time may never have been loaded (`record_limits.unvouched_ms`).
     """
 
     states: Ranges = Ranges()
@@ -367,6 +368,7 @@ class TickRecord(FrozenRow, frozen=True):
     lacked_keys: bool = False
     trimmed: bool = False
     forgotten_missing: Ranges = Ranges()
+    unvouched_ms: int = NEVER
 
     @property
     def at_limit(self) -> bool:

@@ -59,6 +59,20 @@ def forgotten_through(record: TickRecord, through_ms: int) -> TickRecord:
     return replace(_noting_missing(record, ended), states=states)
 
 
+def unvouched_ms(record: TickRecord) -> int:
+    """Return the time up to which a full record cannot tell whether its forgotten ticks were ever loaded.
+
+    Its oldest range can hide anything: failures that 0.28.0 forgot, and the days before the job's first run. New
+    results split that range, so `store` first saves its end. Until a record is trimmed, all its forgotten ranges are
+    parts of it.
+    """
+    ends, states = record.states.ends, record.states.states
+    if states[:1] != (_FORGOTTEN,):
+        return record.unvouched_ms
+    place = 0 if record.trimmed else -1 - states[::-1].index(_FORGOTTEN)
+    return max(record.unvouched_ms, ends[place])
+
+
 def with_joined_dismissals(record: TickRecord) -> TickRecord:
     """Return a record with room for more dismissals. Forgotten ticks count as dismissed unless they may be missing."""
     dismissed = record.dismissed

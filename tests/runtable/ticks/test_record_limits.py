@@ -8,9 +8,10 @@ from itertools import groupby
 import pytest
 from msgspec.structs import replace
 
+from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Doubt, Ranges, Span, TickRecord, TickState
 from agent.runtable.ticks import record_limits
-from agent.runtable.ticks.record_limits import forgotten_through, trimmed, with_joined_dismissals
+from agent.runtable.ticks.record_limits import forgotten_through, trimmed, unvouched_ms, with_joined_dismissals
 
 STATES = {
     ".": TickState.NONE,
@@ -82,6 +83,15 @@ def test_dismissed_failures_make_room_for_missing_ones() -> None:
 def test_ticks_that_were_left_out_on_purpose_never_hide_a_forgotten_failure() -> None:
     record = TickRecord(ranges("o?o+"), forgotten_missing=ranges(".X"))
     assert shown(forgotten_through(record, 3).forgotten_missing) == "oXo"
+
+
+def test_a_record_cannot_vouch_for_any_part_of_its_oldest_forgotten_range() -> None:
+    oldest = Span(NEVER, 1, TickState.FORGOTTEN)
+    split = TickRecord(ranges("??+??X??+").put(oldest))
+    assert unvouched_ms(split) == 7
+    assert unvouched_ms(replace(split, trimmed=True)) == 1
+    assert unvouched_ms(replace(split, trimmed=True, unvouched_ms=4)) == 4
+    assert unvouched_ms(TickRecord(ranges(".??+"), trimmed=True)) == NEVER
 
 
 def test_too_many_periods_with_forgotten_failures_are_joined() -> None:
