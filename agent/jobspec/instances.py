@@ -1,14 +1,16 @@
-"""The tasks of a job, whether it has one `task` or many `steps`."""
+"""The tasks of a job, whether it has one `task` or many `steps`, with their templates and the jobs that it names."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from enum import Enum, auto
 from functools import lru_cache
+from typing import NamedTuple
 
 from agent.jobspec.environment import environment_of, written_config
 from agent.jobspec.given import item_number
-from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
+from agent.jobspec.jobspec import HookSpec, JobSpec, SensorSpec, StepSpec, TaskSpec
 
 
 def tasks_of(job: JobSpec) -> dict[str, TaskSpec]:
@@ -108,3 +110,114 @@ def _with_shared_overrides(job: JobSpec, hook: HookSpec, changes: Mapping[str, s
     shared = {name for name, variable in environment_of(job, hook).items() if variable.of_job}
     overrides = {name: value for name, value in changes.items() if name in shared}
     return replace(hook, config={**hook.config, **overrides})
+
+
+class TemplateKind(Enum):
+    """What a template is for."""
+
+    CONFIG = auto()
+    ENV = auto()
+    SECRET = auto()  # generated for an entry of `secrets`
+    FOR_EACH = auto()
+    WHEN = auto()
+    APPROVAL = auto()
+    TABLE = auto()  # an entry of a step's `reads` or `writes`
+
+
+class TemplateSource(Enum):
+    """Where a template is written."""
+
+    PLUGIN = auto()
+    JOB = auto()
+    INSTANCE = auto()
+
+
+class SpecTemplate(NamedTuple):
+    """A template that is rendered for an instance.
+
+    Attributes:
+        key: its place in the job file, such as `steps.load.config.TABLE` or `env.REGION`. A plugin's default has the
+            key that names the plugin.
+        name: the variable that it sets, or "" if it sets none.
+    """
+
+    kind: TemplateKind
+    source: TemplateSource
+    key: str
+    name: str
+    text: str
+
+
+def templates_of(
+    job: JobSpec, spec: TaskSpec | HookSpec, defaults: Mapping[str, str] | None = None
+) -> Iterator[SpecTemplate]:
+    """Yield the templates of the task, a step or a hook, without assets and without values that others override.
+
+    defaults: its plugin's `default_config`, if the caller wants those templates too.
+    """
+    path = spec_path(job, spec)
+    variables = environment_of(job, spec)
+    for name, text in (defaults or {}).items():
+        if name not in variables and name not in spec.config:
+            yield SpecTemplate(TemplateKind.CONFIG, TemplateSource.PLUGIN, plugin_key(path), name, text)
+    for name, variable in variables.items():
+        kind = TemplateKind.SECRET if variable.is_secret else TemplateKind.ENV
+        source = TemplateSource.JOB if variable.of_job else TemplateSource.INSTANCE
+        yield SpecTemplate(kind, source, variable.key(path), name, variable.template)
+    for name, text in spec.config.items():
+        key = f"{path}.run" if isinstance(spec, SensorSpec) else f"{path}.config.{name}"
+        yield SpecTemplate(TemplateKind.CONFIG, TemplateSource.INSTANCE, key, name, text)
+    for kind, key, text in _templates_without_variable(spec):
+        yield SpecTemplate(kind, TemplateSource.INSTANCE, f"{path}.{key}", "", text)
+
+
+def _templates_without_variable(spec: TaskSpec | HookSpec) -> Iterator[tuple[TemplateKind, str, str]]:
+    if condition := condition_of(spec):
+        yield TemplateKind.WHEN, "when", condition
+    if isinstance(spec, TaskSpec) and spec.for_each:
+        yield from ((TemplateKind.FOR_EACH, "for_each.values", text) for text in spec.for_each.values)
+    if isinstance(spec, TaskSpec) and spec.approval:
+        yield TemplateKind.APPROVAL, "approval.text", spec.approval.text
+    if isinstance(spec, StepSpec):
+        yield from ((TemplateKind.TABLE, "reads", text) for text in spec.reads or ())
+        yield from ((TemplateKind.TABLE, "writes", text) for text in spec.writes or ())
+
+
+def spec_path(job: JobSpec, spec: TaskSpec | HookSpec) -> str:
+    """Return the path of an instance in its job file."""
+    if isinstance(spec, SensorSpec):
+        return f"dependencies[{spec.position}].command"
+    return f"hooks[{job.hooks.index(spec)}]" if isinstance(spec, HookSpec) else task_path(spec)
+
+
+class Relation(Enum):
+    """Why a job names another one."""
+
+    AFTER = auto()  # it follows the other job's ticks. That job is also one of its dependencies
+    DEPENDENCY = auto()
+    TRIGGER = auto()
+    INPUT = auto()
+
+
+class NamedJob(NamedTuple):
+    """A reference to a job, with its key in the job file. `name` is as written: `job` or `project/job`."""
+
+    relation: Relation
+    key: str
+    name: str
+
+    def name_in(self, project: str) -> str:
+        """Return the name without its project if that is `project`."""
+        return self.name.removeprefix(f"{project}/")
+
+
+def named_jobs(job: JobSpec) -> Iterator[NamedJob]:
+    """Yield every reference to another job."""
+    if job.schedule.after:
+        yield NamedJob(Relation.AFTER, "schedule.after", job.schedule.after)
+    for number, dependency in enumerate(job.dependencies):
+        if dependency.job:
+            yield NamedJob(Relation.DEPENDENCY, f"dependencies[{number}].job", dependency.job)
+    if job.trigger:
+        yield from (NamedJob(Relation.TRIGGER, "trigger.success", name) for name in job.trigger.success or ())
+    yield from (NamedJob(Relation.INPUT, "inputs", name) for name in job.inputs or ())
