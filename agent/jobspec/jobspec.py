@@ -2,8 +2,12 @@
 
 They consist only of `str int float bool None tuple dict[str, str]`, dataclasses and `StrEnum`, so msgspec encodes and
 decodes them without help. Durations are seconds, in fields named `*_s`; dates are `YYYY-MM-DD`. The keys of the YAML
-are the names of the fields without the unit.
+are the names of the fields without the unit. UNSET is not encoded, so a job without a newer key keeps its hash.
+
+Each field of a job, task, step or hook declares what editing it does (`key_roles.py`).
 """
+
+# ruff: noqa: RUF009  `key` returns a `dataclasses.field`
 
 from __future__ import annotations
 
@@ -18,6 +22,7 @@ from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
 from agent.enums import TriggerRule as TriggerRule
 from agent.enums import WhenDisabled as WhenDisabled
+from agent.jobspec.key_roles import Edit, key
 from agent.jobspec.timing import time_lists, window
 
 RUN_TIMEOUT_S: Final = 72 * 3600.0
@@ -159,7 +164,7 @@ class HookRetrySpec:
 
     def over(self, job: RetrySpec) -> RetrySpec:
         """Return the retries of the hook. If its job has none, the count is that of a block without one."""
-        written = {key.name: value for key in fields(self) if (value := getattr(self, key.name)) is not None}
+        written = {own.name: value for own in fields(self) if (value := getattr(self, own.name)) is not None}
         return replace(replace(job, count=job.count or RETRY_COUNT), **written)
 
 
@@ -313,87 +318,122 @@ class ApprovalSpec:
 class TaskSpec:
     """The job's task: its plugin, config and window."""
 
-    name: str
-    version: str = ""
-    config: dict[str, str] = field(default_factory=dict)
-    env: dict[str, str] | UnsetType = UNSET
-    secrets: tuple[str, ...] | UnsetType = UNSET
-    artifacts: tuple[str, ...] | UnsetType = UNSET
-    inherits_artifacts: bool | UnsetType = field(default=UNSET, compare=False)
-    window: WindowSpec | None = None
-    executor: str = ""
-    timeout_s: float | None = None
-    allow_failure: bool = False
-    skip_exit_code: tuple[int, ...] = ()
-    latest_only: bool = False
-    for_each: ForEachSpec | None = None
-    approval: ApprovalSpec | UnsetType = UNSET
-    alert: AlertSpec = field(default_factory=AlertSpec)
+    name: str = key(edit=Edit.CODE, watcher=True)
+    """The plugin that runs it."""
+    version: str = key("", edit=Edit.CODE, watcher=True)
+    """The plugin's version. Empty selects its default version."""
+    config: dict[str, str] = key(factory=dict, edit=Edit.CODE, watcher=True)
+    """Templates by variable name. They override `env` and the plugin's defaults."""
+    env: dict[str, str] | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
+    """Templates of environment variables, which override the job's."""
+    secrets: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    """The secrets that it gets as environment variables, in addition to the job's."""
+    artifacts: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Patterns of the files to save after an attempt."""
+    inherits_artifacts: bool | UnsetType = key(UNSET, edit=Edit.NONE, compare=False)
+    """True if all `artifacts` come from a `this.yaml`."""
+    window: WindowSpec | None = key(None, edit=Edit.WORK)
+    """The period of data that a run covers. Steps share the job's window."""
+    executor: str = key("", edit=Edit.WORK, watcher=True)
+    """Where it runs. Empty selects the plugin's executor, or else the project's."""
+    timeout_s: float | None = key(None, edit=Edit.NONE)
+    """The time limit of one attempt."""
+    allow_failure: bool = key(False, edit=Edit.WORK)
+    """Whether the run continues and can succeed after it fails."""
+    skip_exit_code: tuple[int, ...] = key((), edit=Edit.WORK)
+    """The exit codes that mean it skipped its work."""
+    latest_only: bool = key(False, edit=Edit.WORK)
+    """Whether it is skipped in runs for any tick but the latest."""
+    for_each: ForEachSpec | None = key(None, edit=Edit.CODE)
+    """The values for which it runs, with one instance per value."""
+    approval: ApprovalSpec | UnsetType = key(UNSET, edit=Edit.NONE)
+    """A question that a person must answer before it starts."""
+    alert: AlertSpec = key(factory=AlertSpec, edit=Edit.NONE)
+    """Notifications for attempts that take too long."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StepSpec(TaskSpec):
-    """One of the steps of a job. `name` is its plugin, and it has no window of its own.
+    """One of the steps of a job."""
 
-    Attributes:
-        instance: the name of the step.
-        decides: False = later steps see its failure, but the run does not.
-        upstream_failed_exit_code: the exit code with which it reports that a step before it has failed.
-        pool, pool_slots, queue, priority_weight: without a value, those of the job.
-        memory, memory_limit: override the job's request and limit.
-        max_active: the most open attempts of the step and its items, over all runs of the job.
-        reads, writes: templates of the names of tables, which count as those of the job.
-        when: a template that decides whether it runs.
-    """
-
-    instance: str
-    after: tuple[str, ...] = ()
-    trigger_rule: TriggerRule | None = None
-    retry: HookRetrySpec | UnsetType = UNSET
-    decides: bool = True
-    upstream_failed_exit_code: int | None = None
-    pool: str = ""
-    priority_weight: int | None = None
-    pool_slots: int | UnsetType = UNSET
-    queue: str | UnsetType = UNSET
-    max_active: int | UnsetType = UNSET
-    memory: str | UnsetType = UNSET
-    memory_limit: str | UnsetType = UNSET
-    when: str | UnsetType = UNSET
-    reads: tuple[str, ...] | UnsetType = UNSET
-    writes: tuple[str, ...] | UnsetType = UNSET
+    instance: str = key(edit=Edit.CODE)
+    """The name of the step."""
+    after: tuple[str, ...] = key((), edit=Edit.WORK)
+    """The steps that run before it."""
+    trigger_rule: TriggerRule | None = key(None, edit=Edit.WORK)
+    """Which results of the instances before it allow it to run."""
+    retry: HookRetrySpec | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Overrides of the job's retry settings."""
+    decides: bool = key(True, edit=Edit.NONE)
+    """If False, later steps see its failure, but the run does not."""
+    upstream_failed_exit_code: int | None = key(None, edit=Edit.WORK)
+    """The exit code with which it reports that an earlier step failed."""
+    pool: str = key("", edit=Edit.NONE)
+    """The pool that it takes slots from. Empty selects the job's pool."""
+    priority_weight: int | None = key(None, edit=Edit.NONE)
+    """Overrides the job's priority."""
+    pool_slots: int | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Overrides the number of pool slots that an attempt takes."""
+    queue: str | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Overrides the job's queue."""
+    max_active: int | UnsetType = key(UNSET, edit=Edit.NONE)
+    """The most open attempts of the step and its items, across all runs of the job."""
+    memory: str | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Overrides the job's memory request."""
+    memory_limit: str | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Overrides the job's memory limit."""
+    when: str | UnsetType = key(UNSET, edit=Edit.CODE)
+    """A template that decides whether it runs."""
+    reads: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.WORK)
+    """Templates of the names of the tables that it reads, which count as the job's."""
+    writes: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.WORK)
+    """Templates of the names of the tables that it writes, which count as the job's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HookSpec:
-    """A hook of the job. Its type and order come from the plugin, but `hooktype` overrides the type.
+    """A hook of the job. Its type and order come from its plugin, unless the job overrides them."""
 
-    instance: the name of its instance; "" = that of the plugin.
-    after: the instances of hooks of the same type that run before it.
-    discards_steps: whether this teardown hook removes the output of the steps; UNSET = the job does not say.
-    when: a template that decides whether it runs.
-    """
-
-    name: str
-    instance: str = ""
-    after: tuple[str, ...] = ()
-    version: str = ""
-    config: dict[str, str] = field(default_factory=dict)
-    env: dict[str, str] | UnsetType = UNSET
-    secrets: tuple[str, ...] | UnsetType = UNSET
-    artifacts: tuple[str, ...] | UnsetType = UNSET
-    inherits_artifacts: bool | UnsetType = field(default=UNSET, compare=False)
-    hooktype: HookType | None = None
-    executor: str = ""
-    timeout_s: float | None = None
-    trigger_rule: TriggerRule | None = None
-    allow_failure: bool = False
-    skip_exit_code: tuple[int, ...] = ()
-    latest_only: bool = False
-    alert: AlertSpec = field(default_factory=AlertSpec)
-    retry: HookRetrySpec | UnsetType = UNSET
-    discards_steps: bool | UnsetType = UNSET
-    when: str | UnsetType = UNSET
+    name: str = key(edit=Edit.CODE)
+    """The plugin that runs it."""
+    instance: str = key("", edit=Edit.CODE)
+    """The name of its instance. Empty selects the plugin's name."""
+    after: tuple[str, ...] = key((), edit=Edit.WORK)
+    """The hooks of the same type that run before it."""
+    version: str = key("", edit=Edit.CODE)
+    """The plugin's version. Empty selects its default version."""
+    config: dict[str, str] = key(factory=dict, edit=Edit.CODE)
+    """Templates by variable name. They override `env` and the plugin's defaults."""
+    env: dict[str, str] | UnsetType = key(UNSET, edit=Edit.CODE)
+    """Templates of environment variables, which override the job's."""
+    secrets: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
+    """The secrets that it gets as environment variables, in addition to the job's."""
+    artifacts: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Patterns of the files to save after an attempt."""
+    inherits_artifacts: bool | UnsetType = key(UNSET, edit=Edit.NONE, compare=False)
+    """True if all `artifacts` come from a `this.yaml`."""
+    hooktype: HookType | None = key(None, edit=Edit.CODE)
+    """When it runs. It overrides the plugin's type."""
+    executor: str = key("", edit=Edit.WORK)
+    """Where it runs. Empty selects the plugin's executor, or else the project's."""
+    timeout_s: float | None = key(None, edit=Edit.NONE)
+    """The time limit of one attempt."""
+    trigger_rule: TriggerRule | None = key(None, edit=Edit.WORK)
+    """Which results of the instances before it allow it to run."""
+    allow_failure: bool = key(False, edit=Edit.WORK)
+    """Whether the run continues and can succeed after it fails."""
+    skip_exit_code: tuple[int, ...] = key((), edit=Edit.WORK)
+    """The exit codes that mean it skipped its work."""
+    latest_only: bool = key(False, edit=Edit.WORK)
+    """Whether it is skipped in runs for any tick but the latest."""
+    alert: AlertSpec = key(factory=AlertSpec, edit=Edit.NONE)
+    """Notifications for attempts that take too long."""
+    retry: HookRetrySpec | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Overrides of the job's retry settings."""
+    discards_steps: bool | UnsetType = key(UNSET, edit=Edit.NONE)
+    """Whether this teardown hook removes the output of the steps. UNSET if the job does not say."""
+    when: str | UnsetType = key(UNSET, edit=Edit.CODE)
+    """A template that decides whether it runs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -668,49 +708,80 @@ class TriggerSpec:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobSpec:
-    """A job: a task or steps with hooks, and when and how it runs.
+    """A job: a task or steps with hooks, and when and how it runs. `instances.py` serves both forms."""
 
-    With steps, `task` has no name and holds only the window. `instances.py` serves both forms.
-    """
-
-    version: int
-    name: str
-    owner: str
-    description: str = ""
-    schedule: ScheduleSpec = field(default_factory=ScheduleSpec)
-    behavior: BehaviorSpec = field(default_factory=BehaviorSpec)
-    task: TaskSpec
-    steps: tuple[StepSpec, ...] | UnsetType = UNSET
-    hooks: tuple[HookSpec, ...] = ()
-    labels: dict[str, str] = field(default_factory=dict)
-    dependencies: tuple[DependencySpec, ...] = ()
-    metadata: MetadataSpec = field(default_factory=MetadataSpec)
-    params: dict[str, ParamSpec] = field(default_factory=dict)
-    files: tuple[str, ...] | UnsetType = (
-        UNSET  # see `file_entries.py`. A job without entries is encoded without the key
-    )
-    env: dict[str, str] | UnsetType = UNSET  # see `environment.py`, also for `secrets`
-    secrets: tuple[str, ...] | UnsetType = UNSET
-    artifacts: tuple[str, ...] | UnsetType = UNSET  # see `artifacts.py`
-    inherits_artifacts: bool | UnsetType = field(default=UNSET, compare=False)  # True if all are from a `this.yaml`
-    workdir: str | UnsetType = UNSET  # see `workdir.py`
-    inherits_workdir: bool | UnsetType = field(default=UNSET, compare=False)  # True if a `this.yaml` sets `workdir`
-    volumes: tuple[str, ...] | UnsetType = UNSET  # as `NAME:PATH[:ro]`, see `volumes.py`
-    revision: int | UnsetType = UNSET  # UNSET stands for 1. Another one outdates the ticks from `revision_since` on
-    revision_since: str | UnsetType = UNSET
-    trigger: TriggerSpec | UnsetType = UNSET
-    inputs: tuple[str, ...] | UnsetType = UNSET  # the upstream jobs whose outputs its attempts get
-    api: bool | UnsetType = UNSET  # True: its attempts may read and start runs
-    reads: tuple[str, ...] | UnsetType = UNSET  # templates of the names of tables, besides those that plugins find
-    writes: tuple[str, ...] | UnsetType = UNSET
-    requires_prime: str | UnsetType = UNSET  # the oldest release that can run it. Those before 0.23 refuse the key
-    state: dict[str, Any] | UnsetType = UNSET  # the keys that last between runs, with their first values as in JSON
-    partitions: str | tuple[str, ...] | UnsetType = UNSET  # the name of a set, or a fixed list of keys
-    partition: str | UnsetType = UNSET  # a member's key, which comes from `partitions.member_spec` and never a file
-    feeds: FeedSpec | UnsetType = UNSET  # of a watcher, which comes from `watchers.watcher_spec` and never a file
-    run_name: str | UnsetType = UNSET  # a template, see `render/run_names.py`
-    edition: Edition | UnsetType = UNSET  # ask `editions.rules_of` for what it means
-    allow: tuple[str, ...] | UnsetType = UNSET  # the named checks that the job silences
+    version: int = key(edit=Edit.WORK, watcher=True)
+    """The version of the file format, which decides how the window is computed."""
+    name: str = key(edit=Edit.NONE, watcher=True)
+    """The name, which is unique within the project."""
+    owner: str = key(edit=Edit.NONE, watcher=True)
+    """The person or team that is responsible for the job."""
+    description: str = key("", edit=Edit.NONE, watcher=False)
+    """What the job does, for people."""
+    schedule: ScheduleSpec = key(factory=ScheduleSpec, edit=Edit.NONE, watcher=False)
+    """When it runs automatically."""
+    behavior: BehaviorSpec = key(factory=BehaviorSpec, edit=Edit.NONE, watcher=False)
+    """Retries, time limits, concurrency and notifications. A watcher has its own."""
+    task: TaskSpec = key(edit=Edit.NESTED, watcher=False)
+    """The single task. With `steps`, it has no name and holds only the window."""
+    steps: tuple[StepSpec, ...] | UnsetType = key(UNSET, edit=Edit.NESTED, watcher=False)
+    """The steps, in the order of the file."""
+    hooks: tuple[HookSpec, ...] = key((), edit=Edit.NESTED, watcher=False)
+    """What runs before and after the task or the steps."""
+    labels: dict[str, str] = key(factory=dict, edit=Edit.NONE, watcher=True)
+    """Labels for selecting jobs. Tasks get them in `JOB_LABELS`."""
+    dependencies: tuple[DependencySpec, ...] = key((), edit=Edit.NONE, watcher=False)
+    """The jobs, HTTP requests and commands that a run waits for."""
+    metadata: MetadataSpec = key(factory=MetadataSpec, edit=Edit.NONE, watcher=True)
+    """Resources and placement. A watcher runs in the same place, but reserves nothing."""
+    params: dict[str, ParamSpec] = key(factory=dict, edit=Edit.CODE, watcher=True)
+    """The parameters of a run. A watcher gets those that are not required."""
+    files: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
+    """The files and folders that are deployed unchanged (`file_entries.py`). Their content is the code."""
+    env: dict[str, str] | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
+    """Templates of environment variables for the task, every step and every hook (`environment.py`)."""
+    secrets: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    """The secrets that the same instances get as environment variables."""
+    artifacts: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """Patterns of the files to save after an attempt (`artifacts.py`)."""
+    inherits_artifacts: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False, compare=False)
+    """True if all `artifacts` come from a `this.yaml`."""
+    workdir: str | UnsetType = key(UNSET, edit=Edit.CODE, watcher=False)
+    """`shared` starts the instances of a run in one folder (`workdir.py`)."""
+    inherits_workdir: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False, compare=False)
+    """True if a `this.yaml` sets `workdir`."""
+    volumes: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
+    """The volumes that its containers mount, as `NAME:PATH[:ro]` (`volumes.py`)."""
+    revision: int | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """Changing this number makes existing data stale, by its own rules (`revisions.py`). UNSET means 1."""
+    revision_since: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """The first day that a new `revision` makes stale."""
+    trigger: TriggerSpec | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """What starts runs, other than a schedule."""
+    inputs: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """The upstream jobs whose outputs its attempts get."""
+    api: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """True if its attempts may read and start runs."""
+    reads: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """Templates of the names of the tables that it reads, in addition to those that plugins find."""
+    writes: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """Templates of the names of the tables that it writes, in addition to those that plugins find."""
+    requires_prime: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """The oldest release that can run it. Releases before 0.23 reject the key."""
+    state: dict[str, Any] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """The keys that persist between runs, with their initial JSON values."""
+    partitions: str | tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """The name of a set of keys, or a fixed list. The job has one member per key."""
+    partition: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """A member's key. It comes from `partitions.member_spec`, never from a file."""
+    feeds: FeedSpec | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """What a watcher reads and starts. It comes from `watchers.watcher_spec`, never from a file."""
+    run_name: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """A template that names each run (`render/run_names.py`)."""
+    edition: Edition | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
+    """The set of safer rules that the job opts into. `editions.rules_of` says what they are."""
+    allow: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    """The named checks that the job silences."""
 
     def retry_of(self, spec: TaskSpec | HookSpec) -> RetrySpec:
         """Return the retries of the task, a step or a hook."""

@@ -28,6 +28,7 @@ from agent.jobspec.jobspec import (
     WatcherSpec,
     WatchTriggerSpec,
 )
+from agent.jobspec.key_roles import watcher_fields
 from agent.jobspec.python_calls import Kind, has_sources, is_publisher
 from agent.jobspec.render.notifications import EVENTS
 from prime._contract import (
@@ -172,18 +173,12 @@ def _function_task(job: JobSpec, function: str, sources: Mapping[str, object]) -
 def _with_task(job: JobSpec, task: TaskSpec) -> JobSpec:
     """Return a job that runs another task where a job's own tasks run, but reserves no pool or memory."""
     scheduler = replace(job.metadata.scheduler, pool="", pool_slots=1)
-    return JobSpec(
-        version=job.version,
-        name=job.name,
-        owner=job.owner,
-        task=task,
-        labels=job.labels,
+    inherited = {name: getattr(job, name) for name in watcher_fields(JobSpec)}
+    return replace(
+        JobSpec(task=task, **inherited),
         metadata=replace(job.metadata, resource=ResourceSpec(), scheduler=scheduler),
         params={name: param for name, param in job.params.items() if not param.must_be_set},
-        files=job.files,
         env=_for_any_run(job.env or {}) or UNSET,
-        secrets=job.secrets,
-        volumes=job.volumes,
     )
 
 

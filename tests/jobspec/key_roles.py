@@ -9,6 +9,7 @@ import json
 from dataclasses import fields, replace
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.days.repair.reuse.kept_work import kept_instances
 from agent.jobspec import jobspec as spec
@@ -92,7 +93,7 @@ SAMPLES = {
         "dependencies": (spec.DependencySpec(type=spec.DependencyType.INTRA, job="rates"),),
         "metadata": spec.MetadataSpec(scheduler=spec.SchedulerSpec(queue="large")),
         "params": {"shop": spec.ParamSpec(default="berlin")},
-        "files": ("scripts",),
+        "files": ("extract",),
         "env": {"REGION": "eu"},
         "secrets": ("TOKEN",),
         "artifacts": ("*.csv",),
@@ -113,6 +114,8 @@ SAMPLES = {
         "partition": "berlin",
         "feeds": spec.FeedSpec(job="orders", source="/drop"),
         "run_name": "orders",
+        "edition": spec.Edition.E2027,
+        "allow": ("unquoted",),
     },
 }
 """A value for each field, which differs from the one in the jobs below. Add one for each new field."""
@@ -136,7 +139,6 @@ _STEPS = {
 }
 WITH_STEPS = job(json.dumps(_COMMON | {"steps": _STEPS}))
 WITH_TASK = job(json.dumps(_COMMON | {"task": {"name": "python", "config": _FUNCTION}}))
-_SOURCES = Sources(FileSet([Source("jobs.py", "0", b"def load(): pass", is_template=False)]), FileSet([]))
 
 
 def edits():
@@ -179,7 +181,9 @@ def _bundle(job):
 
 
 def _code(job):
-    return Fingerprinter(_SOURCES, ModuleParser()).of(Version.of_bundle(_bundle(job)), None).digest
+    files = [Source(path, "0", b"def load(): pass", is_template=False) for path in ("jobs.py", *(job.files or ()))]
+    fingerprinter = Fingerprinter(Sources(FileSet(files), FileSet([])), ModuleParser())
+    return fingerprinter.of(Version.of_bundle(_bundle(job)), None).digest
 
 
 def _plans(job):
@@ -209,14 +213,33 @@ def _failed_run(plans):
 
 
 def _kept(old, new):
-    kept = kept_instances(_failed_run(_plans(old)), _bundle(old), _bundle(new), _plans(new), Edits())
+    changed_files = Edits(set(old.files or ()) ^ set(new.files or ()))
+    kept = kept_instances(_failed_run(_plans(old)), _bundle(old), _bundle(new), _plans(new), changed_files)
     return {instance.name for instance in kept}
+
+
+class ObservedEdit(NamedTuple):
+    place: str
+    spec_type: type
+    field: str
+    old: JobSpec
+    new: JobSpec
+    effects: set[str]
+
+    @property
+    def label(self):
+        return f"{self.place}.{self.field}"
+
+
+@cache
+def observed_edits():
+    """Return every edit with its effects."""
+    return [ObservedEdit(*edit, effects(*edit[-2:])) for edit in edits()]
 
 
 def describe_edits():
     """Return a line with the effects of each edit, such as `task.env: code rerun watcher`."""
-    lines = (f"{place}.{name}: {' '.join(sorted(effects(old, new))) or '-'}" for place, _, name, old, new in edits())
-    return sorted(lines)
+    return sorted(f"{edit.label}: {' '.join(sorted(edit.effects)) or '-'}" for edit in observed_edits())
 
 
 def fields_without_sample():

@@ -13,6 +13,7 @@ from agent.jobspec.files.plugin import CONTAINER, SHELL, Plugin
 from agent.jobspec.instances import condition_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, HookType, JobSpec, TaskSpec
+from agent.jobspec.key_roles import Edit, field_names
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.volumes import volumes_of
@@ -58,19 +59,8 @@ class Version:
     @property
     def as_written(self) -> tuple[object, ...]:
         """The fields that contain all its code, apart from its variables."""
-        job = self.job
-        return (
-            job.task,
-            job.steps,
-            job.hooks,
-            job.params,
-            job.env,
-            job.secrets,
-            job.workdir,
-            job.volumes,
-            self.assets,
-            self.files,
-        )
+        values = (getattr(self.job, name) for name in field_names(JobSpec, Edit.CODE, Edit.NESTED))
+        return (*values, self.job.secrets, self.assets, self.files)  # a secret can override an entry of `env`
 
     def plugin(self, spec: TaskSpec | HookSpec) -> Plugin:
         """Return the plugin of an instance. A plan can precede `plugin apply`, so an unknown one is empty."""
@@ -120,6 +110,8 @@ class Version:
             yield "for_each", "\n".join(spec.for_each.values)
         if condition := condition_of(spec):
             yield "when", condition
+        if self.job.edition:
+            yield "edition", self.job.edition
 
     def templates(self, spec: TaskSpec | HookSpec) -> list[str]:
         """Return the templates in the spec of an instance. That of its image is left out: each deploy has a new tag."""

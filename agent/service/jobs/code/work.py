@@ -17,7 +17,8 @@ from msgspec import UNSET
 from agent.jobspec.bundle import Bundle, executor_of
 from agent.jobspec.environment import env_of
 from agent.jobspec.instances import tasks_of
-from agent.jobspec.jobspec import AlertSpec, StepSpec, TaskSpec
+from agent.jobspec.jobspec import TaskSpec
+from agent.jobspec.key_roles import Edit, defaults_of
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.volumes import volumes_of
 from agent.jobspec.workdir import starts_in_workdir
@@ -72,6 +73,7 @@ def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
         starts_in_workdir(bundle, task),
         sorted(volumes_of(bundle.job, executor_of(bundle, task))),
         bundle.job.version,
+        bundle.job.edition,
         bundle.plugins.get(task.name),
         variables,
         params,
@@ -83,23 +85,9 @@ def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
 
 def _without_operating_keys(task: TaskSpec) -> TaskSpec:
     """Return a task's spec without the keys that only set its timing, place, speed and notifications."""
-    if isinstance(task, StepSpec):
-        task = replace(
-            task,
-            retry=UNSET,
-            pool="",
-            pool_slots=UNSET,
-            priority_weight=None,
-            queue=UNSET,
-            max_active=UNSET,
-            memory=UNSET,
-            memory_limit=UNSET,
-            decides=True,
-        )
     config = {key: text for key, text in task.config.items() if key != IMPORTS}
-    task = replace(task, env=UNSET, secrets=UNSET)  # `_work_of` compares `env` together with the job's entries
-    task = replace(task, artifacts=UNSET)
-    return replace(task, config=config, timeout_s=None, alert=AlertSpec(), approval=UNSET)
+    task = replace(task, **defaults_of(type(task), Edit.NONE))
+    return replace(task, config=config, env=UNSET)  # `_work_of` compares `env` together with the job's entries
 
 
 # -- functions ---------------------------------------------------------------------------------------------------------
