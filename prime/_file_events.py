@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timezone
-from functools import cache
+from functools import partial
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from prime._basics import Event
-from prime._file_listing import OBJECT_STORES, File, list_files, split_url
+from prime._file_listing import OBJECT_STORES, File, list_files
+from prime._file_patterns import Pattern, split_url, with_variables
+from prime._file_warnings import OLD_FILES_MAX, FileWarnings
 from prime._seen_files import HASH_BYTES, SeenFiles
-from prime._watch import Watcher
+from prime._watch import Json, Watcher
 
 FILES_MAX: Final = 250_000  # that match one pattern (P12)
 SETTLE_S: Final = 60.0
 _CHUNK_BYTES: Final = 2**20
+_NOTES: Final = "notes"
 
 
 class _Look(NamedTuple):
@@ -27,12 +30,30 @@ class _Look(NamedTuple):
     content: bytes | None
 
 
+class _Notes:
+    """What an attempt has learned besides the seen versions, in one row of the watcher's shelf."""
+
+    def __init__(self, request: Callable[..., Any]) -> None:
+        self._request = request
+        row = request(f"state-rows?name={_NOTES}")["rows"].get(_NOTES, {"value": {}, "version": 0})
+        self.value: Json = row["value"]
+        self._version = row["version"]
+
+    def store(self, value: Json) -> None:
+        if value != self.value:
+            row = {"name": _NOTES, "value": value or None, "version": self._version}
+            self._version = self._request("state-rows", row)["version"]
+            self.value = value
+
+
 class FileEvents:
     """The files of one watcher's attempt.
 
     Args:
         settle_s: how long a file must be unchanged. None = the default for its file system.
         since: the date or time in UTC before which modified files are ignored; "" = none are.
+        listing: `list_files`, or a simulation of it.
+        ignores_temporary: files with a writer's temporary name get no run, instead of a warning.
     """
 
     def __init__(
@@ -41,46 +62,95 @@ class FileEvents:
         pattern: str,
         settle_s: float | None = None,
         since: str = "",
-        listing: Callable[[str], Iterable[File]] = list_files,
+        listing: Callable[..., Iterable[File]] = list_files,
         now_s: Callable[[], float] = time.time,
+        *,
+        exclude: Sequence[str] = (),
+        ignores_temporary: bool = False,
     ) -> None:
-        self._watcher, self._pattern, self._listing, self._now_s = watcher, pattern, listing, now_s
-        default_s = 0.0 if split_url(pattern)[0] in OBJECT_STORES else SETTLE_S
+        self._watcher, self._pattern, self._now_s = watcher, pattern, now_s
+        self._parsed = Pattern(pattern)
+        self._listing = partial(listing, pattern, exclude=exclude)
+        self._ignores_temporary = ignores_temporary
+        default_s = 0.0 if self._parsed.protocol in OBJECT_STORES else SETTLE_S
         self._settle_s = default_s if settle_s is None else settle_s
         self._since_s = datetime.fromisoformat(since).replace(tzinfo=timezone.utc).timestamp() if since else None
         self._seen = SeenFiles(watcher.outside.request)
         self._settling: dict[bytes, float] = {}  # when each unsettled version was first listed
         self._looks: dict[str, _Look] = {}  # by path, while the file exists
+        self._notes = _Notes(watcher.outside.request)
+        self._was_file = self._notes.value.get("file") == self._parsed.location
+        self._settings = [pattern, list(exclude), since, ignores_temporary]  # a change answers the earlier warnings
+        earlier = self._notes.value["warnings"] if self._notes.value.get("settings") == self._settings else {}
+        self._warnings = FileWarnings(watcher, self._parsed, earlier, now_s)
+        self._warnings.publish()
 
     def check(self) -> Iterator[Event | None]:
         """List the pattern once. A version is remembered when its `yield` returns, because it has a run by then."""
         began_s = self._now_s()
         files = self._versions()
-        self._seen.compare(files.keys(), began_s)
+        aliases = self._compare_with_seen(files, began_s)
         self._looks = {file.path: self._looks[file.path] for file in files.values() if file.path in self._looks}
-        new = self._settled({version: file for version, file in files.items() if version not in self._seen}, began_s)
+        unseen = {version: file for version, file in files.items() if version not in self._seen}
+        new = self._settled(unseen, began_s)
         self._watcher.note = self._note(has_matches=bool(files or self._seen))
+        self._watcher.waiting = waiting = len(unseen)
+        self._warnings.compare(files, unseen)
+        self._warnings.check_names(new.values())
+        self._warnings.publish()
+        self._store_notes()
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
-        for version, file in sorted(new.items(), key=lambda one: (one[1].modified_s, one[1].path)):
+        for version, file in sorted(new.items(), key=lambda one: (one[1].written_s, one[1].path)):
             if _is_utf8(file.path):
                 yield from self._event(version, file)
-                self._seen.add(version)
+                self._seen.add(version, aliases.get(version, version))
+                self._warnings.note_run(version, file)
+                self._watcher.waiting = waiting = waiting - 1
                 yield None  # a planned stop need not wait for the other files
         if unreadable:
             raise ValueError(f"the file name {unreadable[0]!a} is not valid UTF-8; rename the file")
 
     def _versions(self) -> dict[bytes, File]:
-        """Return the matching files by the hash of their versions, which also changes with a reset of the state."""
+        """Return the matching files by the hash of their versions."""
         files = {}
-        for file in self._listing(self._pattern):
-            if self._since_s is not None and file.modified_s < self._since_s:
+        old_files: list[File] = []
+        for file in self._listing(was_file=self._was_file):
+            self._was_file = file.path == self._parsed.location
+            if self._ignores_temporary and self._parsed.temporary_name(file.path):
                 continue
-            text = f"{self._watcher.epoch}\0{file.path}\0{file.size}\0{file.modified_s:.6f}\0{file.tag}"
-            files[blake2b(text.encode(errors="surrogateescape"), digest_size=HASH_BYTES).digest()] = file
+            if self._since_s is None or file.written_s >= self._since_s:
+                files[self._hash(file, file.generation or _times(file))] = file
+            elif len(old_files) < OLD_FILES_MAX:
+                old_files.append(file)
             if len(files) > FILES_MAX:
                 cure = "move loaded files elsewhere, narrow the pattern, or set `since`"
                 raise ValueError(f"more than {FILES_MAX:,} files match {self._pattern}; {cure}")
+        if self._since_s is not None and self._since_s <= self._now_s():  # before that, it hides every arrival
+            self._warnings.check_old_files(old_files)
         return files
+
+    def _hash(self, file: File, identity: str) -> bytes:
+        """Return the hash of a version, which also changes with a reset of the state."""
+        text = f"{self._watcher.epoch}\0{file.path}\0{file.size}\0{identity}"
+        return blake2b(text.encode(errors="surrogateescape"), digest_size=HASH_BYTES).digest()
+
+    def _compare_with_seen(self, files: Mapping[bytes, File], now_s: float) -> dict[bytes, bytes]:
+        """Bring the seen versions up to date with a listing, and return a second hash for each file with a generation.
+
+        prime 0.29.0 knows such a file by its time and ETag. Both hashes count and are stored, so a watcher reruns
+        nothing when it moves between the agents of a rolling upgrade.
+        """
+        aliases = {version: self._hash(file, _times(file)) for version, file in files.items() if file.generation}
+        self._seen.compare({*files, *aliases.values()}, now_s)
+        unseen = [version for version in aliases if version not in self._seen]
+        self._seen.add(*(version for version in unseen if aliases[version] in self._seen))
+        return aliases
+
+    def _store_notes(self) -> None:
+        notes: Json = {"file": self._parsed.location} if self._was_file else {}
+        if self._warnings.latest:
+            notes |= {"settings": self._settings, "warnings": dict(self._warnings.latest)}
+        self._notes.store(notes)
 
     def _event(self, version: bytes, file: File) -> Iterator[Event]:
         """Yield a version's event, unless the job keeps restarting itself with `chmod` or `ln`.
@@ -94,8 +164,7 @@ class FileEvents:
             problem = f"{file.path} starts no more runs, because only its permissions or links keep changing"
             self._watcher.warning = f"{problem}; if the job changes them, copy the file first. To rerun it, touch it"
         else:
-            name = file.path.rpartition("/")[2]  # for people who read the log
-            yield Event(f"{name[-80:]}@{version.hex()}", _body(file))
+            yield Event(file.event_key(version), event_body(file))
         self._looks[file.path] = look
 
     def _settled(self, files: dict[bytes, File], began_s: float) -> dict[bytes, File]:
@@ -119,12 +188,38 @@ class FileEvents:
         return ""
 
 
-_of_attempt: Final = cache(FileEvents)
+_OF_ATTEMPT: Final[dict[Watcher, FileEvents]] = {}
 
 
-def check(watcher: Watcher, pattern: str, settle_s: float | None, since: str) -> Iterator[Event | None]:
-    """List a pattern once. The generated watcher calls this function."""
-    return _of_attempt(watcher, pattern, settle_s, since).check()
+def check(watcher: Watcher, **settings: Any) -> Iterator[Event | None]:
+    """List a pattern once. The generated watcher calls this function, with the arguments of `file_events`."""
+    if watcher not in _OF_ATTEMPT:
+        _OF_ATTEMPT[watcher] = file_events(watcher, **settings)
+    return _OF_ATTEMPT[watcher].check()
+
+
+def file_events(
+    watcher: Watcher,
+    pattern: str,
+    settle_s: float | None,
+    since: str,
+    *,
+    exclude: Sequence[str] = (),
+    host_keys: Sequence[str] = (),
+    variables: Mapping[str, str] | None = None,
+    ignores_temporary: bool = False,
+) -> FileEvents:
+    """Return the source for the keys of `trigger.files`. variables: the values of those that the keys use."""
+    expand = partial(with_variables, variables=variables or {})
+    listing = partial(list_files, host_keys=[*map(expand, host_keys)])
+    excluded = [*map(expand, exclude)]
+    return FileEvents(
+        watcher, expand(pattern), settle_s, since, listing, exclude=excluded, ignores_temporary=ignores_temporary
+    )
+
+
+def _times(file: File) -> str:
+    return f"{file.modified_s:.6f}\0{file.tag}"
 
 
 def _content(path: str) -> bytes | None:
@@ -145,6 +240,7 @@ def _is_utf8(path: str) -> bool:
     return path.encode(errors="replace").decode() == path
 
 
-def _body(file: File) -> dict[str, object]:
+def event_body(file: File) -> dict[str, object]:
+    """Return the `event` of a file's run."""
     modified = datetime.fromtimestamp(file.modified_s, timezone.utc).isoformat().replace("+00:00", "Z")
     return {"path": file.path, "size": file.size, "modified": modified}

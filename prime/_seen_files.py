@@ -38,10 +38,12 @@ class SeenFiles:
         """Return the number of versions, including the absent ones."""
         return sum(map(len, self._rows.values()))
 
-    def add(self, version: bytes) -> None:
-        """Remember a version whose run has been committed."""
-        self._rows[version[0]].add(version)
-        self._store(version[0])
+    def add(self, *versions: bytes) -> None:
+        """Remember versions whose runs have been committed."""
+        for version in versions:
+            self._rows[version[0]].add(version)
+        for first_byte in sorted({version[0] for version in versions}):
+            self._store(first_byte)
 
     def compare(self, listed: Set[bytes], now_s: float) -> None:
         """Note which versions a complete listing lacks, and forget those that have been absent for a day."""

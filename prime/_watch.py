@@ -23,6 +23,9 @@ _FIRST_RETRY_S: Final = 0.1  # after an event has found no room
 _LAST_RETRY_S: Final = 2.0
 _ROOM_S: Final = 1.0  # between two requests for room
 _TEXT_MAX: Final = 500  # characters of a note or a warning
+_FIELD_MAX: Final = 1000  # characters of any text in a report
+REPEATED_S: Final = 12 * 3600.0  # half of the default `request_keep`
+_REPEATED_MAX: Final = 1000  # keys whose repetition is timed (P12)
 
 Json = dict[str, Any]
 Call = Callable[[Json], object]  # gets the state, and returns events
@@ -64,6 +67,14 @@ class End(NamedTuple):
     error: BaseException | None = None
 
 
+class WatcherWarning(NamedTuple):
+    """A warning in a watcher's status. path: the file that it is about, if any."""
+
+    kind: str
+    message: str
+    path: str = ""
+
+
 class _Ending(BaseException):
     """Carries an `End` out of the loop. It never passes through the user's code."""
 
@@ -86,12 +97,16 @@ class Watcher:
         epoch: a text that changes when a user sets or resets the state.
         note: what the source wants users to know, such as that nothing has matched yet.
         warning: about the last suspicious event, such as one that repeated a key with a different body.
+        warnings: the latest warning of each other kind.
+        waiting: how many events have no run yet, if the source can tell.
     """
 
     def __init__(self, outside: Outside) -> None:
         self.outside = outside
         self.note = ""
         self.warning = ""
+        self.warnings: tuple[WatcherWarning, ...] = ()
+        self.waiting: int | None = None
         self.silent_s_max = SILENT_S
         self._blocked_s_max = BLOCKED_S
         self.epoch = ""
@@ -105,6 +120,7 @@ class Watcher:
         self._checked_s: float | None = None
         self._silent_since_s: float | None = None
         self._blocked: tuple[str, float] | None = None  # why, and since when
+        self._repeated_since_s: dict[str, float] = {}  # by key
 
     def run(self, load: Callable[[], Call]) -> End:
         """Watch until the attempt must end. `load` imports the function."""
@@ -161,6 +177,11 @@ class Watcher:
             "blocked": why,
             "blocked_s": max(0.0, now_s - since_s),
             "note": (self.warning or self.note)[:_TEXT_MAX],
+            "waiting": self.waiting,
+            "warnings": [
+                {"kind": kind, "message": message[:_FIELD_MAX], "path": path[:_FIELD_MAX] or None}
+                for kind, message, path in self.warnings
+            ],
         }
         body = {"epoch": self.epoch, "report": report, "asks_room": before_call}
         return dict(self.outside.request("watch/check", body))
@@ -209,11 +230,25 @@ class Watcher:
         else:
             self.outside.log(f"event {name}: {'already has' if answer['duplicate'] else 'started'} run {answer['run']}")
         self._plan_stop(answer["stop"])
+        if answer["duplicate"] and not self._state:  # a function with state keeps its keys until it is saved
+            self._note_repetition(event.key)
         if not answer["duplicate"]:  # a call that fails each time can repeat old events first, which proves nothing
             self._checked_s = self.outside.monotonic()
             # A call that has lasted a day would be repeated from the saved state, and its first keys have expired.
             if self._is_recovering or not self._state:
                 self._stop_if_expired()
+
+    def _note_repetition(self, key: str) -> None:
+        """Warn if the function relies on a key to skip an event for good, because that key will expire."""
+        now_s = self.outside.monotonic()
+        if len(self._repeated_since_s) < _REPEATED_MAX:
+            self._repeated_since_s.setdefault(key, now_s)
+        if now_s - self._repeated_since_s.get(key, now_s) >= REPEATED_S and not self.warnings:
+            problem = f"the function has yielded the key {key[:100]!r} for {REPEATED_S / 3600:g} hours"
+            effect = "the event runs again when its key expires after `request_keep`"
+            message = f"{problem}, so {effect}; keep a cursor in prime.State, or acknowledge the event"
+            self.warnings = (WatcherWarning("repeated_key", message),)
+            self.outside.log(f"warning: {message}")
 
     def _await_room(self) -> None:
         """Wait until another event has room, or a stop is planned."""

@@ -567,6 +567,12 @@ async def _submit_event(request: web.Request, sent: watch.WatchEventBody) -> wat
     return await context_of(request).service.watchers.submit(_own_key(request), sent)
 
 
+@_TASK_ROUTES.add("POST", "/api/v1/watch/run", "findEventRun", Role.VIEWER, Within.ANY)
+async def _find_event_run(request: web.Request, sent: watch.WatchRunBody) -> watch.WatchRunAnswer:
+    """Get the run of an event that the watcher has already submitted."""
+    return await context_of(request).service.watchers.earlier_run(_own_key(request), sent)
+
+
 @_TASK_ROUTES.add("POST", "/api/v1/watch/state", "saveWatcherState", Role.VIEWER, Within.ANY)
 async def _save_watcher_state(request: web.Request, sent: watch.WatchStateBody) -> watch.WatchStateAnswer:
     """Save a watcher's state."""

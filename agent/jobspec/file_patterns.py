@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from prime._file_listing import has_wildcard, split_url
+from prime._file_patterns import has_wildcard, split_url
 
 # The package that fsspec needs for each protocol.
 DRIVERS: Final = {

@@ -23,7 +23,10 @@ programs:
   - lib/prime/_encoding.py
   - lib/prime/_file_events.py
   - lib/prime/_file_listing.py
+  - lib/prime/_file_patterns.py
+  - lib/prime/_file_warnings.py
   - lib/prime/_files.py
+  - lib/prime/_host_keys.py
   - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py

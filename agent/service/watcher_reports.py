@@ -13,6 +13,14 @@ _Text = Annotated[str, msgspec.Meta(max_length=1000)]
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 
 
+class WatcherWarning(msgspec.Struct, frozen=True):
+    """A sign that an event may be processed twice, in part or never. `path`: the file that it is about."""
+
+    kind: _Text
+    message: _Text
+    path: _Text | None = None
+
+
 class WatchReport(msgspec.Struct, frozen=True):
     """The status of a watcher. It has ages in place of times, because a container's clock may be wrong."""
 
@@ -20,6 +28,8 @@ class WatchReport(msgspec.Struct, frozen=True):
     blocked: _Text = ""
     blocked_s: _Seconds = 0.0
     note: _Text = ""
+    waiting: Annotated[int, msgspec.Meta(ge=0, le=2**53)] | None = None
+    warnings: Annotated[tuple[WatcherWarning, ...], msgspec.Meta(max_length=20)] = ()
 
 
 class Reported(msgspec.Struct, frozen=True, array_like=True):
@@ -32,6 +42,8 @@ class Reported(msgspec.Struct, frozen=True, array_like=True):
     blocked: str = ""
     blocked_since_ms: int | None = None
     note: str = ""
+    waiting: int | None = None
+    warnings: tuple[WatcherWarning, ...] = ()
 
     @classmethod
     def of(cls, key: AttemptKey, report: WatchReport, now_ms: int) -> Reported:
@@ -39,7 +51,17 @@ class Reported(msgspec.Struct, frozen=True, array_like=True):
         checked_ms = None if report.checked_s_ago is None else now_ms - round(1000 * report.checked_s_ago)
         since_ms = now_ms - round(1000 * report.blocked_s) if report.blocked else None
         run_id, _instance, number = key
-        return cls(run_id, number, checked_ms is not None, checked_ms, report.blocked, since_ms, report.note)
+        return cls(
+            run=run_id,
+            attempt=number,
+            has_checked=checked_ms is not None,
+            checked_ms=checked_ms,
+            blocked=report.blocked,
+            blocked_since_ms=since_ms,
+            note=report.note,
+            waiting=report.waiting,
+            warnings=report.warnings,
+        )
 
 
 class Reports:

@@ -7,16 +7,26 @@ from typing import Any
 
 
 class Shelf:
-    """The two routes of `state-rows`. writes: how many requests have changed a row."""
+    """The two routes of `state-rows`, and `watch/run`.
+
+    Attributes:
+        writes: how many requests have changed a row.
+        run: the response to `watch/run`.
+    """
 
     def __init__(self) -> None:
         self.rows: dict[str, dict[str, Any]] = {}
         self.writes = 0
+        self.run: dict[str, Any] = {"run": "", "ended_s_ago": None}
+        self.lines: list[str] = []
+        self.log = self.lines.append
 
-    def request(self, _path: str, body: dict[str, Any] | None = None) -> Any:
+    def request(self, path: str, body: dict[str, Any] | None = None) -> Any:
         """See `Outside`."""
+        if path == "watch/run":
+            return self.run
         if body is None:
-            return {"rows": dict(self.rows)}
+            return {"rows": {name: row for name, row in self.rows.items() if name.startswith(path.partition("=")[2])}}
         assert body["version"] == self.rows.pop(body["name"], {"version": 0})["version"]
         self.writes += 1
         if body["value"] is None:

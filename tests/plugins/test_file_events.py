@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from hashlib import blake2b
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from prime import _file_events
 from prime._calls import files_keys
 from prime._file_events import FileEvents
 from prime._file_listing import File
+from prime._seen_files import SeenFiles
 from tests.plugins.shelves import Shelf, watcher_with
 
 HOUR_S = 3600
@@ -27,7 +29,7 @@ class Inbox:
 
     def restart(self, epoch: str = "first") -> None:
         self.watcher = watcher_with(self.shelf, epoch)
-        outside = {"listing": lambda _pattern: self.files.values(), "now_s": lambda: self.now_s}
+        outside = {"listing": lambda _pattern, **_options: self.files.values(), "now_s": lambda: self.now_s}
         self.source = FileEvents(self.watcher, self._pattern, **self._options, **outside)
 
     def put(self, path: str, tag: str = "a", age_s: float = 0) -> None:
@@ -36,6 +38,9 @@ class Inbox:
     def check(self, after_s: float = 1) -> list[str]:
         self.now_s += after_s
         return [event.body["path"] for event in self.source.check() if event is not None]
+
+    def warned(self) -> dict[str, str]:
+        return {warning.kind: warning.path for warning in self.watcher.warnings}
 
 
 def test_each_version_is_one_event_oldest_first_also_after_a_restart() -> None:
@@ -191,3 +196,149 @@ def test_a_name_that_is_not_text_fails_the_check_after_the_other_files(tmp_path:
     assert next(events).body == {"path": f"{tmp_path}/b", "size": 2, "modified": "2026-03-01T00:00:00Z"}
     with pytest.raises(ValueError, match="UTF-8"):
         list(events)
+
+
+def test_the_status_counts_the_files_that_have_no_run_yet() -> None:
+    inbox = Inbox("/inbox")
+    for name, age_s in (("a", 100), ("b", 90), ("growing", 0)):
+        inbox.put(name, age_s=age_s)
+    assert [inbox.watcher.waiting for event in inbox.source.check() if event] == [3, 2]
+    assert inbox.watcher.waiting == 1
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["_temporary/0/a.csv", "__magic_job-1/a.csv", "a.csv.9f3c.partial", "a.CRDOWNLOAD", "~$a.xlsx", "a._COPYING_"],
+)
+def test_a_temporary_name_gets_a_warning_and_with_an_edition_no_run(name: str) -> None:
+    path = f"s3://drop/{name}"
+    usual, strict = Inbox("s3://drop/**"), Inbox("s3://drop/**", ignores_temporary=True)
+    for inbox in (usual, strict):
+        inbox.put(path)
+    assert (usual.check(), usual.warned(), len(usual.shelf.lines)) == ([path], {"temporary": path}, 1)
+    assert (strict.check(), strict.warned()) == ([], {})
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name"),
+    [
+        ("**/_temporary/*", "x/_temporary/a"),
+        ("_temporary/**", "_temporary/a"),
+        ("*.partial", "a.partial"),
+        ("~$*", "~$a"),
+        ("**", "_SUCCESS"),
+        ("**", "_temporary_staff/partial.csv"),
+    ],
+)
+def test_other_names_and_those_that_the_pattern_spells_out_are_not_temporary(pattern: str, name: str) -> None:
+    inbox = Inbox(f"s3://drop/{pattern}", ignores_temporary=True)
+    inbox.put(f"s3://drop/{name}")
+    assert (len(inbox.check()), inbox.warned()) == (1, {})
+
+
+@pytest.mark.parametrize(
+    ("run", "ended_s_ago", "warned"), [("r", None, True), ("r", 5, True), ("r", 15, False), ("", None, False)]
+)
+def test_a_change_before_the_end_of_a_files_run_is_reported_before_it_settles(run, ended_s_ago, warned) -> None:
+    inbox = Inbox("/inbox")
+    inbox.put("a", age_s=100)
+    inbox.check()
+    inbox.restart()
+    inbox.check()
+    inbox.shelf.run = {"run": run, "ended_s_ago": ended_s_ago}
+    inbox.put("a", "again")
+    assert (inbox.check(10), inbox.check(), inbox.warned()) == ([], [], {"changed": "a"} if warned else {})
+    assert len(inbox.shelf.lines) == warned
+
+
+def test_a_change_of_only_a_local_files_metadata_is_reported() -> None:
+    inbox = Inbox("/inbox", settle_s=0)
+    inbox.put("a")
+    inbox.check()
+    inbox.files["a"] = inbox.files["a"]._replace(tag="chmod")
+    assert (inbox.check(), inbox.warned()) == (["a"], {"metadata": "a"})
+
+
+@pytest.mark.parametrize("copied", [{}, {"modified_s": MARCH_S + 1}], ids=["renamed", "copied in a bucket"])
+def test_a_loaded_file_that_moves_is_reported_and_its_twin_is_not(copied: dict[str, float]) -> None:
+    inbox = Inbox()
+    file = inbox.files["a"] = File("a", 1, MARCH_S, "", MARCH_S, checksum="abc" if copied else "")
+    inbox.check()
+    inbox.files["twin"] = file._replace(path="twin")
+    assert (inbox.check(), inbox.warned()) == (["twin"], {})
+    inbox.files["a"] = file._replace(path="archive/a", **copied)
+    assert (inbox.check(), inbox.warned()) == (["archive/a"], {"moved": "archive/a"})
+
+
+@pytest.mark.parametrize(("since", "warned"), [("2026-03-01", {"before_since": "resent"}), ("2026-04-01", {})])
+def test_an_arrival_is_reported_if_since_hides_it_and_has_passed(since: str, warned: dict[str, str]) -> None:
+    inbox = Inbox(since=since)
+    inbox.put("old", age_s=100)
+    assert (inbox.check(), inbox.check(), inbox.warned()) == ([], [], {})
+    inbox.put("resent", age_s=100)
+    assert (inbox.check(), inbox.check(), inbox.warned(), len(inbox.shelf.lines)) == ([], [], warned, len(warned))
+
+
+def test_a_warning_survives_restarts_until_a_day_has_passed_or_the_keys_change() -> None:
+    inbox = Inbox()
+    inbox.put("s3://drop/a.partial")
+    inbox.check()
+    inbox.restart()
+    assert [*inbox.warned()] == ["temporary"]
+    changed = watcher_with(inbox.shelf)
+    FileEvents(changed, "s3://drop/*", exclude=["*.partial"])
+    assert not changed.warnings
+    inbox.check(24 * HOUR_S)
+    assert (inbox.warned(), "notes" in inbox.shelf.rows) == ({}, False)
+
+
+def test_a_name_that_was_a_file_may_be_absent_also_after_a_restart(tmp_path: Path) -> None:
+    shelf, marker = Shelf(), tmp_path / "export/_SUCCESS"
+    marker.parent.mkdir()
+
+    def check() -> int:
+        return sum(map(bool, FileEvents(watcher_with(shelf), str(marker), settle_s=0).check()))
+
+    with pytest.raises(FileNotFoundError):
+        check()
+    marker.touch()
+    assert check() == 1
+    marker.unlink()
+    assert (check(), check()) == (0, 0)
+    marker.parent.rmdir()
+    with pytest.raises(FileNotFoundError):
+        check()
+
+
+def in_cloud_storage(name: str, created_s: float, updated_s: float) -> File:
+    return File(name, 1, updated_s, f"etag {updated_s}", created_s, generation=str(created_s))
+
+
+def test_only_a_new_generation_is_a_new_version_in_cloud_storage() -> None:
+    inbox = Inbox("gs://drop/*", since="2026-03-01")
+    inbox.files = {
+        "before since": in_cloud_storage("before since", MARCH_S - 1, MARCH_S + 9),
+        "first": in_cloud_storage("first", MARCH_S, MARCH_S + 9),
+        "second": in_cloud_storage("second", MARCH_S + 1, MARCH_S + 1),
+    }
+    events = [event.body for event in inbox.source.check() if event]
+    assert [(event["path"], event["modified"][-3:]) for event in events] == [("first", "09Z"), ("second", "01Z")]
+    inbox.files["first"] = in_cloud_storage("first", MARCH_S, MARCH_S + 10)
+    inbox.files["second"] = in_cloud_storage("second", MARCH_S + 10, MARCH_S + 10)
+    assert inbox.check() == ["second"]
+
+
+def test_a_rolling_upgrade_reruns_no_file_in_cloud_storage() -> None:
+    def released_hash(file: File) -> bytes:
+        text = f"first\0{file.path}\0{file.size}\0{file.modified_s:.6f}\0{file.tag}"
+        return blake2b(text.encode(), digest_size=8).digest()
+
+    inbox = Inbox("gs://drop/*")
+    inbox.files = {name: in_cloud_storage(name, MARCH_S, MARCH_S + 1) for name in ("loaded", "new")}
+    SeenFiles(inbox.shelf.request).add(released_hash(inbox.files["loaded"]))
+    inbox.restart()
+    assert (inbox.check(), inbox.check(48 * HOUR_S), inbox.check(48 * HOUR_S)) == (["new"], [], [])
+    assert all(released_hash(file) in SeenFiles(inbox.shelf.request) for file in inbox.files.values())
+    inbox.files["loaded"] = in_cloud_storage("loaded", MARCH_S, MARCH_S + 2)
+    inbox.restart()
+    assert inbox.check() == []

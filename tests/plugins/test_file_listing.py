@@ -64,6 +64,27 @@ def test_patterns_in_a_folder(tmp_path: Path) -> None:
     assert matches_below(str(tmp_path)) == MATCHES
 
 
+@pytest.mark.parametrize(
+    ("exclude", "left"),
+    [
+        (["x"], "a"),
+        (["y/"], "ag"),
+        (["x/y"], "ag"),
+        (["./y"], "agh"),
+        (["[gh].csv"], "a"),
+        (["*/g.csv", "a.*"], "h"),
+        (["{root}/x/**"], "a"),
+        (["file://{root}//x/*/h.csv"], "ag"),
+    ],
+)
+def test_exclude_takes_names_and_relative_or_absolute_paths(tmp_path: Path, exclude: list[str], left: str) -> None:
+    (tmp_path / "x/y").mkdir(parents=True)
+    for name in ("a.csv", "x/g.csv", "x/y/h.csv"):
+        (tmp_path / name).touch()
+    files = list_files(f"{tmp_path}/**/*.csv", exclude=[text.format(root=tmp_path) for text in exclude])
+    assert sorted(Path(file.path).stem for file in files) == [*left]
+
+
 @pytest.mark.parametrize("end", ["", "/", "/*.csv", "/**", "/a.csv"])
 def test_a_missing_folder_is_an_error(tmp_path: Path, end: str) -> None:
     with pytest.raises(FileNotFoundError):
@@ -76,6 +97,8 @@ def test_patterns_in_a_bucket(server: S3) -> None:
     for folder in ("in/", "in/x/"):  # as the S3 console creates them
         server.files().call_s3("put_object", Bucket="logs", Key=folder)
     assert matches_below("s3://logs/in") == MATCHES
+    for pattern in ("s3://logs/in/x/**", "s3://logs/in/*/*.csv"):
+        assert [file.path for file in list_files(pattern, exclude=["s3://logs/in/x/y"])] == ["s3://logs/in/x/g.csv"]
 
 
 @pytest.mark.system

@@ -18,6 +18,7 @@ class Script:
     def __init__(self, lifetime_s: float = 60, **answer: object) -> None:
         self.now_s = 0.0
         self.sent: list[object] = []
+        self.state: dict[str, int] = {"last": 0}
         self.stop = ""
         self.recovering = False
         self.blocked_until_s = 0.0
@@ -34,7 +35,7 @@ class Script:
                 "lifetime_s": self._lifetime_s,
                 "recovering": self.recovering,
             }
-            return {**usual, **settings, "epoch": "e", "state": {"last": 0}}
+            return {**usual, **settings, "epoch": "e", "state": self.state}
         if path == "watch/check":
             return {**usual, "stop": self.stop}
         self.sent.append(body["key"] if path == "watch/event" else body["value"])
@@ -180,3 +181,11 @@ def without_cursor() -> None: ...
 def test_state_that_the_function_cannot_receive_is_rejected() -> None:
     with pytest.raises(TypeError, match=r"prime\.State"):
         watch_keys({"function": without_cursor, "state": {"last": 0}})
+
+
+@pytest.mark.parametrize(("hours", "kinds"), [(11, []), (13, ["repeated_key"])])
+def test_a_key_that_keeps_being_yielded_is_reported_before_it_expires(hours: int, kinds: list[str]) -> None:
+    script = Script(hours * 3600, duplicate=True)
+    script.state = {}
+    script.run(lambda _state: [Event("same")])
+    assert [warning.kind for warning in script.watcher.warnings] == kinds

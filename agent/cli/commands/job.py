@@ -425,8 +425,10 @@ def _show_job(client: api.Client, response: api.JobDetailView) -> None:
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
     if pause := response["job"].get("paused"):
         click.echo(f"# the DAG is paused: {reason_of(pause)}; it ignores assets, and requested runs wait")
-    for line in triggers.comments(response["job"], triggers.watchers_of(client, [response["job"]])):
+    watchers = triggers.watchers_of(client, [response["job"]])
+    for line in triggers.comments(response["job"], watchers):
         click.echo(f"# {formatting.cell(line)}")
+    triggers.note_deliveries(watchers)
     if peak := response.get("peak_memory_bytes"):
         click.echo(f"# memory: recent peak {memory_text(peak)}, request {response['memory_request'] or 'none'}")
     formatting.exact(response["yaml"].rstrip())

@@ -55,6 +55,16 @@ def show_watchers(watchers: Watchers) -> None:
     formatting.table(["JOB", "STATE", "WATCHES", "LAST CHECK", "LAST EVENT", "NOTE"], rows)
     if not rows:
         formatting.note("none of these jobs has `trigger.files` or `trigger.watch`")
+    note_deliveries(watchers)
+
+
+def note_deliveries(watchers: Watchers) -> None:
+    """Print to stderr how many files each watcher has waiting, and its warnings."""
+    for job, watcher in watchers.items():
+        if waiting := watcher.get("waiting"):  # older agents send neither
+            formatting.note(f"{job}: {waiting:,} {'file is' if waiting == 1 else 'files are'} waiting for a run")
+        for warning in watcher.get("warnings", ()):
+            formatting.note(f"warning: {job}: {cell(warning['message'])}")
 
 
 def _remark(watcher: api.WatcherView) -> str | None:

@@ -32,6 +32,13 @@ class WatchEventBody(msgspec.Struct, frozen=True):
     invalid: _Text = ""
 
 
+class WatchRunBody(msgspec.Struct, frozen=True):
+    """The key of an earlier event."""
+
+    epoch: _Text
+    key: Annotated[str, msgspec.Meta(min_length=1)]
+
+
 class WatchStateBody(msgspec.Struct, frozen=True):
     """A new state, and the version that it replaces."""
 
@@ -81,6 +88,13 @@ class WatchEventAnswer(WatchAnswer, frozen=True, kw_only=True):
     duplicate: bool = False
     conflict: bool = False
     invalid: str = ""
+
+
+class WatchRunAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """The run of an earlier event. `run` is empty if the key has expired, and `ended_s_ago` is null until it ends."""
+
+    run: str = ""
+    ended_s_ago: float | None = None
 
 
 class WatchStateAnswer(WatchAnswer, frozen=True, kw_only=True):

@@ -31,6 +31,8 @@ from agent.service.watchers.messages import (
     WatchCheckBody,
     WatchEventAnswer,
     WatchEventBody,
+    WatchRunAnswer,
+    WatchRunBody,
     WatchStateAnswer,
     WatchStateBody,
 )
@@ -118,9 +120,9 @@ class Watchers:
         if caller.feeds is None:
             return WatchEventAnswer(stop=caller.stop)
         digest, invalid = _checked_body(sent)
-        name = sent.key if _PLAIN_KEY.fullmatch(sent.key) else f"sha256:{_hash(sent.key.encode())}"
+        name = _name_of(sent.key)
         # An invalid event does not use up its key, so it gets a real run once the function is corrected.
-        stored_key = f"{BY_WATCHER}{sent.epoch}/{'invalid' if invalid else 'event'}/{name}"
+        stored_key = _request_key(sent.epoch, "invalid" if invalid else "event", name)
         rows = self._context.replica.table.rows
         answer = WatchEventAnswer(stop=caller.stop, invalid=invalid)
         if stored_key not in rows.requests:
@@ -146,6 +148,16 @@ class Watchers:
                 return msgspec.structs.replace(answer, run=run_id)
         earlier = self._context.replica.table.rows.requests[stored_key]
         return msgspec.structs.replace(answer, run=earlier.run_id, duplicate=True, conflict=earlier.body_hash != digest)
+
+    async def earlier_run(self, key: AttemptKey, sent: WatchRunBody) -> WatchRunAnswer:
+        """Return the run of an event that the watcher has submitted before, and when that run ended."""
+        caller = await self._caller(key, sent.epoch)
+        request = self._context.replica.table.rows.requests.get(_request_key(sent.epoch, "event", _name_of(sent.key)))
+        run = await self._queries.run_or_none(request.run_id) if caller.feeds and request else None
+        if run is None or run.project != caller.run.project:
+            return WatchRunAnswer()
+        ended_s_ago = None if run.finished_at_ms is None else (self._context.now_ms() - run.finished_at_ms) / 1000
+        return WatchRunAnswer(run=run.id, ended_s_ago=ended_s_ago)
 
     async def save(self, key: AttemptKey, sent: WatchStateBody) -> WatchStateAnswer:
         """Replace the state, unless a user has changed it."""
@@ -231,6 +243,14 @@ class Watchers:
 
     async def _put_state(self, key: AttemptKey, version: int, value: state.State) -> None:
         await self._context.propose(c.PutState(self._context.now_ms(), "", version, state.encoded(value), key))
+
+
+def _name_of(event_key: str) -> str:
+    return event_key if _PLAIN_KEY.fullmatch(event_key) else f"sha256:{_hash(event_key.encode())}"
+
+
+def _request_key(epoch: str, kind: str, name: str) -> str:
+    return f"{BY_WATCHER}{epoch}/{kind}/{name}"
 
 
 def _checked_body(sent: WatchEventBody) -> tuple[str, str]:

@@ -16,7 +16,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
-from agent.service.watcher_reports import Reported
+from agent.service.watcher_reports import Reported, WatcherWarning
 from agent.store.history.history import RunFilter
 from agent.util.timestamps import moment
 
@@ -40,6 +40,8 @@ class WatcherView(msgspec.Struct, frozen=True, kw_only=True):
     - `last_check_at`: when it last read its source successfully. It can be null for a while after the leader changes.
     - `blocked`: why an event is waiting in its source.
     - `note`: a warning, or a remark such as that no file has matched yet.
+    - `waiting`: how many listed files have no run yet. It is null for `trigger.watch`, and before the first listing.
+    - `warnings`: the latest one of each kind from the last day. The watcher's log has all of them.
     """
 
     job: str
@@ -54,6 +56,8 @@ class WatcherView(msgspec.Struct, frozen=True, kw_only=True):
     blocked: str | None
     blocked_since: datetime | None
     note: str | None
+    waiting: int | None
+    warnings: tuple[WatcherWarning, ...]
 
 
 class WatcherStatus:
@@ -117,6 +121,8 @@ class WatcherStatus:
             blocked=current.blocked or None,
             blocked_since=None if current.blocked_since_ms is None else moment(current.blocked_since_ms),
             note=current.note or None,
+            waiting=current.waiting,
+            warnings=current.warnings,
         )
 
 

@@ -52,7 +52,7 @@ def _cursor(source: Messages, process: Process, state: dict[str, int]) -> list[p
     return [_event(message) for message in messages]
 
 
-def _listing(folder: Folder, process: Process, _pattern: str) -> list[File]:
+def _listing(folder: Folder, process: Process, _pattern: str, **_options: object) -> list[File]:
     return [File(one.path, one.size, one.modified_s, str(one.changed_s), one.changed_s) for one in folder.list(process)]
 
 
