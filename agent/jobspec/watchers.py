@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import fields, replace
 from typing import Any, Final
@@ -31,6 +30,7 @@ from agent.jobspec.jobspec import (
 from agent.jobspec.key_roles import watcher_fields
 from agent.jobspec.python_calls import Kind, has_sources, is_publisher
 from agent.jobspec.render.notifications import EVENTS
+from agent.jobspec.template.reads import fields_read, paths_read
 from prime._contract import (
     CALL,
     DAG_ROLE,
@@ -56,10 +56,8 @@ _MODULE: Final = "prime._watch_task"
 _OF_ONE_CALL: Final = (CALL, VALUES, STORE, IMPORTS)
 _OF_STORES: Final = ("AWS_", "AZURE_", "GOOGLE_", "FSSPEC_", "UV_", "PIP_")  # prefixes of config keys
 _OF_PYTHON: Final = ("IMAGE", "INSTALL", "PYTHON")
-# A template that only a run of the job itself can render.
-_OF_ONE_RUN: Final = re.compile(
-    rf"\{{\{{[^{{}}]*(?<![\w)])\.(params\b.*\b({EVENT}|{HEADERS})|state|item|tasks|inputs)\b"
-)
+_OF_ONE_RUN: Final = frozenset({"state", "item", "tasks", "inputs"})  # values that a watcher's templates lack
+_OF_ONE_EVENT: Final = frozenset({EVENT, HEADERS})  # params
 
 
 def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
@@ -183,7 +181,18 @@ def _with_task(job: JobSpec, task: TaskSpec) -> JobSpec:
 
 
 def _for_any_run(values: Mapping[str, str]) -> dict[str, str]:
-    return {key: text for key, text in values.items() if not _OF_ONE_RUN.search(text)}
+    return {key: text for key, text in values.items() if not _needs_run(text)}
+
+
+def _needs_run(template: str) -> bool:
+    """Return whether only a run of the job itself can render a template, because it reads the event, for example."""
+    paths = fields_read(template)
+    if any(path[0] in _OF_ONE_RUN for path in paths):
+        return True
+    params = {path[1] for path in paths if path[0] == "params" and len(path) > 1}
+    if ("params",) in paths:  # as in `index .params "event"` or `with .params`
+        params.update(path[0] for path in paths_read(template))
+    return not _OF_ONE_EVENT.isdisjoint(params)
 
 
 def _literal(value: object) -> str:

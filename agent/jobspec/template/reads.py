@@ -37,6 +37,28 @@ def paths_read(source: str) -> frozenset[tuple[str, ...]]:
             return frozenset(found)
 
 
+def fields_read(source: str) -> frozenset[tuple[str, ...]]:
+    """Return only the paths that start at `.` or `$`, without strings and without the fields of other values.
+
+    For `{{ .a.b | printf "c" }}{{ $x.d }}{{ (f).e }}`, that is ("a", "b").
+    """
+    lexer = Lexer(well_formed(source))
+    found: set[tuple[str, ...]] = set()
+    path: tuple[str, ...] = ()
+    is_of_other_value = False
+    while True:
+        token = lexer.next()
+        if token.kind is Kind.FIELD:
+            path = (*path, token.text[1:])
+            continue
+        if path and not is_of_other_value:
+            found.add(path)
+        if token.kind in (Kind.EOF, Kind.ERROR):
+            return frozenset(found)
+        path = ()
+        is_of_other_value = token.kind is Kind.RIGHT_PAREN or (token.kind is Kind.VARIABLE and token.text != "$")
+
+
 def templates_called(source: str) -> frozenset[str]:
     """Return the names of the templates that a text may call. The text can have errors, or be of another language."""
     return frozenset(map(_value, set(_CALL.findall(source))))
