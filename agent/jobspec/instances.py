@@ -123,6 +123,11 @@ class TemplateKind(Enum):
     APPROVAL = auto()
     TABLE = auto()  # an entry of a step's `reads` or `writes`
 
+    @property
+    def affects_work(self) -> bool:
+        """Whether such a template decides what an instance does, rather than describing it."""
+        return self not in (TemplateKind.APPROVAL, TemplateKind.TABLE)
+
 
 class TemplateSource(Enum):
     """Where a template is written."""

@@ -48,6 +48,11 @@ def test_each_template_of_a_step_has_its_key_and_source_and_overridden_ones_are_
     ]
 
 
+def test_approvals_and_table_names_do_not_affect_the_work():
+    templates = templates_of(JOB, spec_of(JOB, "load"))
+    assert [found.text for found in templates if not found.kind.affects_work] == ["Load?", "orders", "revenue"]
+
+
 def test_hooks_and_commands_have_templates_too():
     assert listed("shell")[-2:] == [
         ("CONFIG", "INSTANCE", "hooks[0].config.SCRIPT", "SCRIPT", "fetch"),

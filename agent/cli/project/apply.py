@@ -233,16 +233,9 @@ def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Seque
 
 def _upstream_jobs(project: str, jobs: Sequence[FolderJob]) -> dict[tuple[str, str], str]:
     """Return the jobs that these jobs depend on, by (file, key). project: the project of all these jobs."""
-    return names_by_position(
-        jobs,
-        lambda job: {
-            "schedule.after": job.schedule.after.removeprefix(f"{project}/"),
-            **{
-                f"dependencies[{number}].job": dependency.job.removeprefix(f"{project}/")
-                for number, dependency in enumerate(job.dependencies)
-            },
-        },
-    )
+    from agent.jobspec.instances import named_jobs
+
+    return names_by_position(jobs, lambda job: {named.key: named.name_in(project) for named in named_jobs(job)})
 
 
 def removed_job_notes(client: api.Client, selection: Selection, where: Path, applied: Sequence[str]) -> list[str]:

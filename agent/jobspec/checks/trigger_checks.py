@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
+from agent.jobspec.instances import Relation, named_jobs
 from agent.jobspec.jobspec import CONTINUOUS, JobSpec
 from agent.jobspec.yaml_document import nearest
 from agent.util.graphs import circle
@@ -24,8 +25,9 @@ class Links(NamedTuple):
     @classmethod
     def of(cls, project: str, namespace: str, job: JobSpec) -> Links:
         """Return the links in a job's spec."""
-        success = job.trigger.success or () if job.trigger else ()
-        awaited = tuple(one.job.removeprefix(f"{project}/") for one in job.dependencies if one.job)
+        others = list(named_jobs(job))
+        success = tuple(named.name for named in others if named.relation is Relation.TRIGGER)
+        awaited = tuple(named.name_in(project) for named in others if named.relation is Relation.DEPENDENCY)
         return cls(namespace, bool(job.schedule.continuous), bool(job.partitions), success, awaited)
 
 

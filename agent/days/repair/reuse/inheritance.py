@@ -20,8 +20,7 @@ from agent.days.repair.reuse.kept_work import (
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.environment import written_config
-from agent.jobspec.instances import condition_of, tasks_of, written_instances
+from agent.jobspec.instances import tasks_of, templates_of, written_instances
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.workdir import has_workspace
@@ -210,12 +209,12 @@ class EarlierRuns:
 
     async def _templates(self, bundle: Bundle) -> list[str]:
         """Return all texts of a job that are rendered: its config values, conditions, lists of items and assets."""
-        texts: list[str] = []
-        for _path, spec in written_instances(bundle.job):
-            texts += (*written_config(bundle.job, spec).values(), condition_of(spec))
-        for task in tasks_of(bundle.job).values():
-            if task.for_each:
-                texts += task.for_each.values
+        texts = [
+            template.text
+            for _path, spec in written_instances(bundle.job)
+            for template in templates_of(bundle.job, spec)
+            if template.kind.affects_work
+        ]
         for digest in bundle.assets.values():
             content = await self._context.load(digest)
             texts.append(content.decode(errors="replace"))

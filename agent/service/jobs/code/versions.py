@@ -10,7 +10,7 @@ from typing import Final
 from agent.jobspec.bundle import DEFAULT_EXECUTOR, Bundle
 from agent.jobspec.environment import env_of
 from agent.jobspec.files.plugin import CONTAINER, SHELL, Plugin
-from agent.jobspec.instances import condition_of
+from agent.jobspec.instances import SpecTemplate, TemplateSource, condition_of, templates_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, HookType, JobSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, field_names
@@ -115,13 +115,17 @@ class Version:
 
     def templates(self, spec: TaskSpec | HookSpec) -> list[str]:
         """Return the templates in the spec of an instance. That of its image is left out: each deploy has a new tag."""
-        image_key = self.plugin(spec).image_key
-        texts = [text for key, text in self.config(spec).items() if key != image_key]
-        if isinstance(spec, TaskSpec) and spec.for_each:
-            texts += spec.for_each.values
-        if condition := condition_of(spec):
-            texts.append(condition)
-        return texts
+        plugin = self.plugin(spec)
+        written_code = {*self.env(spec), *self.written_config(spec)}
+
+        def is_code(template: SpecTemplate) -> bool:
+            if not template.name:
+                return template.kind.affects_work
+            if template.name == plugin.image_key:
+                return False
+            return template.source is TemplateSource.PLUGIN or template.name in written_code
+
+        return [template.text for template in templates_of(self.job, spec, plugin.default_config) if is_code(template)]
 
     def param_values(self) -> Iterator[tuple[str, str]]:
         """Yield what a scheduled run gets for each param."""
