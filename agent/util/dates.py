@@ -20,7 +20,10 @@ _FORMS: Final = (
 )
 _WEEK_DATE: Final = re.compile(r"[0-9]{4}-?W[0-9]{2}(-?[0-9])?")  # ISO 8601: 2026-W09-7
 _UNCLEAR_ORDER: Final = re.compile(r"\d{1,2}([-/.])\d{1,2}\1(\d\d|\d{4})")  # 01/03/2026, 26-03-01
-_WITH_CLOCK: Final = re.compile(r"(?P<day>.{1,32}?)[Tt ](?P<hour>[0-9]{1,2})(?P<rest>:[0-9]{2}.*)")
+_WITH_CLOCK: Final = re.compile(r"(?P<day>.{1,32}?)[Tt ](?P<hour>[0-9]{1,2})(?P<rest>(:[0-9]{2}| ?[AaPp]\.?[Mm]\b).*)")
+_AFTER_HOUR: Final = re.compile(  # `:30`, `:30:15.5+01:00`, `:30 pm`, `pm`, `:30 UTC`
+    r"(?P<minutes>:[0-9:.,]+)? ?((?P<half>[ap])\.?m\.?)? ?(?P<offset>z|utc|gmt|[+-][0-9:.]+)?", re.IGNORECASE
+)
 
 
 class NoDate(ValueError):
@@ -69,9 +72,22 @@ def parse(text: str) -> date | datetime:
         raise NoDate("expected a date such as 2026-03-08, or a time such as 2026-03-08T07:30:00Z")
     day = parse_day(found["day"])
     try:
-        return datetime.fromisoformat(f"{day}T{found['hour']:0>2}{found['rest']}")
+        return datetime.fromisoformat(f"{day}T{_iso_clock(int(found['hour']), found['rest'])}")
     except ValueError:
         raise ValueError("the calendar has no such time; expected one such as 2026-03-08T07:30:00Z") from None
+
+
+def _iso_clock(hour: int, rest: str) -> str:
+    """Return a time of day in ISO 8601, given its hour and the text after that. Raises ValueError."""
+    found = _AFTER_HOUR.fullmatch(rest)
+    if found is None:
+        return f"{hour:02}{rest}"
+    if half := found["half"]:
+        if not 1 <= hour <= 12:
+            raise ValueError(hour)
+        hour = hour % 12 + (12 if half.lower() == "p" else 0)
+    offset = found["offset"] or ""
+    return f"{hour:02}{found['minutes'] or ':00'}{'Z' if offset.isalpha() else offset}"
 
 
 def has_clock(text: str) -> bool:

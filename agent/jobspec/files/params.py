@@ -37,6 +37,8 @@ _EXPECTED: Final = {
     ParamType.DATETIME: "a time such as 2026-03-08T07:30:00Z",
     ParamType.FILE: "a file",
 }
+_THOUSANDS: Final = re.compile(r"[+-]?[0-9]{1,3}(,[0-9]{3})+(\.[0-9]+)?")  # 1,000
+_DECIMAL_COMMA: Final = re.compile(r"[+-]?[0-9]+,[0-9]+")  # 1,5
 CHOICES_MAX: Final = 1000
 ELEMENTS_MAX: Final = 1024  # of a list (P12)
 DEPTH_MAX: Final = 64  # of lists and objects in a JSON value (P12)
@@ -52,6 +54,8 @@ def read(kind: ParamType, value: object, pattern: str = "") -> Value:
         return _json(value)
     if kind is ParamType.FILE:
         return file_params.read(value)
+    if kind is not ParamType.STRING and isinstance(value, str):
+        value = value.strip()
     if kind is ParamType.DATETIME and isinstance(value, str):
         return _time(value, "UTC")
     if pattern and isinstance(value, str) and not param_pattern.matches(pattern, value):
@@ -74,10 +78,12 @@ def read(kind: ParamType, value: object, pattern: str = "") -> Value:
 
 
 def normalised(kind: ParamType, text: str) -> str:
-    """Return a boolean or a date in the spelling that every release reads, and other values as they are.
+    """Return a boolean, a date or a number in the spelling that every release reads, and other values as they are.
 
     Raises ValueError.
     """
+    if kind not in (ParamType.STRING, ParamType.JSON):
+        text = text.strip()
     if kind is ParamType.BOOLEAN:
         try:
             return "true" if booleans.parse(text) else "false"
@@ -123,6 +129,26 @@ def _elements(spec: ParamSpec, given: object) -> list[object]:
     return elements
 
 
+def list_warnings(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> dict[str, str]:
+    """Return a warning for each list that is given as a text whose writer may have meant other elements."""
+    texts = {name: text.strip() for name, text in given.items() if isinstance(text, str) and name in declared}
+    warnings = {name: _list_warning(declared[name], text) for name, text in texts.items() if declared[name].multiple}
+    return {name: warning for name, warning in warnings.items() if warning}
+
+
+def _list_warning(spec: ParamSpec, text: str) -> str:
+    if spec.type is ParamType.STRING and "\n" in text and not text.startswith("["):
+        return f'{shorten(text)} is one value with line breaks; for several, write a JSON list such as ["a", "b"]'
+    has_thousands = spec.type in (ParamType.INTEGER, ParamType.NUMBER) and _THOUSANDS.fullmatch(text)
+    has_decimals = spec.type is ParamType.NUMBER and _DECIMAL_COMMA.fullmatch(text)
+    if has_thousands or has_decimals:
+        return (
+            f"{shorten(text)} is split into {text.count(',') + 1} values; write one number without commas, "
+            "and put a space after each comma of a list"
+        )
+    return ""
+
+
 def _may_contain_comma(spec: ParamSpec) -> bool:
     return spec.type is ParamType.STRING and (not spec.choices or any("," in choice for choice in spec.choices))
 
@@ -158,7 +184,7 @@ def checked(spec: ParamSpec, given: object) -> Value:
 
 def _allowed(spec: ParamSpec, given: object, choices: list[Value]) -> Value:
     if spec.timezone and isinstance(given, str):
-        return _time(given, spec.timezone)
+        return _time(given.strip(), spec.timezone)
     value = read(spec.type, given, spec.pattern or "")
     if choices and value not in choices:
         raise ValueError(f"expected {_expected(spec)}, got {shorten(str(value))}")

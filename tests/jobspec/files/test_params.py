@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.jobspec.files.params import DIGITS_MAX, Value, defaults, read, values
+from agent.jobspec.files.params import DIGITS_MAX, Value, defaults, list_warnings, read, values
 from agent.jobspec.jobspec import ParamSpec, ParamType
 
 DECLARED = {
@@ -106,3 +106,47 @@ def test_whatever_is_sent_is_read_or_refused(kind: ParamType, sent: object) -> N
         return
     assert isinstance(found, kinds[kind])
     assert read(kind, found) == found
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "value"),
+    [
+        (ParamType.INTEGER, " 5", 5),
+        (ParamType.NUMBER, "1.5\r\n", 1.5),
+        (ParamType.BOOLEAN, "yes ", True),
+        (ParamType.DATE, " 2026-03-08", "2026-03-08"),
+        (ParamType.STRING, " a ", " a "),
+        (ParamType.DATETIME, " 2026-03-08 7:30pm", "2026-03-08T19:30:00Z"),
+        (ParamType.DATETIME, "2026-03-08 12:05 AM", "2026-03-08T00:05:00Z"),
+        (ParamType.DATETIME, "8 Mar 2026 12pm", "2026-03-08T12:00:00Z"),
+        (ParamType.DATETIME, "March 8, 2026 7:30:15 p.m. +01:00", "2026-03-08T19:30:15+01:00"),
+        (ParamType.DATETIME, "2026-03-08 07:30 UTC", "2026-03-08T07:30:00Z"),
+    ],
+)
+def test_ordinary_spellings_are_accepted(kind, text, value):
+    assert read(kind, text) == value
+
+
+@pytest.mark.parametrize("clock", ["13:30pm", "0:30am", "7:30 CET", "7:30 pmx"])
+def test_a_time_that_would_need_a_guess_is_rejected(clock):
+    with pytest.raises(ValueError, match="is not a time"):
+        read(ParamType.DATETIME, f"2026-03-08 {clock}")
+
+
+@pytest.mark.parametrize(
+    ("kind", "given_value", "value", "warns"),
+    [
+        (ParamType.INTEGER, "1,000", [1, 0], True),
+        (ParamType.NUMBER, "1,5", [1, 5], True),
+        (ParamType.STRING, "eu\nus", ["eu\nus"], True),
+        (ParamType.INTEGER, "1,5", [1, 5], False),
+        (ParamType.INTEGER, "100, 200", [100, 200], False),
+        (ParamType.STRING, '[\n"eu"]', ["eu"], False),
+        (ParamType.STRING, ["a\nb"], ["a\nb"], False),
+    ],
+)
+def test_a_list_that_may_be_split_wrongly_keeps_its_value_and_gets_a_warning(kind, given_value, value, warns):
+    declared = {"ids": ParamSpec(type=kind, multiple=True), "note": ParamSpec()}
+    sent = {"ids": given_value, "note": "a\nb"}
+    assert values(declared, sent)[0]["ids"] == value
+    assert [*list_warnings(declared, sent)] == ["ids"] * warns
