@@ -6,7 +6,7 @@ import codecs
 import csv
 import io
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from agent.util.text import listed, with_hint
@@ -20,6 +20,15 @@ _USUAL_HEADER: Final = re.compile(
     r"(.+_)?(id|key|code|name|slug|uuid)s?|(account|client|customer|region|shop|store|tenant|org|partition)(s|id)?"
     r"|country|countries|company|companies"
 )
+_POSSIBLE_HEADER: Final = re.compile(
+    r"(brand|site|team|user|vendor|supplier|partner|market|merchant|location|branch|office|school|project|product|domain"
+    r"|table|schema|database|source|channel|department|workspace|organi[sz]ation|division|property|warehouse)s?"
+)
+_TOTAL: Final = re.compile(r"(grand|sub)?_?totals?|sum|gesamt|summe")
+_POSSIBLE_DAY_HEADER: Final = {
+    "from": re.compile(r"(.+_)?(start(ed|s)?|begin|since|from|first)(_?(date|day|at|on))?"),
+    "to": re.compile(r"(.+_)?(end(ed|s)?|until|to|last|closed)(_?(date|day|at|on))?"),
+}
 _NULLS: Final = frozenset({"NULL", "null", "\\N", "NaN", "nan", "None", "#N/A"})  # `NA` is Namibia, or North America
 _SPREADSHEETS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 _ALTERED_NUMBER: Final = re.compile(r"[0-9]+\.0|[0-9](\.[0-9]+)?E\+[0-9]+")
@@ -46,13 +55,21 @@ class _Line(NamedTuple):
     cells: list[str]
 
 
-def read_keys(data: bytes, day_column: str, *, column: str | None = None, has_header: bool = True) -> list[KeyRow]:
+def read_keys(
+    data: bytes,
+    day_column: str,
+    *,
+    column: str | None = None,
+    has_header: bool = True,
+    warn: Callable[[str], None] = lambda _text: None,
+) -> list[KeyRow]:
     """Return the keys in a file, in order. Raises KeyFileError.
 
     Args:
         day_column: `from` or `to`, the column with each key's date.
         column: the header of the column with the keys. Without it, a file of several columns needs one named `key`.
         has_header: False if the first line is a key, whatever it looks like.
+        warn: is called for each line or column that may not mean what it is read as.
     """
     lines = _lines(_decoded(data))
     if not lines:
@@ -64,11 +81,20 @@ def read_keys(data: bytes, day_column: str, *, column: str | None = None, has_he
     if header is None:
         if has_header:
             _refuse_unclear_header(lines, is_list=is_list)
+            if _POSSIBLE_HEADER.fullmatch(_normalized(first := lines[0].cells[0])):
+                warn(f"{first!r} on line {lines[0].number} is read as a key; if it is a header, add --column {first!r}")
+        _warn_of_total(lines[-1], 0, warn)
         return [KeyRow(_key(line, 0)) for line in lines]
 
     key_at = _position(header, {_normalized(column)} if column else _KEY_HEADERS)
     day_at = _position(header, _DAY_HEADERS[day_column])
     assert key_at is not None
+    ignored = [cell for cell in header.cells if _POSSIBLE_DAY_HEADER[day_column].fullmatch(_normalized(cell))]
+    if day_at is None and ignored:
+        warn(
+            f"the {ignored[0]!r} column is ignored; to give each key its own day, rename that column to {day_column!r}"
+        )
+    _warn_of_total(lines[-1], key_at, warn)
     rows = []
     for line in lines[lines.index(header) + 1 :]:
         if len(line.cells) > len(header.cells):
@@ -78,6 +104,11 @@ def read_keys(data: bytes, day_column: str, *, column: str | None = None, has_he
             day = "" if day in _NULLS else day
             rows.append(KeyRow(_key(line, key_at), None if day_at is None else day))
     return rows
+
+
+def _warn_of_total(last: _Line, key_at: int, warn: Callable[[str], None]) -> None:
+    if _TOTAL.fullmatch(_normalized(key := _cell(last, key_at))):
+        warn(f"{key!r} on line {last.number} is read as a key; if that row is a total, delete it from the file")
 
 
 def _decoded(data: bytes) -> str:

@@ -68,3 +68,20 @@ def test_a_first_line_that_may_be_a_header_needs_an_option(header):
 def test_an_unclear_file_is_rejected_with_the_reason(text, options, named):
     with pytest.raises(KeyFileError, match=named):
         keys(text, **options)
+
+
+@pytest.mark.parametrize(
+    ("text", "found", "named"),
+    [
+        ("acme\nglobex\nTotal\n", ["acme", "globex", "Total"], ["Total"]),
+        ("key,rows\nacme,1\nTotal,1\n", ["acme", "Total"], ["Total"]),
+        ("brand\nacme\n", ["brand", "acme"], ["brand"]),
+        ("key,start_date\nacme,2026-03-01\n", ["acme"], ["start_date"]),
+        ("key,first_name,end_date\nacme,Ada,2026-03-01\n", ["acme"], []),
+        ("key,from,start_date\nacme,2026-03-01,2026-03-01\n", ["acme"], []),
+    ],
+)
+def test_a_line_or_column_that_may_be_misread_gets_a_warning(text, found, named):
+    warnings = []
+    assert keys(text, warn=warnings.append) == found
+    assert [warning.split("'")[1] for warning in warnings] == named

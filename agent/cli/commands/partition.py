@@ -63,12 +63,16 @@ def _read_keys(
         fail("expected either --column NAME or --no-header", USAGE)
     try:
         data = file.read(key_files.BYTES_MAX + 1)
-        rows = key_files.read_keys(data, day_column, column=column, has_header=not no_header)
+        rows = key_files.read_keys(data, day_column, column=column, has_header=not no_header, warn=_warn)
     except key_files.KeyFileError as error:
         fail(f"{getattr(file, 'name', '<stdin>')}: {error.reason}", USAGE, hint=error.hint)
     if not rows:
         formatting.note("warning: the file contains no keys")
     return rows
+
+
+def _warn(text: str) -> None:
+    formatting.note(f"warning: {formatting.cell(text)}")
 
 
 def _warn_about_files(set_name: str, keys: Iterable[str]) -> None:
