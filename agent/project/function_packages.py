@@ -6,6 +6,7 @@ pyproject.toml. An inherited REQUIREMENTS outranks `job.requirements`.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -25,9 +26,10 @@ _OWN_PACKAGE: Final = re.compile(r"""(?i)["'](prime[-_.](?:client|engine))(?![\w
 _OWN_REQUIREMENT: Final = re.compile(r"(?im)^\s*(prime(?:[-_.](?:client|engine))?)(?![\w.-])[^@\n]*$")
 _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
 _INCLUDED: Final = re.compile(r"(?m)^\s*(?:-r|-c|--requirement|--constraint)[ =]*([^\s#]+)")
-_LOCAL: Final = re.compile(
-    r"(?m)^\s*(?:(?:-e|--editable|-f|--find-links)[ =]*|[\w.-]+\s*@\s*)?(?:file:)?(\.[^\s#;\[]*)"
+_LOCATION: Final = re.compile(  # what a line installs from: a path, a URL or a package's name
+    r"(?m)^\s*(?P<before>(?:-e|--editable|-f|--find-links)[ =]*|[\w.-]+\s*@\s*)?(?:file:)?(?P<text>[\w.][^\s#;\[]*)"
 )
+_ARCHIVES: Final = (".whl", ".tar.gz", ".zip")
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
 _MOVE_INSIDE: Final = "move it into the project, or build it with `uv build --wheel -o wheels` and `uv add` the wheel"
 _FROM_AGENT: Final = "remove it, because tasks get `prime` from the agent"
@@ -176,11 +178,19 @@ class PackageFinder:
             texts[path] = self._read(path)
             included = (name for name in _INCLUDED.findall(texts[path]) if "://" not in name)
             pending += [normpath(join(dirname(path), name)) for name in included]
-            local |= dict.fromkeys(map(normpath, _LOCAL.findall(texts[path])))
+            local |= dict.fromkeys(map(normpath, self._local_paths(texts[path])))
         if "." in local:
             hint = "list its dependencies instead; prime uploads the modules that your jobs import"
             raise ChildFailed(f"{first} installs the project itself", hint=hint)
         return texts, list(local)
+
+    def _local_paths(self, requirements: str) -> Iterator[str]:
+        """Yield the paths that a requirements file installs from. As in pip, a plain word is a package's name."""
+        for found in _LOCATION.finditer(requirements):
+            text = found["text"]
+            may_be_path = found["before"] or "/" in text or text.endswith(_ARCHIVES)
+            if text.startswith(".") or (may_be_path and os.path.exists(self._root / text)):  # noqa: PTH110  never raises
+                yield text
 
     def _texts(self, *names: str) -> dict[str, str]:
         return {name: path.read_text("utf-8") for name in names if (path := self._root / name).is_file()}
@@ -192,7 +202,11 @@ class PackageFinder:
         except OSError as error:
             raise ChildFailed(f"cannot read {path}, which the packages need: {error.strerror}") from None
         encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
-        return data.decode(encoding).replace("\r\n", "\n")
+        try:
+            text = data.decode(encoding)
+        except UnicodeDecodeError:  # names and versions are ASCII, so the code page matters only for comments
+            text = data.decode("cp1252", errors="replace")
+        return text.replace("\r\n", "\n")
 
 
 def _declaration(file: str, declaration: str) -> Mapping[str, Any]:

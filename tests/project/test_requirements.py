@@ -162,3 +162,28 @@ def test_an_error_from_uv_keeps_its_lines(folder):
     found, _jobs = project(folder, "requirements.txt", {"requirements.txt": "six == == 1"})
     (problem,) = found.problems
     assert "six == == 1" in map(str.strip, problem.message.splitlines())
+
+
+@pytest.mark.usefixtures("no_installs")
+@pytest.mark.parametrize(
+    ("line", "uploaded"),
+    [
+        ("wheels/tiny-1-py3-none-any.whl", ["wheels/tiny-1-py3-none-any.whl"]),
+        ("--find-links wheels", ["wheels"]),
+        ("-e libs/common", ["libs/common"]),
+        ("common @ file:libs/common", ["libs/common"]),
+        ("wheels", []),  # a package's name
+        ("--find-links https://example.com/wheels", []),
+    ],
+)
+def test_a_local_path_needs_no_leading_dot(folder, line, uploaded):
+    files = {"wheels/tiny-1-py3-none-any.whl": "", "libs/common/setup.py": "", "requirements.txt": f"{line}\n"}
+    found, (job,) = project(folder, "requirements.txt", files)
+    assert (found.problems, {*job.parsed.job.files}) == ([], {"jobs/jobs.py", "requirements.txt", *uploaded})
+
+
+@pytest.mark.usefixtures("no_installs")
+def test_a_comment_in_windows_1252_does_not_matter(folder):
+    (folder / "requirements.txt").write_bytes("# für März\r\nsix\r\n".encode("cp1252"))
+    found, (job,) = project(folder, "requirements.txt", {})
+    assert (found.problems, "requirements.txt" in job.parsed.job.files) == ([], True)
