@@ -145,7 +145,11 @@ class Client:
             body["params_from"] = params_from
         if at is not None:
             body["scheduled_at"] = _plain(at)
-        return str(self.request(f"{path}/runs", body, key=key or str(uuid.uuid4()))["run"]["id"])
+        for name, value in body["params"].items():
+            _check_json(name, value)
+        accepted = self.request(f"{path}/runs", body, key=key or str(uuid.uuid4()))
+        sys.stderr.writelines(f"{note}\n" for note in accepted.get("notes", ()) if note.startswith("warning: "))
+        return str(accepted["run"]["id"])
 
     def _param(self, job_path: str, value: object) -> object:
         """Return the value of a param as JSON. Raises RequestFailed, and OSError if a file cannot be read."""
@@ -445,6 +449,15 @@ def _plain(value: object) -> object:
     if isinstance(value, Enum):
         return _plain(value.value)
     return value.isoformat() if isinstance(value, date) else value
+
+
+def _check_json(name: str, value: object) -> None:
+    """Raise TypeError for a param that JSON cannot hold."""
+    try:
+        json.dumps(value)
+    except TypeError as error:
+        remedy = "convert a set with sorted(), and a Decimal or UUID with str()"
+        raise TypeError(f"params.{name} cannot be sent: {error}; {remedy}") from None
 
 
 def _partition_key(key: object) -> str:

@@ -14,6 +14,7 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import data_of
+from agent.jobspec.manual_windows import open_window_warning, window_notes
 from agent.lineage import job_links, partitions
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
@@ -38,6 +39,7 @@ from agent.service.queries import CANDIDATES_MAX, Queries
 from agent.service.submit.earlier_params import with_earlier_params
 from agent.service.submit.gates import run_gates, upstreams_of
 from agent.service.submit.overrides import audited, require_user
+from agent.service.submit.param_notes import notes_on_lists, notes_on_other_jobs
 from agent.service.submit.param_problems import needing_defaults
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
@@ -116,7 +118,7 @@ class Pipelines:
         members = families.members(table.rows, project, job) if table.is_test(project) else []  # a test runs all keys
         requested = [(project, name) for name in members or [job]]
         blob = await self._catalog.job_blob(self._catalog.job(*requested[0]))
-        request, on_reuse = await with_earlier_params(self._context, self._queries, project, blob.job, request, caller)
+        request, on_reuse = await with_earlier_params(self._context, self._queries, project, blob, request, caller)
         check_request(request)
         if request.check_dependencies:
             text = "check_dependencies is not available for pipelines, whose runs wait for each other"
@@ -165,10 +167,24 @@ class Pipelines:
         await context.store([bundles.encode(run.bundle) for run in prepared], also=assets)
         await self._runs.uploads.claim(own, ids[requested[0]])
         applied = await context.propose(command)
-        notes = dict.fromkeys((*on_reuse, *(note for run in prepared for note in run.notes)))
+        notes = [*on_reuse, *(note for run in prepared for note in run.notes)]
+        if not table.is_test(project):
+            notes += self._request_notes(own, [run.bundle for run in prepared if run.bundle is not own], request, at)
         accepted = await self._accepted(applied.run_id, caller)
         duplicate = applied.code == "duplicate" and accepted.id != pipeline
-        return AcceptedPipeline(applied.index, accepted, duplicate, tuple(notes))
+        return AcceptedPipeline(applied.index, accepted, duplicate, tuple(dict.fromkeys(notes)))
+
+    def _request_notes(
+        self, own: bundles.Bundle, others: Sequence[bundles.Bundle], request: RunRequest, at: datetime
+    ) -> list[str]:
+        """Return the notes about a request's params and the requested job's window, and warnings about any window."""
+        now = this_second(self._context)
+        return [
+            *notes_on_lists(own.job, request.params),
+            *notes_on_other_jobs(own, request.params, others),
+            *window_notes(own, at, now),
+            *filter(None, (open_window_warning(other, at, now) for other in others)),
+        ]
 
     def scope_of(self, requested: JobKey, scope: Scope, depth: int | None = None, rights: Rights = ALL) -> list[JobKey]:
         """Return the jobs of a pipeline, each after those that it depends on. Raises Refusal.

@@ -229,3 +229,27 @@ def test_the_task_is_stopped_when_the_command_ends(project: Project, tmp_path: P
     assert command.returncode == code
     until(lambda: not list(tmp_path.glob("prime-local-*")))
     assert "stopped" in project.written()
+
+
+def test_a_jobs_file_that_cannot_be_imported_is_shown_with_its_error(project: Project) -> None:
+    project.add({"jobs/jobs.py": "import prime, not_declared\n@prime.job\ndef export(): pass\n"})
+    done = project.run("export")
+    assert (done.code, "not_declared" in done.err) == (2, True)
+
+
+def test_a_missing_entry_of_files_is_named(project: Project) -> None:
+    project.add(shell_job("export", "true", "files: [absent.sh]\n"))
+    done = project.run("export")
+    assert (done.code != 0, "absent.sh" in done.err, "KeyError" in done.err) == (True, True, False), done.err
+
+
+def test_runs_that_a_task_leaves_unfinished_are_named(project: Project) -> None:
+    start = "import prime\n@prime.job(api=True)\ndef billing(): [prime.Client().run('invoice') for _ in range(2)]\n"
+    project.add({"jobs/jobs.py": start, **shell_job("invoice", "sleep 600")})
+    done = project.run("billing")
+    assert (done.code, "invoice (2 runs)" in done.err) == (0, True), done.err
+
+
+def test_a_minimal_project_says_how_to_use_an_existing_requirements_file(tmp_path: Path) -> None:
+    (tmp_path / "requirements.txt").write_text("six\n")
+    assert "`requirements: requirements.txt`" in prime("init", "--minimal", folder=tmp_path).err

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
+import uuid
 from datetime import date, datetime
+from decimal import Decimal
 from enum import Enum
 
 import pytest
@@ -174,3 +176,48 @@ def test_a_file_arrives_without_a_cluster(folder, capfd):
     assert "2 passed" in ok(prime, "test", folder=folder).out
     (folder / "tests/data/rows.csv").unlink()
     assert "with.params.sheet" in prime("job", "validate", folder=folder).err
+
+
+DEFAULTS = """\
+import prime
+REGION = "%s"
+
+@prime.job(typed_params=True)
+def extract(dry_run: bool = False): ...
+
+@prime.job(typed_params=True, needs=[extract])
+def export(region: str = REGION, size: int = 1, customer: str | None = None, dry_run: bool = False):
+    return region
+"""
+
+
+def test_a_rerun_names_the_defaults_that_the_earlier_run_did_not_store(ask, folder, client, capsys):
+    write(folder, {"jobs/jobs.py": DEFAULTS % "eu"})
+    ok(ask, "job", "apply")
+    first = started(ask, "export")
+    write(folder, {"jobs/jobs.py": DEFAULTS % "us"})
+    ok(ask, "job", "apply")
+    (warning,) = re.findall("warning: .*", ok(ask, "job", "run", "export", "--params-from", first).err)
+    assert re.findall("region|size|customer", warning) == ["customer", "region"]
+    assert client.result(client.run("export", params_from=first)) == "us"
+    assert warning in capsys.readouterr().err
+    assert client.result(client.run("export", params_from=first, params={"region": "eu", "customer": None})) == "eu"
+    assert not capsys.readouterr().err
+
+
+def test_a_dry_run_names_the_jobs_of_its_pipeline_that_run_for_real(ask, folder):
+    write(folder, {"jobs/jobs.py": DEFAULTS % "eu"})
+    ok(ask, "job", "apply")
+
+    def warnings(param):
+        return re.findall("warning: .*", ok(ask, "job", "run", "export", "--upstream", "--wait", "--param", param).err)
+
+    (warning,) = warnings("dry_run=true")
+    assert warning.endswith("extract")
+    assert warnings("dry_run=false") == warnings("size=2") == []
+
+
+@pytest.mark.parametrize("value", [{1}, Decimal(1), [uuid.UUID(int=1)]])
+def test_the_client_names_a_param_that_json_cannot_hold(client, value):
+    with pytest.raises(TypeError, match=r"params\.ids"):
+        client.run("export", params={"ids": value})

@@ -255,6 +255,8 @@ def _project_name(folder: Path) -> str:
 
 def _init_minimal(folder: Path, owner: str) -> None:
     """Create the three files of `--minimal`. An existing .gitignore is left unchanged."""
+    from agent.project.function_packages import USUAL_FILES
+
     context = click.get_current_context()
     for name, flag in NOT_MINIMAL.items():
         if context.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE:
@@ -270,6 +272,9 @@ def _init_minimal(folder: Path, owner: str) -> None:
     else:
         files[".gitignore"] = MINIMAL_IGNORED
     _create(folder, files)
+    if declared := next((name for name in USUAL_FILES if (folder / name).is_file()), ""):
+        remedy = f"add `requirements: {declared}` beside `path: jobs` in optimus.yaml"
+        formatting.note(f"note: jobs do not get the packages in {declared}; to install them, {remedy}")
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
     formatting.note(plain(f"try: {change}prime job run hello --local --param name=Ada"))
 

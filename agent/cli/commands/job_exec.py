@@ -35,7 +35,7 @@ from agent.cli.common import (
 from agent.cli.completion import folder_jobs
 from agent.cli.families import member_option
 from agent.cli.lazy import Command
-from agent.cli.option_types import TIME_OR_EMPTY, Day, Time
+from agent.cli.option_types import TIME_OR_EMPTY, Day, Time, now
 from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
@@ -125,7 +125,6 @@ def exec_(
     from agent.cli.project.foreground import Execution, closed_folder, execute, job_dir
     from agent.jobspec.bundle import spec_of
     from agent.jobspec.python_calls import step_kind
-    from agent.jobspec.render.template_context import rfc3339
     from agent.project.checks.offline_checks import packed_files
     from prime._dag_contract import EARLIER_FILE
 
@@ -174,10 +173,8 @@ def exec_(
     )
     compiled = _with_debugger(bundle, compiled) if debug else compiled
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
-    window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
-    window = f"{data['label']} ({window})" if (data := local_data(bundle, moment)) else window
     values = f"environment {environment.name}" if environment else "optimus.yaml"
-    formatting.note(plain(_announcement(bundle, f"{name}/{label}", window, values)))
+    _announce(bundle, compiled, moment, f"{name}/{label}", values)
     in_container = _in_container(bundle, instance, environment)
     formatting.note(f"note: nothing is recorded; {listed(list(_left_out(bundle)))} do not apply")
     if environment is not None and environment.host and not yes:
@@ -203,6 +200,18 @@ def exec_(
     if bundle.job.state and code == 0:
         show_new_state(bundle.job.state, written, is_item=value is not None)
     raise SystemExit(code)
+
+
+def _announce(bundle: Bundle, compiled: Compiled, at: datetime, instance: str, values: str) -> None:
+    """Print what is about to run, and for which window. values: where its variables and secrets come from."""
+    from agent.jobspec.manual_windows import open_window_warning
+    from agent.jobspec.render.template_context import rfc3339
+
+    window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
+    window = f"{data['label']} ({window})" if (data := local_data(bundle, at)) else window
+    formatting.note(plain(_announcement(bundle, instance, window, values)))
+    if warning := open_window_warning(bundle, at, now()):
+        formatting.note(warning)
 
 
 def _announcement(bundle: Bundle, instance: str, window: str, values: str) -> str:

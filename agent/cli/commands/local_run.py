@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -86,6 +87,8 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
         _start_states(client, index.project, with_state, {spec.name: given} if state is not None else {})
 
         def show_results() -> None:
+            if any(index.job(name).spec.api for name in running):
+                _warn_of_unfinished_runs(client, index.project)
             if any(has_artifacts(index.job(name).spec) for name in applied):
                 save_local_artifacts(cast("api.Client", client), folder.root)
             _show_states(client, index.project, with_state, spec.name)
@@ -212,6 +215,26 @@ def _apply(client: Client, index: JobIndex, names: Sequence[str], secrets: Mappi
         send_jobs(post, {"specs": [job_body(job.source) for job in own]})
         for key_set in sorted({job.spec.partitions for job in own if key and isinstance(job.spec.partitions, str)}):
             client.post([*place, "partitions", key_set], {"add": [{"key": key}]})
+
+
+def _warn_of_unfinished_runs(client: Client, project: str) -> None:
+    """Name the runs that a task started without waiting for them. They end with the private agent."""
+    runs = [run for state in ("queued", "running") for run in _runs_in(client, project, state)]
+    if jobs := Counter({run["id"]: run["job"] for run in runs}.values()):
+        unfinished = common.listed([f"{job} ({common.count(number, 'run')})" for job, number in sorted(jobs.items())])
+        formatting.note(
+            f"warning: cancelling the unfinished runs of {unfinished}, because the local agent ends with this command; "
+            "wait for them in the task with `Client.result`, or use `prime dev`"
+        )
+
+
+def _runs_in(client: Client, project: str, state: str) -> Iterator[Mapping[str, Any]]:
+    cursor = None
+    while True:
+        page = client.get(["runs"], project=project, state=state, limit=1000, cursor=cursor)
+        yield from page["runs"]
+        if not (cursor := page["next_cursor"]):
+            return
 
 
 def _has_own_state(spec: JobSpec) -> bool:

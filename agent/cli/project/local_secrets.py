@@ -40,7 +40,7 @@ def with_local_advice(error: Refused, environment: Environment) -> Refused:
 
 
 def _advised(problem: Mapping[str, Any], environment: Environment) -> Mapping[str, Any]:
-    if problem["code"] != Code.NO_SECRET:
+    if problem.get("code") != Code.NO_SECRET:
         return problem
     source = _source(problem["name"], environment)
     if isinstance(source, str):

@@ -505,7 +505,9 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
     message = f"there is no job {name!r} in {folder.root}{nearest(name, names)}"
     if unknown := [*nameless, *map(folder.shown, folder.unread)]:
         message += f"; it may be defined in a path that could not be read: {listed(unknown)}"
-    raise NoSuchJob(message, dict.fromkeys(problem for problems in nameless.values() for problem in problems))
+    reasons = [problem for problems in nameless.values() for problem in problems]
+    reasons += [problem for problem in folder.problems if problem.file in folder.unread]
+    raise NoSuchJob(message, dict.fromkeys(reasons))
 
 
 def _reading_problems(folder: Folder, file: JobOnDisk, parsed: ParsedJob) -> list[Problem]:

@@ -15,8 +15,8 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.python_calls import has_argument
 
 NOT_A_PARAM: Final = (
-    "to make this argument a param, add typed_params=True to the job, and annotate it as str, int, float, bool, date, "
-    "datetime, a Literal or Enum, a list of one of these, or prime.File"
+    "this argument's annotation declares no param; a job with typed_params=True supports str, int, float, bool, date, "
+    "datetime, a Literal or Enum, a list of one of these, and prime.File"
 )
 
 
