@@ -14,6 +14,11 @@ from typing import Final
 from agent.jobspec.check_names import Check
 from agent.jobspec.jobspec import Edition, JobSpec
 
+JOB_VARIABLES: Final = {"PROJECT": "PRIME_PROJECT", "NAMESPACE": "PRIME_NAMESPACE", "JOB_NAME": "PRIME_JOB"}
+"""The environment variables that `frees_variable_names` always frees, each with its replacement."""
+WINDOW_DATES: Final = ("START_DATE", "END_DATE")
+"""Those that it frees in a run without a window."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:

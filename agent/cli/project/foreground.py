@@ -124,6 +124,8 @@ def execute(execution: Execution, scratch: Path | None = None) -> tuple[int, Col
                     formatting.note(note)
                 variables |= cloud_identity.chosen(os.environ, variables)
             place = variables["WORKSPACE"] if WORKDIR in variables else str(folder.directory)
+            if compiled.beside_files:
+                place = str(folder.directory / "in")
             code = _run([*(start.entrypoint or ()), *start.argv], variables, Path(place))
         secrets = tuple(sought(compiled.secret_values, compiled.secrets))
         search = SecretSearch(secrets, is_written_by(execution.bundle, execution.scheduled_at))

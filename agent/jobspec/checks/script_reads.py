@@ -22,7 +22,7 @@ _VARIABLES: Final = {
     **dict.fromkeys(("DSTART", "START_DATE"), Mark.START),
     **dict.fromkeys(("DEND", "END_DATE"), Mark.END),
     **dict.fromkeys(("SCHEDULED_AT", "SCHEDULE_TIME", "SCHEDULE_DATE", "EXECUTION_TIME"), Mark.SCHEDULED_TIME),
-    **dict.fromkeys(("PRIME_PARTITION", "JOB_NAME"), Mark.KEY),
+    **dict.fromkeys(("PRIME_PARTITION", "JOB_NAME", "PRIME_JOB"), Mark.KEY),
 }
 _READ: Final = re.compile(rf"""(?:\$\{{?|["']|\benv\.|\bENV\{{)({"|".join(_VARIABLES)})\b""")
 _ASSIGNED: Final = re.compile(r'(?:^|[\s;])(\w+)=(?!"?\$\{?\1\b)', re.MULTILINE)  # not X=${X:-default}

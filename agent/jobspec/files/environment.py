@@ -25,18 +25,22 @@ _SET_IN_CONFIG: Final = frozenset(
 """prime's variables that a config value may override, as in Optimus."""
 
 
-def read_environment(reader: Reader, config: Collection[str] = ()) -> dict[str, Any]:
-    """Read `env` and `secrets` as spec fields, without invalid ones. config: the names in `config` beside them."""
+def read_environment(reader: Reader, freed: Collection[str], config: Collection[str] = ()) -> dict[str, Any]:
+    """Read `env` and `secrets` as spec fields, without invalid ones.
+
+    freed: prime's names that the job's edition leaves to it. config: the names in `config` beside them.
+    """
     env = {}
+    taken = dict.fromkeys(config, "config")
     for name, template in reader.string_map("env").items():
-        if problem := _name_problem(name, dict.fromkeys(config, "config")) or _value_problem(name, template):
+        if problem := _name_problem(name, taken, freed) or _value_problem(name, template):
             reader.child("env").problem(name, problem[0], hint=problem[1])
         else:
             env[name] = template
-    taken = dict.fromkeys(config, "config") | dict.fromkeys(env, "env")
+    taken |= dict.fromkeys(env, "env")
     secrets = []
     for name in dict.fromkeys(reader.strings("secrets")):
-        if problem := _secret_problem(name, taken):
+        if problem := _secret_problem(name, taken, freed):
             reader.problem("secrets", problem[0], hint=problem[1])
         else:
             secrets.append(name)
@@ -54,22 +58,22 @@ def _value_problem(name: str, template: str) -> tuple[str, str] | None:
     return None
 
 
-def _secret_problem(name: str, taken: dict[str, str]) -> tuple[str, str] | None:
+def _secret_problem(name: str, taken: dict[str, str], freed: Collection[str]) -> tuple[str, str] | None:
     if _NAME.fullmatch(name):
-        return _name_problem(name, taken)
+        return _name_problem(name, taken, freed)
     # The entry is not quoted, because it may be `NAME=password`.
     hint = "list only names here, and store each value with `prime secret set NAME`"
     return "expected secret names made of letters, digits and '_', not starting with a digit", hint
 
 
-def _name_problem(name: str, taken: dict[str, str]) -> tuple[str, str] | None:
+def _name_problem(name: str, taken: dict[str, str], freed: Collection[str]) -> tuple[str, str] | None:
     """Return a message and a hint if a name cannot be used. taken: the other key that already sets each name."""
     if not _NAME.fullmatch(name):
         hint = "use letters, digits and '_', and do not start with a digit"
         return f"{shorten(name)} is not a valid environment variable name", hint
-    if name in _SET_IN_CONFIG:
+    if name in _SET_IN_CONFIG and name not in freed:
         return f"prime sets {name} for every task", "to override it, move it to the task's `config`"
-    if name in _RESERVED or name.startswith(_PRIME_PREFIX):
+    if (name in _RESERVED and name not in freed) or name.startswith(_PRIME_PREFIX):
         return f"{name} is reserved for prime's own environment variables", "choose another name"
     if name in taken:
         return f"{name} is also set in `{taken[name]}`", "remove one of them"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Any, Final
 
@@ -42,20 +43,20 @@ _MEMORY: Final = re.compile(r"[0-9]+(\.[0-9]+)?(k|[MGTPE]|[KMGTPE]i)?")  # a Kub
 EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 
 
-def read_task(reader: Reader, version: int) -> TaskSpec:
+def read_task(reader: Reader, version: int, freed: Collection[str]) -> TaskSpec:
     """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
-    task = TaskSpec(**task_keys(reader, "name"), window=task_window(reader, version))
+    task = TaskSpec(**task_keys(reader, "name", freed), window=task_window(reader, version))
     reject_when(reader)
     reader.close(dict.fromkeys(("reads", "writes", *OF_JOB), "the top level of the job") | _OF_METADATA)
     return task
 
 
-def task_keys(reader: Reader, plugin_key: str) -> dict[str, Any]:
-    """Read what a task and a step have in common, as fields of `TaskSpec`."""
+def task_keys(reader: Reader, plugin_key: str, freed: Collection[str]) -> dict[str, Any]:
+    """Read what a task and a step have in common, as fields of `TaskSpec`. freed: see `read_environment`."""
     return {
         "name": reader.required(plugin_key, INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
         "version": reader.string("version", ""),
-        **_config_keys(reader),
+        **_config_keys(reader, freed),
         **read_artifacts(reader),
         "executor": read_executor(reader),
         "timeout_s": reader.duration("timeout", None),
@@ -68,14 +69,14 @@ def task_keys(reader: Reader, plugin_key: str) -> dict[str, Any]:
     }
 
 
-def read_hook(reader: Reader) -> HookSpec:
+def read_hook(reader: Reader, freed: Collection[str]) -> HookSpec:
     """Read one of a job's `hooks`."""
     hook = HookSpec(
         name=reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
         instance=reader.string("instance", "", pattern=INSTANCE_NAME, expected=f"1 to 100 {CHARACTERS}"),
         after=reader.strings("after"),
         version=reader.string("version", ""),
-        **_config_keys(reader),
+        **_config_keys(reader, freed),
         hooktype=reader.choice("hooktype", HookType, None),
         executor=read_executor(reader),
         timeout_s=reader.duration("timeout", None),
@@ -106,10 +107,10 @@ def read_executor(reader: Reader) -> str:
     return reader.string("executor", "", pattern=EXECUTOR, expected="an executor such as docker or process")
 
 
-def _config_keys(reader: Reader) -> dict[str, Any]:
+def _config_keys(reader: Reader, freed: Collection[str]) -> dict[str, Any]:
     """Read an instance's `config`, `env` and `secrets`."""
     config = read_config(reader, "config")
-    return {"config": config, **read_environment(reader, config)}
+    return {"config": config, **read_environment(reader, freed, config)}
 
 
 def read_config(reader: Reader, key: str) -> dict[str, str]:

@@ -24,7 +24,7 @@ from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
-from agent.jobspec.files.edition import read_edition, with_edition
+from agent.jobspec.files.edition import freed_names, read_edition, with_edition
 from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
@@ -231,7 +231,8 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         dependencies.append(DependencySpec(type=kind, job=schedule.after))
     owner = reader.required("owner", "the person or team that is responsible for the job")
     behavior = _behavior(reader.child("behavior"))
-    task, steps = read_work(reader, version)
+    freed = freed_names(edition, reader)
+    task, steps = read_work(reader, version, freed)
     job = JobSpec(
         version=version or VERSIONS[-1],
         name=name,
@@ -241,13 +242,13 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         behavior=behavior,
         task=task,
         steps=steps or UNSET,
-        hooks=tuple(read_hook(hook) for hook in reader.children("hooks")),
+        hooks=tuple(read_hook(hook, freed) for hook in reader.children("hooks")),
         labels=reader.string_map("labels"),
         dependencies=tuple(dependencies),
         metadata=_metadata(reader.child("metadata")),
         params=read_params(reader, _timezone(schedule, task)),
         files=_files(reader) or UNSET,
-        **read_environment(reader),
+        **read_environment(reader, freed),
         **read_artifacts(reader),
         volumes=read_volumes(reader) or UNSET,
         inputs=tuple(dict.fromkeys(reader.strings("inputs"))) or UNSET,

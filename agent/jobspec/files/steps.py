@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
@@ -28,26 +28,26 @@ _PLUGIN_KEY: Final = "`task`, which names the plugin"
 _OF_ITEM: Final = re.compile(r"(.+)\.[0-9]+")
 
 
-def read_work(job: Reader, version: int) -> tuple[TaskSpec, tuple[StepSpec, ...]]:
+def read_work(job: Reader, version: int, freed: Collection[str]) -> tuple[TaskSpec, tuple[StepSpec, ...]]:
     """Read the `task` of a job, or its `steps`. The task of a job with steps has only the job's `window`."""
     if not job.has("steps"):
-        return read_task(job.child("task"), version), ()
+        return read_task(job.child("task"), version, freed), ()
     if job.has("task"):
         job.problem("task", "conflicts with `steps`; move the task into `steps`")
     readers = job.named("steps")
     if not 0 < len(readers) <= STEPS_MAX:
         job.problem("steps", f"expected 1 to {STEPS_MAX} steps keyed by name, got {len(readers)}")
         readers = []
-    steps = tuple(_step(name, reader) for name, reader in readers)
+    steps = tuple(_step(name, reader, freed) for name, reader in readers)
     _check_graph(job, steps, [reader for _name, reader in readers])
     return TaskSpec(name="", window=task_window(job, version)), steps
 
 
-def _step(name: str, reader: Reader) -> StepSpec:
+def _step(name: str, reader: Reader, freed: Collection[str]) -> StepSpec:
     if not INSTANCE_NAME.fullmatch(name):
         reader.problem("", f"expected a step name of 1 to 100 {CHARACTERS}")
     step = StepSpec(
-        **task_keys(reader, "task"),
+        **task_keys(reader, "task", freed),
         instance=name,
         after=tuple(dict.fromkeys(reader.strings("after"))),
         trigger_rule=reader.choice("trigger_rule", TriggerRule, None),

@@ -18,6 +18,7 @@ import msgspec
 
 from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Place, Precedence, SensorSpec, place_of, plan, spec_of
+from agent.jobspec.editions import rules_of
 from agent.jobspec.environment import Variable, environment_of, written_config
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.file_params import with_paths
@@ -28,13 +29,22 @@ from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
 from agent.jobspec.partitions import secret_suffix
 from agent.jobspec.python_calls import Kind, call_file, step_kind
-from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
+from agent.jobspec.render.launch import (
+    LABELS,
+    OWN_VARIABLES,
+    exported_variables,
+    job_labels,
+    script_file,
+    starts_beside_files,
+)
 from agent.jobspec.render.template_context import fixed_context, params_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
-from agent.jobspec.template.dialects import ENVIRONMENT, GO, Dialect
+from agent.jobspec.template.dialects import ENVIRONMENT, GO, STRICT, STRICT_ENVIRONMENT, Dialect
+from agent.jobspec.template.errors import PRINTS_NIL
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
+from agent.jobspec.template.values import Params
 from agent.jobspec.template_lookups import SECRET_ROOTS, Secrets, TaskOutputs, Tasks, TemplateAccessLog
 from agent.jobspec.timing import window
 from agent.jobspec.timing.cron import load_location
@@ -85,6 +95,7 @@ class Compiled:
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
         archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
         omitted: {name: reason} for the job's environment variables that a fail or teardown hook runs without.
+        beside_files: whether it is a shell script that starts in `in/`.
     """
 
     instance: str
@@ -101,6 +112,7 @@ class Compiled:
     programs: dict[str, bytes] = field(default_factory=dict, repr=False)
     archives: dict[str, str] = field(default_factory=dict)
     omitted: dict[str, str] = field(default_factory=dict)
+    beside_files: bool = False
 
 
 def compile_instance(
@@ -229,7 +241,7 @@ class Siblings:
         sources: the decoded assets, by the plugin whose default assets they include.
         partials: of a job with steps, the parsed assets, by the texts that a plugin adds to them.
         assets: of such a job, the rendered assets that are the same for all steps, by path and text. They cost once.
-        values: the same for config values, by key, text and how nil prints, each with the steps that it costs.
+        values: the same for config values, by key, text and dialect, each with the steps that it costs.
         system: the system variables, before a plugin adds its destination.
     """
 
@@ -238,7 +250,7 @@ class Siblings:
     sources: dict[str, _Sources] = field(default_factory=dict)
     partials: dict[tuple[str, ...], dict[str, Template]] = field(default_factory=dict)
     assets: dict[tuple[str, str], str] = field(default_factory=dict)
-    values: dict[tuple[str, str, str], tuple[str, int]] = field(default_factory=dict)
+    values: dict[tuple[str, str, Dialect], tuple[str, int]] = field(default_factory=dict)
     system: dict[str, str] = field(default_factory=dict)
 
 
@@ -268,7 +280,8 @@ def render_instance(
     budget = budget or Budget(STEPS_MAX)
     siblings = siblings or Siblings()
     compiler = _Compiler(bundle, name, scheduled_at, started_at, secrets, outputs, item, budget, siblings)
-    compiler.context["params"] = with_paths(bundle.job.params, params_context(bundle), job_dir)
+    optional = (key for key, param in bundle.job.params.items() if param.required is False)
+    compiler.context["params"] = Params(with_paths(bundle.job.params, params_context(bundle), job_dir), optional)
     compiled = compiler.compile(spec_of(bundle.job, name), name, assets)
     return Rendering(
         compiled,
@@ -327,6 +340,7 @@ class _Compiler:
     Attributes:
         too_early: {key: reason} for config values of the task that a hook cannot read, because it comes before the
             instance whose outputs they read.
+        dialect, env_dialect: of the job's own config and assets, and of its `env`. A plugin's texts always have Go's.
     """
 
     def __init__(
@@ -348,6 +362,9 @@ class _Compiler:
         self._partial_paths: set[tuple[str, ...]] | None = None
         self.bundle = bundle
         self.job = bundle.job
+        is_strict = rules_of(bundle.job).strict_templates
+        self.dialect = STRICT if is_strict else GO
+        self.env_dialect = STRICT_ENVIRONMENT if is_strict else ENVIRONMENT
         self.scheduled_at = scheduled_at.astimezone(UTC)
         self.started_at = started_at.astimezone(UTC)
         self.problems: list[Problem] = []
@@ -418,6 +435,7 @@ class _Compiler:
             files = {**files, STATE_FILE: state.encoded(self.state["state"])}
         labels = job_labels(self.bundle)
         self._check_environment(spec, config, system, labels, path)
+        system = exported_variables(self.bundle, spec, system, config)
         given = {key: value for key, value in config.items() if key not in system and key not in OWN_VARIABLES}
         if LABELS in given:
             given[LABELS] = ",".join(filter(None, (given[LABELS], labels)))
@@ -435,6 +453,7 @@ class _Compiler:
             executable=frozenset(self.bundle.executable) & files.keys(),
             archives=self.bundle.files or {},
             omitted=self.omitted,
+            beside_files=starts_beside_files(self.bundle, spec),
             script=script_file(self.bundle.plugins[spec.name], given),
         )
 
@@ -523,7 +542,7 @@ class _Compiler:
             whole = self.context
             if key not in spec.config and PROJECT_NAME in text:
                 self.context = {**whole, PROJECT_NAME: self.bundle.project}
-            values[key] = self._value(_config_path(path, key), key, text)
+            values[key] = self._value(_config_path(path, key), key, text, self.dialect if key in spec.config else GO)
             self.context = whole
             if key in spec.config or len(self.problems) == before:
                 continue
@@ -542,7 +561,7 @@ class _Compiler:
         """
         problems_before = len(self.problems)
         missing_before = len(self.missing)
-        value = self._value(variable.key(path), variable.name, variable.template, ENVIRONMENT)
+        value = self._value(variable.key(path), variable.name, variable.template, self.env_dialect)
         found = [*self.problems[problems_before:], *self.missing[missing_before:]]
         if not (found and variable.of_job):
             return {variable.name: value}
@@ -557,17 +576,17 @@ class _Compiler:
         self.omits = True
         return {}
 
-    def _value(self, place: str, key: str, text: str, dialect: Dialect = GO) -> str:
+    def _value(self, place: str, key: str, text: str, dialect: Dialect) -> str:
         """Render a config value, unless an earlier step has rendered the same one without any finding."""
         is_step = self.is_task and bool(self.job.steps)
         if not is_step or PROJECT_NAME in text or _OF_ONE_STEP.search(text):
             return self._text(text, place, dialect=dialect)
-        if (known := self.siblings.values.get((key, text, dialect.nil_text))) and self._pays(known[1]):
+        if (known := self.siblings.values.get((key, text, dialect))) and self._pays(known[1]):
             return known[0]
         left = self.budget.left
         value = self._text(text, place, dialect=dialect)
         if not any((self.problems, self.missing, self.param_problems, self.output_problems, self.warnings)):
-            self.siblings.values[key, text, dialect.nil_text] = value, left - self.budget.left
+            self.siblings.values[key, text, dialect] = value, left - self.budget.left
         return value
 
     def _text(self, text: str, key: str, *, asset: str = "", name: str = "", dialect: Dialect = GO) -> str:
@@ -602,7 +621,8 @@ class _Compiler:
     def _is_secret_at(self, error: TemplateError, secret: str) -> bool:
         """Return whether rendering stopped at this secret, under `.secret` or `.partition_secret`."""
         suffix = secret_suffix(self.job.partition) if self.job.partition else ""
-        return error.key in (secret, secret.removesuffix(suffix))
+        is_from_index = error.message == PRINTS_NIL  # `index` gives nil for a missing secret
+        return is_from_index or error.key in (secret, secret.removesuffix(suffix))
 
     def _warn_of_constants(self, template: Template, file: str, key: str) -> None:
         """Add a warning for actions such as `{{8}}`. They come from other languages, and their braces are lost."""
@@ -730,8 +750,8 @@ class _Compiler:
         if path in self.defaults:
             return self._text(text, self.plugin_key, asset=path, name=f"{self.task.name}: {path}")
         if not self.job.steps or self.task.name in DAILY_QUERIES or _OF_ONE_STEP.search(text):
-            return self._text(text, path, asset=path)
-        rendered = self.siblings.assets.get((path, text)) or self._text(text, path, asset=path)
+            return self._text(text, path, asset=path, dialect=self.dialect)
+        rendered = self.siblings.assets.get((path, text)) or self._text(text, path, asset=path, dialect=self.dialect)
         self.siblings.assets[path, text] = rendered  # "" after a problem, which each step must find for itself
         return rendered
 

@@ -1,4 +1,4 @@
-"""The rules for truth values and comparisons: Go's, and the variants for `when` conditions and `env` values."""
+"""The rules for truth values, comparisons and printing: Go's, and the variants for `when`, `env` and editions."""
 
 from __future__ import annotations
 
@@ -6,18 +6,25 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agent.jobspec.template.errors import STRING_AS_TRUTH, ValueRefused
+from agent.jobspec.template.errors import PRINTS_NIL, STRING_AS_TRUTH, ValueRefused
 from agent.jobspec.template.functions import FUNCTIONS, Function
-from agent.jobspec.template.values import Value, truth
+from agent.jobspec.template.values import Omitted, Value, is_nil, is_omitted, truth
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Dialect:
-    """How a template tests a value in `if`, `with`, `and` and `or`, which functions it calls, and how it prints nil."""
+    """The rules by which a template is executed.
+
+    Attributes:
+        truth: tests a value in `if`, `with`, `and` and `or`.
+        printed: returns what an action prints for its value. Raises ValueRefused.
+        reads_omitted: whether an optional param without a value is nil, instead of a missing key.
+    """
 
     truth: Callable[[Value], bool]
     functions: Mapping[str, Function]
-    nil_text: str = "<no value>"
+    printed: Callable[[Value], Value] = lambda value: "<no value>" if value is None else value
+    reads_omitted: bool = False
 
 
 class Absent(Mapping[str, object]):
@@ -65,8 +72,61 @@ def _ordering(function: Function) -> Function:
     return replace(function, call=compare)
 
 
+def _single(value: Value) -> Value:
+    """Return a value that has one obvious text. Go would print the others as `<no value>`, `[eu us]` and `map[a:1]`."""
+    if isinstance(value, Omitted):
+        raise value.refusal()
+    if value is None:
+        raise ValueRefused(PRINTS_NIL)
+    if isinstance(value, list | tuple):
+        raise ValueRefused('cannot print a list; pass it to join ",", shellQuote, sqlQuote or toJson')
+    if isinstance(value, Mapping):
+        raise ValueRefused("cannot print a map; select one of its keys, or pass it to toJson")
+    return value
+
+
+def _given(value: Value) -> Value:
+    if isinstance(value, Omitted):
+        raise value.refusal()
+    return value
+
+
+def _omitted_as_nil(value: Value) -> Value:
+    return None if isinstance(value, Omitted) else value
+
+
+def _strict_function(name: str) -> Function:
+    """Return a function that prints only single values, and that takes an omitted param only to test or encode it."""
+    function = FUNCTIONS[name]
+    if name in ("print", "printf", "println", "html", "js", "urlquery"):
+        convert = _single
+    elif name in ("eq", "ne", "not", "toJson"):
+        convert = _omitted_as_nil
+    else:
+        convert = _given
+    if function.pays:
+        return replace(function, call=lambda spend, *values: function.call(spend, *map(convert, values)))
+    return replace(function, call=lambda *values: function.call(*map(convert, values)))
+
+
+def _strict_index(item: Value, *indexes: Value) -> Value:
+    look_up = FUNCTIONS["index"].call
+    for index in indexes:
+        item = Omitted(str(index)) if is_omitted(item, index) else look_up(_given(item), _given(index))
+    return item
+
+
 GO: Final = Dialect(truth, FUNCTIONS)
-ENVIRONMENT: Final = replace(GO, nil_text="")  # as GitHub Actions passes an omitted input
+ENVIRONMENT: Final = replace(  # as GitHub Actions passes an omitted input
+    GO, printed=lambda value: "" if value is None else value
+)
+STRICT: Final = Dialect(
+    truth,
+    {**{name: _strict_function(name) for name in FUNCTIONS}, "index": replace(FUNCTIONS["index"], call=_strict_index)},
+    printed=_single,
+    reads_omitted=True,
+)
+STRICT_ENVIRONMENT: Final = replace(STRICT, printed=lambda value: "" if is_nil(value) else _single(value))
 CONDITION: Final = Dialect(
     _strict_truth,
     {

@@ -13,7 +13,10 @@ UNFINISHED: Final = "unexpected EOF"
 
 STRING_AS_TRUTH: Final = "a string cannot be used as true or false"
 
+PRINTS_NIL: Final = "cannot print a missing or null value"
+
 _HINTS: Final = {
+    PRINTS_NIL: '; test it with `if`, or supply a default, as in {{ or VALUE "default" }}',
     UNFINISHED: ": what begins with if, range, with, define or block needs an {{ end }}",
     "bad character U+002D '-'": (
         """: a name with '-' needs index, as in {{ index .tasks "my-hook" "outputs" "rows" }}"""

@@ -19,7 +19,17 @@ from agent.jobspec.template.gotime import GoTime
 from agent.jobspec.template.literals import go_quote, printable
 from agent.jobspec.template.methods import METHODS
 from agent.jobspec.template.quoting import to_json
-from agent.jobspec.template.values import StringList, Value, from_context, sorted_keys, type_name
+from agent.jobspec.template.values import (
+    Omitted,
+    Params,
+    StringList,
+    Value,
+    from_context,
+    is_nil,
+    is_omitted,
+    sorted_keys,
+    type_name,
+)
 
 DEPTH_MAX = 1_000
 """The maximum depth of template calls. Go allows 100,000."""
@@ -182,8 +192,7 @@ class _Frame:
             self._node = node
             if self._run.as_json and isinstance(value, list | tuple | Mapping):
                 value = to_json(self._run.spend, value)
-            if value is None:
-                value = self._run.dialect.nil_text
+            value = self._run.dialect.printed(value)
             self._run.write(value if isinstance(value, str) else sprint([value], self._run.spend))
 
     def _branch(self, node: nodes.Branch, dot: Value) -> _Walk:
@@ -235,7 +244,7 @@ class _Frame:
                 pairs = enumerate(value)
             elif isinstance(value, list | tuple):
                 pairs = enumerate(map(self._run.read, value))
-            elif value is None:
+            elif is_nil(value):
                 pairs = ()
             else:
                 raise self._error(f"range can't iterate over {sprint([value], self._run.spend)}")
@@ -368,6 +377,8 @@ class _Frame:
     def _field(self, receiver: Value, name: str, *, nested: bool, has_arguments: bool = False) -> Value:
         if isinstance(receiver, GoTime) and name in METHODS:
             return self._apply(METHODS[name], name, self._node, (), None, _MISSING, receiver=(receiver,))
+        if isinstance(receiver, Omitted):
+            raise receiver.refusal()
         if receiver is None:
             missing = f"nil data; no entry for key {go_quote(name)}"
             raise self._error(f"nil pointer evaluating interface {{}}.{name}" if nested else missing, key=name)
@@ -376,9 +387,11 @@ class _Frame:
             raise self._error(f"can't evaluate field {name} in type {found}", key=name)
         if has_arguments:
             raise self._error(f"{name} is not a method but has arguments", key=name)
+        if self._run.dialect.reads_omitted and is_omitted(receiver, name):
+            return Omitted(name)
         if name not in receiver:
             # Other mappings, such as secrets, must not be asked for their keys.
-            known = receiver if type(receiver) is dict else ()
+            known = receiver if type(receiver) in (dict, Params) else ()
             raise self._error(f"map has no entry for key {go_quote(name)}", key=name, known=known)
         return self._run.read(receiver[name])
 
@@ -482,9 +495,11 @@ class _Frame:
         """Return the value, if it has the type."""
         if wanted in (Type.ANY, Type.REFLECT):
             return value
+        if is_nil(value) and wanted is Type.STRINGS:
+            return StringList()
+        if isinstance(value, Omitted):
+            raise value.refusal()
         if value is None:
-            if wanted is Type.STRINGS:
-                return StringList()
             raise self._error(f"invalid value; expected {wanted}")
         if wanted is Type.STRINGS and isinstance(value, list | tuple):
             return value

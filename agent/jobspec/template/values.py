@@ -13,7 +13,8 @@ with integers and floats, and both print as JSON writes them. Literals keep Go's
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from datetime import datetime
 
 from agent.jobspec.template.errors import ValueRefused
@@ -57,7 +58,41 @@ class StringList(tuple[str, ...]):
     __slots__ = ()
 
 
-Value = bool | int | float | str | GoTime | list[object] | tuple[object, ...] | Mapping[str, object] | None
+@dataclass(frozen=True, slots=True)
+class Omitted:
+    """The nil of an optional param that has no value. Unlike a null in JSON, it is never a value of SQL."""
+
+    name: str
+
+    def __bool__(self) -> bool:
+        return False
+
+    def refusal(self) -> ValueRefused:
+        """Return the error for a template that needs the param's value."""
+        read = f".params.{self.name}" if self.name.isidentifier() else f'index .params "{self.name}"'
+        cure = f"give it a default, or use it inside {{{{ if {read} }}}} ... {{{{ end }}}}"
+        return ValueRefused(f"the optional param {self.name} has no value; {cure}", self.name)
+
+
+class Params(dict[str, object]):
+    """`.params`. omitted: the optional params without a value, which are not among its keys."""
+
+    def __init__(self, values: Mapping[str, object], optional: Iterable[str]) -> None:
+        super().__init__(values)
+        self.omitted = frozenset(optional).difference(values)
+
+
+Value = bool | int | float | str | GoTime | list[object] | tuple[object, ...] | Mapping[str, object] | Omitted | None
+
+
+def is_nil(value: Value) -> bool:
+    """Return whether a value is nil, for whichever reason."""
+    return value is None or isinstance(value, Omitted)
+
+
+def is_omitted(holder: Value, key: Value) -> bool:
+    """Return whether a key of a map is an optional param without a value."""
+    return isinstance(holder, Params) and isinstance(key, str) and key in holder.omitted
 
 
 def from_context(raw: object) -> Value:
@@ -80,6 +115,7 @@ def from_context(raw: object) -> Value:
 # Subclasses of int come before int.
 _TYPE_NAMES: tuple[tuple[type, str], ...] = (
     (type(None), "<nil>"),
+    (Omitted, "<nil>"),
     (bool, "bool"),
     (Byte, "uint8"),
     (Int64, "int64"),

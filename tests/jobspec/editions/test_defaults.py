@@ -1,0 +1,57 @@
+"""The keys that an edition sets for a job: a limit on runs after `trigger.success`, and alerts for on-demand jobs."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.jobspec.files.job import dump_job, parse_job
+from agent.jobspec.render.notifications import targets_of
+from tests.jobspec.editions.jobs import parsed
+
+SUCCESS = {"success": ["load"]}
+PROBLEM = {
+    "notify": [{"on": "problem", "channels": ["slack://#data"]}, {"on": "success", "channels": ["slack://#all"]}],
+    "webhook": [{"on": "problem", "endpoints": [{"url": "http://alerts.test/"}]}],
+}
+
+
+@pytest.mark.parametrize(
+    ("edition", "keys", "limit"),
+    [
+        (None, {"trigger": SUCCESS}, None),
+        (2027, {"trigger": SUCCESS}, 1),
+        (2027, {"trigger": SUCCESS, "behavior": {"max_active_runs": 4}}, 4),
+        (2027, {"trigger": SUCCESS, "behavior": {"overlap": "allow"}}, None),
+        (2027, {"trigger": {"files": "/inbox/*.csv"}}, None),
+        (2027, {"schedule": {"interval": "@daily", "start_date": "2024-01-01"}}, None),
+    ],
+)
+def test_runs_after_a_success_take_turns(edition, keys, limit):
+    assert parsed(edition, **keys).job.behavior.max_active_runs == limit
+
+
+def events(job):
+    return [target.on for target in targets_of(job)]
+
+
+def test_an_on_demand_job_sends_its_failures_to_its_problem_endpoints():
+    assert events(parsed(None, behavior=PROBLEM).job) == ["problem", "success", "problem"]
+    job = parsed(2027, behavior=PROBLEM).job
+    assert events(job) == ["failure", "success", "failure"]
+    assert parse_job(dump_job(job), "job.yaml").job == job
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"schedule": {"interval": "@daily", "start_date": "2024-01-01"}},
+        {"schedule": {"interval": "@continuous"}},
+        {"schedule": {"after": "load"}},
+        {"trigger": SUCCESS},
+        {"trigger": {"webhook": {"secret": "HOOK"}}},
+        {"behavior": PROBLEM | {"notify": [{"on": "job_failure", "channels": ["slack://#data"]}]}},
+    ],
+)
+def test_other_jobs_keep_their_subscriptions(keys):
+    old, new = (parsed(edition, **{"behavior": PROBLEM, **keys}).job for edition in (None, 2027))
+    assert events(old) == events(new)
