@@ -26,6 +26,7 @@ class Check(StrEnum):
     COMPARISON = "comparison"
     IGNORED_EVENT = "ignored_event"
     REMOVED_VARIABLE = "removed_variable"
+    LOCKED_PARAMS = "locked_params"
 
     # Checked during a run
     EDITED_FILES = "edited_files"

@@ -28,6 +28,7 @@ from agent.service.jobs.notes.build_changes import former_build_warnings
 from agent.service.jobs.notes.deployment import Deployment
 from agent.service.jobs.notes.fan_in_capacity import capacity_warnings
 from agent.service.jobs.notes.followed_jobs import follower_warnings
+from agent.service.jobs.notes.locked_params import locked_param_warnings
 from agent.service.jobs.notes.repeated_values import repeated_value_warnings
 from agent.service.jobs.notes.schedule_notes import revision_warnings
 from agent.service.jobs.notes.shared_tables import shared_table_warnings
@@ -164,6 +165,7 @@ CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
     follower_warnings,
     _follower_windows,
     capacity_warnings,
+    locked_param_warnings,
 )
 EDIT_CHECKS: Final[tuple[Check, ...]] = (
     _lost_writers,
