@@ -46,7 +46,7 @@ export async function plansOf(run) {
   return { ...plans, refusedSuccess: plans.mark, mark: await planOf(run, "mark", { state: "failed" }) };
 }
 /**
- * The buttons of the actions that are possible. A failed run shows one, and has the others in a menu.
+ * The buttons of the actions that are possible. A failed or successful run shows one, and has the rest in a menu.
  * @param {Run} run @param {Record<string, Plan>} plans @param {(() => unknown) | null} again opens Run again
  */
 export function buttons(run, plans, again) {
@@ -59,7 +59,7 @@ export function buttons(run, plans, again) {
   const possible = ACTIONS.filter((action) => plans[action] && !plans[action].refused);
   // A retry cannot correct a param.
   const hasParams = Object.keys(run.params ?? {}).length > 0 || run.params_omitted?.length > 0;
-  const prefersAgain = Boolean(again && hasParams && run.state === "failed");
+  const prefersAgain = Boolean(again) && (run.state === "success" || (hasParams && run.state === "failed"));
   const all = possible.map((action) =>
     guardedButton(
       lacks("operator", run),
@@ -77,7 +77,7 @@ export function buttons(run, plans, again) {
     const props = { key: "again", class: prefersAgain ? "first" : null, "data-hint": hint };
     all[prefersAgain ? "unshift" : "push"](guardedButton(lacks("operator", run), "Run again", again, props));
   }
-  if (run.state !== "failed" || !all.length) return all;
+  if (!["failed", "success"].includes(run.state) || !all.length) return all;
   const prominent = prefersAgain || possible.includes("retry") ? all.shift() : null;
   return [prominent, all.length > 0 && menu("More", all)];
 }

@@ -14,6 +14,33 @@ function textOf({ item }) {
 /** The value of an item, on one line. @param {Instance} item */
 export const valueOf = (item) =>
   (clipped(textOf(item).replace(/\s+/g, " "), 120) || '""') + (item.dropped ? ", dropped" : "");
+/** A key of a JSON object, with its value as far as that is not a list or an object. */
+const FIELD = /("(?:[^"\\]|\\.)*"):\s*("(?:[^"\\]|\\.)*"|[^\s,{}[\]"]+)/g;
+/** Return the fields of an item that is a map. A function's label can end mid-value. @param {Instance} item */
+function fieldsOf(item) {
+  const text = textOf(item);
+  const found = text.startsWith("{") ? [...text.matchAll(FIELD)] : [];
+  return found.map(([, key, value]) => `${key.slice(1, -1)}=${value.replace(/^"(.*)"$/, "$1")}`);
+}
+/**
+ * Return short labels for items, by their names. A map shows only the fields that differ between its task's items.
+ * @param {Instance[]} instances
+ */
+export function briefValues(instances) {
+  /** @type {Map<string, string>} */
+  const briefs = new Map();
+  for (const task of instances.filter((instance) => instance.items)) {
+    const items = instances.filter((instance) => instance.item_of === task.name);
+    const fields = items.map(fieldsOf);
+    const common = new Set(fields[0]?.filter((field) => fields.every((own) => own.includes(field))));
+    items.forEach((item, place) => {
+      const differing = fields[place].filter((field) => !common.has(field));
+      if (differing.length) briefs.set(item.name, differing.join(", ") + (item.dropped ? ", dropped" : ""));
+      else if (common.size && items.length > 1) briefs.set(item.name, item.name);
+    });
+  }
+  return briefs;
+}
 /** "shell", or "shell.1 (Italy)" for an item. @param {Instance} one */
 export const label = (one) => (one.item_of ? `${one.name} (${valueOf(one)})` : one.name);
 

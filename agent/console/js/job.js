@@ -10,6 +10,7 @@ import {
   HOUR,
   ZONE,
   bytes,
+  clipped,
   clock,
   clockIn,
   count,
@@ -31,7 +32,7 @@ import {
 import { jobState } from "./job-state.js";
 import { health } from "./keys.js";
 import { outdatedLines } from "./outdated.js";
-import { local } from "./params.js";
+import { inputText, local } from "./params.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
 import { guardedButton, lacks, may } from "./rights.js";
@@ -48,12 +49,14 @@ import {
   jobPath,
   looks,
   named,
+  originOf,
   otherTeam,
   projectMark,
   runPath,
+  shownState,
   word,
 } from "./states.js";
-import { failingLines, readWatchers, watcherSection } from "./watchers.js";
+import { failingLines, fileSearch, readWatchers, watcherSection } from "./watchers.js";
 import { MANY } from "./steps.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -62,6 +65,7 @@ import { MANY } from "./steps.js";
 
 const COLUMN = 24;
 const RANGES = 8; // of ticks, at first
+const RECENT = 10; // listed runs of a job without a schedule
 const WINDOWS = 100; // in the plan of a replay
 const FAILED = new Set(["failed", "upstream_failed"]);
 /** @type {Record<string, string>} */
@@ -86,6 +90,8 @@ export default function job(project, name) {
   let problems = null;
   /** @type {Schemas["StateValueAnswer"] | null} */
   let state = null;
+  /** Null if the job has a schedule, because its history is listed instead. @type {Schemas["RunsAnswer"] | null} */
+  let recent = null;
   let ranges = RANGES;
   let started = false;
   /** @type {Schemas["WatcherView"] | undefined} */
@@ -117,8 +123,9 @@ export default function job(project, name) {
       if (!row.family && graph.nodes.some((node) => node.family))
         graph = await getGrouped(`/projects/${part(project)}/graph`, { job: name, depth: 1 });
       watcher = (await readWatchers([row])).get(`${project}/${name}`);
-      [record, problems, state] = await Promise.all([
+      [record, recent, problems, state] = await Promise.all([
         row.schedule && getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
+        row.schedule ? null : get("/runs", { project, job: name, limit: RECENT }),
         readProblems({ project, job: name }),
         detail.spec.state ? get(`${path}/state`) : null,
         code.read(),
@@ -131,6 +138,7 @@ export default function job(project, name) {
         : [];
       if (problems) lines.push(...outdatedLines(problems));
       if (problems) lines.unshift(...failingLines(problems));
+      const watchesFiles = Boolean(/** @type {any} */ (detail.spec.trigger)?.files);
       const hidden = grid.instances.length - gridLines(grid).size;
       const toggleSteps = () => {
         allSteps = !allSteps;
@@ -176,6 +184,7 @@ export default function job(project, name) {
             "div",
             { class: "stack" },
             record && pastTicks(row, record, ranges < 1000 && more),
+            recent && recent.runs.length > 0 && recentRuns(recent.runs, watchesFiles && fileSearch(row)),
             titledSection(
               {
                 title: "Runs",
@@ -403,6 +412,33 @@ function pastTicks(row, record, more) {
       ? el("ul", { class: "list record" }, record.ranges.map(line))
       : el("p", { class: "quiet" }, "None yet"),
     record.more && more && el("p", { class: "more" }, linkButton("Show earlier runs", more)),
+  );
+}
+
+/**
+ * The latest runs, each with what it was started with, and by whom.
+ * @param {Schemas["RunView"][]} runs @param {import("./dom.js").Child} search
+ */
+function recentRuns(runs, search) {
+  const lines = runs.map((run) =>
+    el(
+      "li",
+      { key: run.id },
+      badge(shownState(run)),
+      el(
+        "span",
+        { class: "clip" },
+        el("a", { href: runPath(run.id) }, run.name && [el("bdi", {}, run.name), ", "], time(run.created_at)),
+        " ",
+        el("bdi", { class: "soft", "data-hint": clipped(inputText(run), 1000) || null }, inputText(run)),
+      ),
+      el("span", { class: "quiet" }, run.origin === "manual" ? `by ${run.requested_by}` : originOf(run)),
+    ),
+  );
+  return titledSection(
+    { title: "Recent runs", titleId: "recent-title" },
+    search,
+    el("ul", { class: "list latest" }, lines),
   );
 }
 

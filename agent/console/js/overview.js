@@ -33,7 +33,7 @@ import {
 } from "./problems.js";
 import { gapLines } from "./gaps.js";
 import { outdatedModels } from "./outdated.js";
-import { paramsText } from "./params.js";
+import { inputText } from "./params.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacks } from "./rights.js";
 import { kindOf, ran, splitBar } from "./replay-grid.js";
@@ -173,6 +173,19 @@ function dataVerdict(problems) {
 }
 
 /**
+ * Count the jobs that have a failed event or a failing watcher, although their latest run is fine.
+ * @param {Schemas["OverviewAnswer"]} data @param {Problems | null} problems
+ */
+function onlyInProblems(data, problems) {
+  const failed = [
+    ...(problems?.failed_event_jobs ?? []),
+    ...(problems?.failing_jobs ?? []).map(({ project, job, watcher_of }) => `${project}/${watcher_of ?? job}`),
+  ];
+  const counted = new Set(data.attention.map(({ project, job }) => `${project}/${job}`));
+  return new Set(failed.filter((path) => !counted.has(path))).size;
+}
+
+/**
  * The problems, and the jobs that need attention without an open tick, such as after a failed manual run.
  * @param {Schemas["OverviewAnswer"]} data @param {Problems | null} problems
  * @param {number} all @param {() => void} more @param {boolean} paused
@@ -183,8 +196,9 @@ function verdict(data, problems, all, more, paused) {
   // The list of problems counts every member of a family.
   const lacking = data.families?.length ? data.attention.length - jobs.length : (problems?.open_jobs ?? 0);
   const troubled = Math.max(lacking + jobs.length, unlisted);
-  const need = troubled === 1 ? "needs" : "need";
-  const attention = troubled && `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${need} attention`;
+  const inAll = Math.min(all, troubled + onlyInProblems(data, problems));
+  const attention =
+    inAll && `${inAll.toLocaleString("en-GB")} of ${count(all, "job")} ${inAll === 1 ? "needs" : "need"} attention`;
   const otherwise = paused ? "No jobs run while the cluster is paused" : verdictOf(problems);
   const rest = Object.entries(LABELS)
     .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
@@ -610,7 +624,7 @@ const failures = (data) =>
         ),
         one.recovered && badge("success", "Recovered"),
         !one.recovered && (one.dismissed ? badge("cancelled", "Dismissed") : badge("failed", `×${one.count}`)),
-        paramsText(one) && el("p", { class: "soft small wide clip" }, paramsText(one)),
+        inputText(one) && el("p", { class: "soft small wide clip" }, inputText(one)),
         el("p", { class: "quiet small wide reason" }, withOutput(one)),
       ),
     ),

@@ -1,11 +1,18 @@
 // A run's params: as short texts in lists, and as the fields of a form.
 import { check } from "./dialogs.js";
 import { el, formField } from "./dom.js";
-import { MINUTE, ZONE, bytes } from "./format.js";
+import { MINUTE, ZONE, bytes, clipped } from "./format.js";
 import { asText, parse, stringify } from "./json.js";
 
 /** @typedef {import("./dom.js").Child} Child */
-/** @typedef {{name?: string | null, params?: Record<string, unknown> | null, params_omitted?: string[]}} Labelled */
+/**
+ * @typedef {object} Labelled a run, with what tells it apart from others
+ * @property {Record<string, unknown> | null} [params]
+ * @property {string[]} [params_omitted]
+ * @property {Record<string, string>} [original_names] of its uploads, by param
+ * @property {string | null} [event_file]
+ * @property {string | null} [event_key]
+ */
 
 const UPLOAD_MAX = 256 * 1024 ** 2; // bytes
 
@@ -15,15 +22,24 @@ const isUpload = (value) => typeof value?.upload === "string" && typeof value.na
 const valueText = (value) => (value instanceof File || isUpload(value) ? value.name : asText(value));
 /** @param {[string, unknown]} pair */
 export const paramText = ([name, value]) => `${name} = ${valueText(value)}`;
-/** Return the params of a listed run as one line. @param {Labelled} run */
-export const paramsText = (run) =>
-  [...Object.entries(run.params ?? {}).map(paramText), ...(run.params_omitted ?? []).map((name) => `${name} = …`)].join(
-    ", ",
-  );
+/** Return a run's params as one line, with its uploads under their original names. @param {Labelled} run */
+export function paramsText({ params, params_omitted = [], original_names }) {
+  const shown = Object.entries({ ...params, ...original_names }).map(paramText);
+  return [...shown, ...params_omitted.map((name) => `${name} = …`)].join(", ");
+}
+/** Return what a listed run was started with: its event's file, or its key and params. @param {Labelled} run */
+export const inputText = (run) => run.event_file ?? [run.event_key, paramsText(run)].filter(Boolean).join(": ");
 
 /** The local time of a moment, for a field. @param {number} moment @param {number} [length] 19 includes seconds */
 export const local = (moment, length = 16) =>
   new Date(moment - new Date(moment).getTimezoneOffset() * MINUTE).toISOString().slice(0, length);
+/** Format a moment with the user's UTC offset, so that a task sees the date that was entered. @param {number} moment */
+function withOffset(moment) {
+  const minutes = -Math.round(new Date(moment).getTimezoneOffset());
+  const clock = new Date(moment + minutes * MINUTE).toISOString().replace(/(\.000)?Z$/, "");
+  const offset = new Date(Math.abs(minutes) * MINUTE).toISOString().slice(11, 16);
+  return `${clock}${minutes < 0 ? "-" : "+"}${offset}`;
+}
 /**
  * @typedef {{type: string, default: string | null, description: string, pattern?: string, choices?: string[],
  * required?: boolean, multiple?: boolean}} Param
@@ -80,23 +96,42 @@ export function paramField(name, param, disabled) {
  * @property {() => unknown} read returns the value, a File to upload, or undefined to send none; throws if invalid
  * @property {() => boolean} isDefault whether it has the job's default, which a summary can leave out
  */
-/** @typedef {{name: string, param: Param, label: Child, help: Child, disabled: boolean, earlier: any}} Field */
+/**
+ * @typedef {object} Field
+ * @property {string} name
+ * @property {Param} param
+ * @property {Child} label
+ * @property {Child} help
+ * @property {boolean} disabled
+ * @property {any} [earlier] its value in another run
+ * @property {string} [earlierName] the original name of that run's file
+ */
+
+/** Return what an empty field means, unless it is sent as an empty text or list. @param {Param} param */
+function whenEmpty(param) {
+  const isSelection = param.multiple && param.choices;
+  if (isOptional(param))
+    return `If ${isSelection ? "nothing is selected" : "left empty"}, the job's own default applies.`;
+  const canBeOmitted = !param.multiple && !param.choices && !["string", "boolean"].includes(param.type);
+  if (param.default === null || !canBeOmitted) return "";
+  return `If left empty, the default applies: ${clipped(param.default, 60)}`;
+}
 
 /**
- * @param {string} name @param {Param} param
- * @param {string} missing the grant that the user lacks to set it @param {unknown} [earlier] its value in another run
+ * @param {string} name @param {Param} param @param {Pick<Field, "disabled" | "earlier" | "earlierName">} options
  * @returns {Control}
  */
-export function paramControl(name, param, missing, earlier) {
+export function paramControl(name, param, options) {
   const need = param.default === null && (isRequired(param) ? " (required)" : " (optional)");
+  const remark = options.disabled ? "You cannot change this field, because it accepts any text." : whenEmpty(param);
   const help = [
     param.description && el("small", {}, param.description),
-    param.type === "json" && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),
+    param.type === "json" && !options.disabled && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),
     param.pattern && !param.choices && el("small", {}, "Must match ", el("code", {}, param.pattern)),
-    missing && el("small", {}, `${missing}: a string without a pattern counts as an override`),
+    remark && el("small", {}, remark),
   ];
   const label = [name, need && el("span", { class: "quiet" }, need)];
-  const field = { name, param, label, help, disabled: Boolean(missing), earlier };
+  const field = { name, param, label, help, ...options };
   if (param.multiple) return param.choices ? choicesControl(field) : linesControl(field);
   if (param.type === "boolean" && !isOptional(param)) return switchControl(field);
   if (param.type === "datetime" && !param.choices) return timeControl(field);
@@ -150,10 +185,12 @@ function timeControl({ name, param, label, help, earlier }) {
   const input = el("input", { type: "datetime-local", name: `param ${name}`, step: 1, value });
   input.required = isRequired(param);
   const first = input.value;
-  const read = () => (!input.value ? undefined : input.value === first ? given : new Date(input.value).toISOString());
-  const zone = el("small", {}, ZONE, param.default !== null && !hasOffset && `. Default: ${param.default}`);
+  function read() {
+    if (!input.value) return undefined;
+    return input.value === first ? given : withOffset(Date.parse(input.value));
+  }
   return {
-    node: formField(label, input, zone, help),
+    node: formField(label, input, el("small", {}, `In your time zone, ${ZONE}`), help),
     read,
     isDefault: () => (read() ?? param.default) === param.default,
   };
@@ -205,15 +242,16 @@ function linesControl(field) {
   const { name, label, help, disabled } = field;
   const input = el("textarea", { name: `param ${name}`, rows: 3, spellcheck: "false", disabled });
   input.value = firstElements(field).join("\n");
-  const node = formField(label, input, el("small", {}, "One value per line"), help);
+  const node = formField(label, input, !disabled && el("small", {}, "One value per line"), help);
   const lines = () => input.value.split("\n").map((line) => line.trim());
   return listControl(field, node, () => lines().filter(Boolean));
 }
 
 /** @param {Field} field @returns {Control} */
-function fileControl({ name, param, label, help, earlier }) {
+function fileControl({ name, param, label, help, earlier, earlierName }) {
   const input = el("input", { type: "file", name: `param ${name}` });
-  const keep = isUpload(earlier) && check({ checked: true }, `Reuse ${earlier.name} (${bytes(earlier.size)})`);
+  const keep =
+    isUpload(earlier) && check({ checked: true }, `Reuse ${earlierName ?? earlier.name} (${bytes(earlier.size)})`);
   const box = keep && /** @type {HTMLInputElement} */ (keep.firstChild);
   if (box) {
     input.addEventListener("input", () => (box.checked = !input.value));

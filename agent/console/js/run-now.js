@@ -4,7 +4,7 @@ import { ask, check } from "./dialogs.js";
 import { draw, el, formField } from "./dom.js";
 import { MINUTE, ZONE, clipped, count, listed, now, withCode } from "./format.js";
 import { isRequired, local, paramControl, paramText } from "./params.js";
-import { lacks } from "./rights.js";
+import { may } from "./rights.js";
 import { session } from "./session.js";
 import { runPath, transfer } from "./states.js";
 
@@ -35,6 +35,18 @@ function timeFields(day) {
     el("small", {}, `${ZONE}. Determines the run's data window.`),
   );
 }
+/** The field for the time of a job without a window. Few runs need it, so it starts out collapsed. */
+const optionalTime = () =>
+  el(
+    "details",
+    { class: "rare" },
+    el("summary", {}, "Run as of another time"),
+    formField(
+      "Scheduled time",
+      el("input", { type: "datetime-local", name: "at" }),
+      el("small", {}, `In your time zone, ${ZONE}. The run starts now, but the job sees this as its scheduled time.`),
+    ),
+  );
 /**
  * Offer the ticks with the data of the form's day, and return the chosen one in words.
  * @param {Job} row @param {HTMLFormElement} form
@@ -60,10 +72,26 @@ async function offerTicks(row, form) {
 }
 /** Whether a run's time selects its data. @param {Schemas["JobDetailView"]} detail */
 function dependsOnTime({ job, spec }) {
-  const { schedule, task, version } = /** @type {any} */ (spec);
+  const { task, version } = /** @type {any} */ (spec);
   const hasWindow = version < 3 || task.window?.size || task.window?.preset; // earlier versions have a default one
-  return Boolean(schedule.interval || schedule.after || hasWindow || job.dag);
+  return Boolean(hasWindow || job.dag);
 }
+/** @param {Schemas["JobDetailView"]} detail */
+function isScheduled({ spec }) {
+  const { schedule } = /** @type {any} */ (spec);
+  return Boolean(schedule.interval || schedule.after);
+}
+/** Explain why an operator cannot change some fields, and who can help. @param {string[]} names @param {Job} job */
+const lockedFields = (names, job) =>
+  el(
+    "p",
+    { class: "locked" },
+    el("b", {}, `You cannot change ${listed(names, NAMED)}. `),
+    "Free text can alter what a job does, so only people who may edit the job can enter it. " +
+      "Ask the job's owner to add choices or a pattern, or ask an admin for the ",
+    el("code", {}, `user@${job.project}/${job.namespace}`),
+    " grant.",
+  );
 /** @param {Job} job */
 const pathOf = (job) => `/projects/${part(job.project)}/jobs/${part(job.name)}`;
 /**
@@ -112,7 +140,7 @@ async function uploaded(row, values, status, signal) {
 /**
  * @param {Schemas["JobDetailView"]} detail @param {Job} job @param {string} [day] its latest day of data, if any
  * @param {string[]} [keys] of a family, from which the user chooses one
- * @param {Record<string, unknown>} [earlier] the params of a run to repeat
+ * @param {{params: Record<string, unknown>, original_names?: Record<string, string>}} [earlier] a run to repeat
  */
 export function runNow(detail, job, day, keys, earlier) {
   const chosen = (/** @type {HTMLFormElement} */ form) =>
@@ -120,24 +148,35 @@ export function runNow(detail, job, day, keys, earlier) {
   const choices = keys && ["", ...keys].map((value) => el("option", { value }, value || "Choose…"));
   /** @type {[string, import("./params.js").Param][]} */
   const declared = Object.entries(detail.spec.params ?? {});
-  const before = new Map(Object.entries(earlier ?? {}));
+  const before = new Map(Object.entries(earlier?.params ?? {}));
+  const fileNames = new Map(Object.entries(earlier?.original_names ?? {}));
   const fields = declared.map(([name, param]) => {
     // Free text can become part of a script, so it is an override.
     const isFree = ["string", "json"].includes(param.type) && !param.pattern && !param.choices;
-    const missing = isFree ? lacks("user", job) : "";
-    return { name, param, missing, ...paramControl(name, param, missing, before.get(name)) };
+    const disabled = isFree && !may("user", job);
+    const options = { disabled, earlier: before.get(name), earlierName: fileNames.get(name) };
+    return { name, param, disabled, ...paramControl(name, param, options) };
   });
+  const locked = fields.filter((field) => field.disabled);
+  const lockedNames = locked.map((field) => field.name);
+  /** Describe a value for the summary. @param {[string, unknown]} pair */
+  function told([name, value]) {
+    const reusedName = value === before.get(name) ? fileNames.get(name) : undefined;
+    return clipped(paramText([name, reusedName ?? value]), 120);
+  }
   /** @param {typeof fields} some @returns {[string, unknown][]} */
   const values = (some) =>
-    some.flatMap((one) => (one.missing || one.read() === undefined ? [] : [[one.name, one.read()]]));
+    some.flatMap((one) => (one.disabled || one.read() === undefined ? [] : [[one.name, one.read()]]));
   const hasTime = Boolean(day) || dependsOnTime(detail);
   const status = el("div", { class: "transfer", role: "status" });
   const closed = new AbortController();
   const body = async () => [
     keys && formField("Key", el("select", { name: "partition" }, choices)),
+    locked.length > 0 && lockedFields(lockedNames, job),
     fields.map((one) => one.node),
     hasTime && timeFields(day),
     await dependencyFields(detail, job, Boolean(keys)),
+    !hasTime && isScheduled(detail) && optionalTime(),
     status,
   ];
   const dialog = ask({
@@ -149,17 +188,19 @@ export function runNow(detail, job, day, keys, earlier) {
       const row = chosen(form);
       const scope = form.scope?.value;
       if (form.wait) form.wait.disabled = Boolean(scope); // the runs of a pipeline wait for each other
-      for (const { name, param, missing, isDefault } of fields.filter((one) => one.missing)) {
-        if (isRequired(param)) throw new Error(`The job has no default for ${name}. ${missing}.`);
-        if (!isDefault()) throw new Error(`The earlier run set ${name}. ${missing}.`);
+      for (const { name, param, isDefault } of locked) {
+        if (isRequired(param)) throw new Error(`You cannot start this job, because ${name} has no default.`);
+        if (!isDefault()) throw new Error(`You cannot run this again, because the earlier run set ${name}.`);
       }
-      const changed = values(fields.filter((one) => !one.isDefault())).map((pair) => clipped(paramText(pair), 120));
+      const changed = values(fields.filter((one) => !one.isDefault())).map(told);
+      const unset = fields.filter((field) => field.disabled || field.read() === undefined).map((field) => field.name);
       const more = scope ? await others(row, scope) : [];
       return (
         `Starts a ${earlier ? "new " : ""}run of ${row.name}${day ? await offerTicks(row, form) : ""}` +
         (detail.spec.steps ? ` (${count(Object.keys(detail.spec.steps).length, "step")})` : "") +
         (changed.length ? ` with ${listed(changed)}` : "") +
         (more.length ? `, and ${count(more.length, "other job")} in dependency order: ${listed(more, NAMED)}` : "") +
+        (unset.length ? `. Uses the job's default for ${listed(unset, NAMED)}` : "") +
         (earlier ? ". Uses the current job definition" : "") +
         (detail.job.interval ? ". Does not affect the schedule." : ".")
       );
@@ -168,7 +209,7 @@ export function runNow(detail, job, day, keys, earlier) {
       const row = chosen(form);
       const scope = form.scope?.value;
       const answer = await postOnce(`${pathOf(row)}/${scope ? "pipelines" : "runs"}`, {
-        ...(hasTime && { scheduled_at: new Date(form.at.value).toISOString() }),
+        ...(form.at?.value && { scheduled_at: new Date(form.at.value).toISOString() }),
         ...(scope ? { scope } : { check_dependencies: Boolean(form.wait?.checked) }),
         params: await uploaded(row, values(fields), status, closed.signal),
       });
@@ -186,5 +227,6 @@ export async function runAgain({ run, params }) {
   const job = { project: run.project, namespace: run.namespace, name: run.job };
   const detail = await get(pathOf(job));
   const { run_id: _id, dates: _dates, ...ofAnyDagRun } = params; // Airflow's ID and dates belong to one run
-  runNow(detail, job, detail.schedule ? run.data?.to : undefined, undefined, detail.job.dag ? ofAnyDagRun : params);
+  const earlier = { params: detail.job.dag ? ofAnyDagRun : params, original_names: run.original_names };
+  runNow(detail, job, detail.schedule ? run.data?.to : undefined, undefined, earlier);
 }

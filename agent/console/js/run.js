@@ -25,7 +25,7 @@ import {
 } from "./format.js";
 import { decides, has, hasLog, isApproval, isPassenger, labels, urgentItems, withItems } from "./items.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
-import { paramText } from "./params.js";
+import { paramsText } from "./params.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { repair } from "./repair.js";
 import { guardedButton, lacksAll, may } from "./rights.js";
@@ -304,7 +304,7 @@ export default function run(id) {
         ),
         questions.view(),
         decisions(run),
-        trouble(explained, detail.replaced_by, job, reveal, outputOf),
+        trouble(explained, detail.replaced_by, job, reveal, outputOf, Boolean(plans.retry && !plans.retry.refused)),
         lostWork(run),
         artifacts.view(run),
         graph.view(run.instances),
@@ -349,7 +349,7 @@ function facts({ run, outlook }, detail, job) {
   const end = run.finished_at && Date.parse(run.finished_at);
   const dated = (/** @type {string} */ moment) =>
     time(moment, dateAndClock(Date.parse(moment)), job?.schedule?.location);
-  const params = Object.entries(detail.params ?? {});
+  const params = paramsText({ params: detail.params, original_names: detail.run.original_names });
   // A retry forgets the run's start, and can end before its own.
   const ran = run.instances.some(
     (one) => one.hook_type !== "sensor" && one.attempts.some((attempt) => attempt.started_at),
@@ -386,7 +386,9 @@ function facts({ run, outlook }, detail, job) {
     run.batch_size && el("span", {}, `Executes a batch of ${run.batch_size} runs`),
     isPassenger(run) && el("a", { href: runPath(run.batch ?? "") }, "Part of a batch"),
     run.unchanged && el("span", {}, "Data unchanged"),
-    params.length > 0 && el("span", {}, params.map(paramText).join(", ")),
+    detail.run.event_file && el("span", {}, "File ", el("b", {}, el("bdi", {}, detail.run.event_file))),
+    detail.run.event_key && el("span", {}, "Event ", el("b", {}, el("bdi", {}, detail.run.event_key))),
+    params && el("span", {}, params),
   );
 }
 
@@ -397,7 +399,8 @@ function lostWork(run) {
   const killed = programs.map((names) => `background processes were killed when the task exited (${names})`);
   const skips = run.instances.flatMap((one) => one.skip_warning ?? []);
   const logged = facts.flatMap((one) => [one.deleted_files ?? [], one.missed_window ?? []].flat());
-  const warnings = new Set([...skips, ...logged, ...killed]);
+  const unlogged = facts.flatMap((one) => one.warnings?.split("\n") ?? []);
+  const warnings = new Set([...skips, ...logged, ...unlogged, ...killed]);
   const lines = [...warnings].slice(0, NAMED).map((text) => el("p", {}, el("b", {}, "Warning: "), `${text}.`));
   return lines.length > 0 && el("div", { class: "why reason" }, lines);
 }
@@ -410,8 +413,9 @@ const isStale = (outlook) => outlook?.roots[0]?.ticks.kind === "stale";
  * @param {Schemas["ExplainAnswer"]} explained @param {string | null} newer the run in its place
  * @param {Schemas["JobStateView"] | null} job @param {(instance: string) => void} reveal shows a log
  * @param {(instance: string) => import("./dom.js").Child} outputOf returns the end of a failed instance
+ * @param {boolean} canRetry
  */
-function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outputOf) {
+function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outputOf, canRetry) {
   const causes = outlook && rootCauses(outlook, run.id);
   const roots = outlook?.roots.filter((root) => root.problem && may("viewer", root.ticks)) ?? []; // others' are theirs
   const problems = [...new Set(roots.map((root) => root.problem))];
@@ -478,6 +482,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
   const all =
     job &&
     el("a", { class: "button", href: `${jobPath(job)}${isRecent ? "" : `?around=${run.id}`}` }, "All runs of this job");
+  const nextSteps = [mend && canRetry && retryOrRepair(), el("div", { class: "row" }, mend, replaced, all)];
   if (failed.length) {
     const stopped = explanations.filter((one) => one.state === "upstream_failed").map((one) => named(one.instance));
     const items = new Set(run.instances.filter((one) => one.item_of && one.state === "failed").map((one) => one.name));
@@ -506,7 +511,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
       otherSteps.length > 0 && el("p", { class: "soft" }, `${count(otherSteps.length, "more step")} failed.`),
       otherItems.length > 0 && el("p", { class: "soft" }, `${count(otherItems.length, "more item")} failed.`),
       stopped.length > 0 && el("p", { class: "soft" }, `Did not run: ${listed(stopped, 2 * NAMED)}.`),
-      el("div", { class: "row" }, mend, replaced, all),
+      nextSteps,
     );
   }
   if (run.state === "upstream_failed" || run.state === "cancelled")
@@ -515,7 +520,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
       { class: "why" },
       causes,
       el("p", { class: "reason" }, withCommands(sentence(explanations[0]?.why ?? word(run.state)))),
-      el("div", { class: "row" }, mend, replaced, all),
+      nextSteps,
     );
   const asking = new Set(run.instances.filter(asks).map((one) => one.name)); // they have their forms
   const others = explanations.filter((one) => !asking.has(one.instance));
@@ -532,6 +537,15 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
       )
     : null;
 }
+const retryOrRepair = () =>
+  el(
+    "p",
+    { class: "soft" },
+    el("b", {}, "Retry"),
+    " reruns this run. ",
+    el("b", {}, "Repair"),
+    " also covers other runs with the same cause, and the downstream runs that they block. Both show a plan first.",
+  );
 /** @param {number | null} end */
 const estimate = (end) =>
   end && end > now() ? `Estimated finish ${end - now() < MINUTE ? seconds(end) : clock(end)}` : "";

@@ -15,7 +15,7 @@ import {
   thead,
 } from "./dom.js";
 import { HOUR, SECOND, clipped, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
-import { paramsText } from "./params.js";
+import { inputText } from "./params.js";
 import { guardedButton, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
 import { parameters, remember, session } from "./session.js";
@@ -150,7 +150,7 @@ export default function runs() {
   function row(run) {
     const start = run.started_at && Date.parse(run.started_at);
     const newer = answer.replaced_by[run.id];
-    const params = paramsText(run);
+    const params = inputText(run);
     const waits = run.state === "queued" && run.gates.some((gate) => gate.state === "waiting");
     return el(
       "tr",

@@ -1,7 +1,7 @@
 // The timeline of a run: what it waited for, then its instances with each attempt as a bar.
 import { draw, roving, svg } from "./dom.js";
 import { DAY, MINUTE, SECOND, clock, count, date, dateAndClock, now, seconds, shortened, span } from "./format.js";
-import { isApproval, isConditionalSkip, label, valueOf, worked } from "./items.js";
+import { briefValues, isApproval, isConditionalSkip, label, valueOf, worked } from "./items.js";
 import { asks, attemptState, icon, instanceState, looks, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -36,7 +36,10 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
   const from = waits ? Date.parse(run.created_at) : Math.min(...moments);
   const until = Math.max(...moments, ended ? 0 : now(), ended ? 0 : (expected ?? 0), from + SECOND / 2);
   const small = width < 520;
-  const long = width > 900 && run.instances.some((one) => one.name.length > 20);
+  const briefs = briefValues(run.instances);
+  /** @param {Schemas["InstanceView"]} instance */
+  const nameOf = (instance) => (instance.item_of ? (briefs.get(instance.name) ?? valueOf(instance)) : instance.name);
+  const long = width > 900 && run.instances.some((one) => nameOf(one).length > 20);
   const left = small ? 110 : long ? 290 : 190;
   const right = small ? 6 : 84;
   /** @param {number} moment */
@@ -51,7 +54,7 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
   const parts = timeAxis(from, until, x, small, [0, height - 22], height - 6);
   if (!ended) parts.push(svg("path", { class: "now", d: `M${x(now())} 0V${height - 22}` }));
   rows.forEach(({ gate, one }, index) => {
-    const name = gate ? gateName(gate.what) : one?.item_of ? valueOf(one) : (one?.name ?? "");
+    const name = gate ? gateName(gate.what) : nameOf(one);
     const indent = one?.item_of ? 12 : 0;
     const state = gate
       ? ({ open: "success", failed: "failed", skipped: "skipped" }[gate.state] ?? "waiting")

@@ -1,8 +1,9 @@
 // Watchers as part of their jobs, and the watchers and continuous jobs that are failing.
-import { get, part } from "./api.js";
-import { el, problemEntry, titledSection } from "./dom.js";
+import { get, part, query } from "./api.js";
+import { el, problemEntry, searchField, titledSection } from "./dom.js";
 import { count, time, withCode, withCommands } from "./format.js";
 import { withOutput } from "./problems.js";
+import { session } from "./session.js";
 import { badge, fullName, fullyNamed, jobPath, runPath } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -38,6 +39,21 @@ export function watcherCell(watcher) {
     watcher.state === "watching" && watcher.last_check_at
       ? el("span", { class: "quiet" }, "Checked ", time(watcher.last_check_at))
       : el("span", { "data-hint": hint }, badge(STATES[watcher.state][0], `Watcher ${watcher.state}`)),
+  );
+}
+
+/** The form that opens the runs of a file. @param {Job} job */
+export function fileSearch({ project, name }) {
+  const submit = (/** @type {any} */ event) => {
+    event.preventDefault();
+    const param = `event.path=${event.target.file.value.trim()}`;
+    session.go(`/ui/runs${query({ project, job: name, param })}`);
+  };
+  return el(
+    "form",
+    { class: "filters", role: "search", key: "file-search", on: { submit } },
+    searchField("File", "File name or path", { name: "file", required: true }),
+    el("button", {}, "Find its runs"),
   );
 }
 

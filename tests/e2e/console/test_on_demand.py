@@ -71,7 +71,7 @@ def test_an_operator_corrects_an_upload_and_finds_its_run(project: Project, brow
 
         expect(state).to_have_text("Failed")
         first = params_of(project, page)
-        assert (first["regions"], first["since"]) == (["eu"], "2026-03-01T00:00:00Z")
+        assert (first["regions"], first["since"]) == (["eu"], "2026-03-01T09:00:00+09:00")
         expect(page.locator(".why")).to_contain_text("1 of 2 payments are invalid")
         actions = page.get_by_role("group", name="Actions")
         expect(actions.get_by_role("button")).to_have_text(["Run again"])

@@ -115,6 +115,7 @@ def test_bad_data_of_tuesday_is_marked_and_repaired_with_what_has_read_it(
     runs(agent, 3, job="margin", state="success")
     (tmp_path / "source").write_text("good")
     page.goto(f"{agent.url}/ui/runs/{runs(agent, 3, job='sales')[1]['id']}")
+    page.get_by_role("group", name="Actions").get_by_text("More").click()
     page.get_by_role("button", name="Mark as failed").click()
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Reason").fill("half of the file was missing")

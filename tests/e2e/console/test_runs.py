@@ -60,6 +60,7 @@ def test_a_failure_is_compared_with_the_last_success_noted_and_retried_with_the_
     expect(page.get_by_role("log")).to_contain_text("SELECT total")
 
     agent.apply("orders", script, assets={"query.sql": encoded("SELECT total, tax\n")})
+    page.get_by_role("group", name="Actions").get_by_text("More").click()
     page.get_by_role("button", name="Clear").click()
     dialog.get_by_label("Use the current job definition").check()
     expect(dialog).to_contain_text("Starts a new run")
