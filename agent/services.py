@@ -150,7 +150,9 @@ class Service:
         self.problem_counts = parts.ProblemCounts(context, self.findings)
         self.stale_alerts = parts.StaleAlerts(sources, self.catalog, self.tick_alerts, self.automatic_repairs)
         self.outlooks = parts.Outlooks(self.problems)
-        self.alert_causes = parts.AlertCauses(context, self.queries, self.problems, self.outlooks, of_tables.failed)
+        self.alert_causes = parts.AlertCauses(
+            context, self.queries, self.problems, self.outlooks, of_tables.failed, self.run_labels
+        )
         self.problem_alerts = parts.ProblemAlerts(sources, self.catalog, self.tick_alerts)
         self.rerun_notes = parts.RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = parts.Dismissing(

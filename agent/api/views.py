@@ -95,6 +95,9 @@ async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = 
             name=labels[row.id].name,
             params=labels[row.id].params,
             params_omitted=list(labels[row.id].omitted),
+            original_names=labels[row.id].original_names,
+            event_file=labels[row.id].event_file,
+            event_key=labels[row.id].event_key,
         )
         async for row, view in in_slices(zip(rows, found, strict=True))
     ]

@@ -663,6 +663,9 @@ class FailedJobView(TypedDict, closed=True):
     name: str | None
     params: dict[str, Any] | None
     params_omitted: list[str]
+    original_names: dict[str, str]
+    event_file: str | None
+    event_key: str | None
     dismissed: bool
     data: DataDays | None
     exception: str
@@ -1629,8 +1632,8 @@ class ProblemView(TypedDict, closed=True):
     code: str
     name: str
     hint: str
-    check: NotRequired[str]
-    advisory: NotRequired[bool]
+    check: str
+    advisory: bool
 
 class ProblemsAnswer(TypedDict, closed=True):
     open_ticks: int
@@ -1667,6 +1670,7 @@ class ProblemsAnswer(TypedDict, closed=True):
     deadlocks: list[DeadlockView]
     failing_jobs: list[FailingJobView]
     failing_job_count: int
+    failed_event_jobs: list[str]
     meta: MetaView
     backup_failure: str | None
 
@@ -2067,6 +2071,9 @@ class RunView(TypedDict, closed=True):
     name: str | None
     params: dict[str, Any] | None
     params_omitted: list[str]
+    original_names: dict[str, str]
+    event_file: str | None
+    event_key: str | None
 
 class RunWaitAnswer(TypedDict, closed=True):
     run: RunView
@@ -2530,6 +2537,13 @@ class WatcherView(TypedDict, closed=True):
     blocked: str | None
     blocked_since: str | None
     note: str | None
+    waiting: int | None
+    warnings: list[WatcherWarning]
+
+class WatcherWarning(TypedDict, closed=True):
+    kind: str
+    message: str
+    path: str | None
 
 class WatchersAnswer(TypedDict, closed=True):
     watchers: list[WatcherView]

@@ -168,12 +168,15 @@ class LocalValues:
         return upload
 
     async def renew(self, upload: Held) -> Held:
-        """Record the new time or run of an upload that is here, and return it. A claim stays. Raises NoRoom."""
+        """Record the new time, name or run of an upload that is here, and return it. A claim stays. Raises NoRoom."""
         async with self._evicting:
             own = self.held.get(upload.id)
             if own is None:
                 raise NoRoom(self.causes.get(upload.id, "it was deleted to make room"))
-            renewed = msgspec.structs.replace(own, run=upload.run or own.run, at_ms=max(upload.at_ms, own.at_ms))
+            newer = upload if upload.at_ms >= own.at_ms else own
+            renewed = msgspec.structs.replace(
+                own, run=upload.run or own.run, at_ms=newer.at_ms, original_name=newer.original_name
+            )
             if renewed != own:
                 self._add(renewed)  # first, so that `expire` leaves its file
                 try:

@@ -150,6 +150,7 @@ async def _failed_events(sources: Sources, question: Question, report: ProblemRe
     events = [event for event in of_jobs if _is_of_days(event, question.scope)]
     views = await sources.failed_events.views(events[: question.limit])
     report = replace(report, index=min(index, report.index), failed_events=views, failed_event_count=len(events))
+    report = replace(report, failed_event_jobs=sorted({f"{event.project}/{event.job}" for event in events}))
     return Found(report, count=len(events), entries=len(events), shown=len(views))
 
 

@@ -126,6 +126,8 @@ class Bundle:
         files: {entry of the job's `files`: hash of its archive}. Unset, and missing in the blob, if it has none.
         added_ticks, former_windows: as in `Timeline`. They are unset too if there are none.
         batch: the number of ticks that `interval` combines. Unset, and missing in the blob, unless it is a batch.
+        original_names: {file param: the name with which its file was uploaded}, where that is not the safe `name`.
+            Only for display. Unset if there are none.
     """
 
     job: JobSpec
@@ -148,6 +150,7 @@ class Bundle:
     added_ticks: tuple[AddedTick, ...] | msgspec.UnsetType = msgspec.UNSET
     former_windows: tuple[FormerWindow, ...] | msgspec.UnsetType = msgspec.UNSET
     batch: int | msgspec.UnsetType = msgspec.UNSET
+    original_names: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def unbatched(self) -> Bundle:

@@ -1,4 +1,4 @@
-"""Filters that select runs by the values of their params, as in `customer=acme`."""
+"""Filters that select runs by the values of their params, as in `customer=acme` or `event.path=/inbox/a.csv`."""
 
 from __future__ import annotations
 
@@ -9,14 +9,16 @@ from typing import Final, NamedTuple
 from agent.jobspec.file_params import safe_name
 from agent.jobspec.files import params
 from agent.jobspec.files.params import Value
-from agent.jobspec.jobspec import ParamSpec, ParamType
+from agent.jobspec.jobspec import EVENT, ParamSpec, ParamType
 from agent.jobspec.yaml_document import shorten
 
+FILE_PATH: Final = f"{EVENT}.path"  # people know a file by its name, or by the end of its path
 _TEXT: Final = ParamSpec()
+_FIELD: Final = ParamSpec(type=ParamType.JSON)
 
 
 class ParamFilter(NamedTuple):
-    """A param's name, and the wanted value as the user typed it."""
+    """A param's name or one of its fields, and the wanted value as the user typed it."""
 
     name: str
     text: str
@@ -29,10 +31,27 @@ class ParamFilter(NamedTuple):
             raise ValueError(f"expected NAME=VALUE, got {shorten(written)}")
         return cls(name, text)
 
+    @property
+    def param(self) -> str:
+        """The name of the param, without its fields."""
+        return self.name.partition(".")[0]
+
 
 def matches(filters: Iterable[ParamFilter], declared: Mapping[str, ParamSpec], values: Mapping[str, Value]) -> bool:
     """Return whether a run satisfies all filters. declared: by its own version of the job."""
-    return all(name in values and _matches(declared.get(name, _TEXT), values[name], text) for name, text in filters)
+    return all(_satisfies(wanted, declared, values) for wanted in filters)
+
+
+def _satisfies(wanted: ParamFilter, declared: Mapping[str, ParamSpec], values: Mapping[str, Value]) -> bool:
+    value: Value = dict(values)
+    for key in wanted.name.split("."):
+        if not isinstance(value, dict) or key not in value:
+            return False
+        value = value[key]
+    if wanted.name == FILE_PATH and isinstance(value, str) and value.endswith(f"/{wanted.text}"):
+        return True
+    spec = declared.get(wanted.name, _TEXT) if wanted.name == wanted.param else _FIELD
+    return _matches(spec, value, wanted.text)
 
 
 def _matches(spec: ParamSpec, value: Value, text: str) -> bool:

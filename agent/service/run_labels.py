@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -14,10 +15,10 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec import param_filters
-from agent.jobspec.jobspec import ParamSpec
+from agent.jobspec.jobspec import EVENT, ParamSpec, TriggerSpec
 from agent.jobspec.param_filters import ParamFilter
 from agent.jobspec.render.run_names import run_name
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Origin, Run
 from agent.service.context import Context
 from agent.service.queries import Sieve
 from agent.store.errors import BlobError
@@ -35,6 +36,7 @@ FETCH_S: Final = 5.0  # for the bundles that are only on other agents
 FETCHES_MAX: Final = 16  # at a time
 MISSING_S: Final = 30.0  # before other agents are asked again for a bundle that none of them sent
 MISSING_MAX: Final = 10_000
+_EVENT_KEY: Final = re.compile(r"event (?!sha256:)([^;]+)")  # the reason in the first audit entry of an event's run
 
 T = TypeVar("T")
 
@@ -46,16 +48,25 @@ class Label:
     Attributes:
         params: the short values, including defaults. None if the run's bundle is unavailable.
         omitted: the names of the params with longer values.
+        original_names: as in `Bundle`.
+        has_event: its job's trigger sends the param `event`.
+        event_file: the path of its event's file, if the job has `trigger.files`.
+        event_key: the key of any other event, unless that is only a hash.
     """
 
     name: str | None = None
     params: dict[str, Any] | None = None
     omitted: tuple[str, ...] = ()
+    original_names: dict[str, str] = field(default_factory=dict)
+    has_event: bool = False
+    event_file: str | None = None
+    event_key: str | None = None
 
 
 class _Job(msgspec.Struct):
     params: dict[str, ParamSpec] = {}
     run_name: str = ""
+    trigger: TriggerSpec = TriggerSpec()
 
 
 class Inputs(msgspec.Struct):
@@ -63,6 +74,14 @@ class Inputs(msgspec.Struct):
 
     job: _Job
     params: dict[str, Any] = {}
+    original_names: dict[str, str] = {}
+
+    @property
+    def event_file(self) -> str | None:
+        """The path of the file for which `trigger.files` started the run."""
+        event = self.params.get(EVENT) if self.job.trigger.files else None
+        path = event.get("path") if isinstance(event, dict) else None
+        return path if isinstance(path, str) else None
 
 
 _inputs_of: Final = msgspec.json.Decoder(Inputs).decode
@@ -116,7 +135,7 @@ class RunLabels:
                 if (label := labels.get(at_ms)) is not None:
                     weight = ENTRY_BYTES + len(msgspec.json.encode(label))
                     found[run.id] = self._known.put((run.bundle, at_ms), label, weight)
-        return {run_id: label or Label() for run_id, label in found.items()}
+        return {run.id: _with_event_key(found[run.id] or Label(), run) for run in runs}
 
     def _remembered(self, run: Run) -> Label | None:
         if not run.bundle:  # it was imported
@@ -170,11 +189,25 @@ def _labels(data: bytes, times: Collection[int]) -> Mapping[int | None, Label]:
     inputs = _inputs_of(data)
     names = [name for name in inputs.job.params if name in inputs.params]
     omitted = tuple(name for name in names if _size(inputs.params[name]) > VALUE_BYTES_MAX)
-    label = Label(None, {name: inputs.params[name] for name in names if name not in omitted}, omitted)
+    label = Label(
+        params={name: inputs.params[name] for name in names if name not in omitted},
+        omitted=omitted,
+        original_names=inputs.original_names,
+        has_event=inputs.job.trigger.sends_event,
+        event_file=inputs.event_file,
+    )
     if not inputs.job.run_name:
         return {None: label}
     bundle = bundles.decode(data)
     return {at_ms: replace(label, name=run_name(bundle, moment(at_ms))) for at_ms in times}
+
+
+def _with_event_key(label: Label, run: Run) -> Label:
+    """Add the key of a run's event. Runs with different keys can share a bundle, so the key is not cached."""
+    if run.origin is not Origin.EVENT or not label.has_event or label.event_file:
+        return label
+    named = _EVENT_KEY.match(run.audit[0].parse().argument)  # a retry with the latest job names a run instead
+    return replace(label, event_key=named[1]) if named else label
 
 
 def _size(value: object) -> int:

@@ -53,6 +53,7 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
         spare: no task reads it, as with the compiled SQL of dbt. It gives way to any return value.
         name: of an upload, its file name.
         failed: of artifacts, their attempt did not succeed.
+        original_name: of an upload, the name under which it was last sent, for display. "" = the same as `name`.
     """
 
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
@@ -68,6 +69,7 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     kind: Kind = Kind.RESULT
     name: str = ""
     failed: bool = False
+    original_name: str = ""
 
     @property
     def scope(self) -> tuple[str, str]:

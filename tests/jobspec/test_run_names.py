@@ -130,3 +130,25 @@ def test_a_filter_needs_a_name_that_the_run_has() -> None:
     assert not matches([ParamFilter("x", "")], {"x": ParamSpec()}, {})
     with pytest.raises(ValueError, match="NAME=VALUE"):
         ParamFilter.parse("acme")
+
+
+@pytest.mark.parametrize(
+    ("written", "is_found"),
+    [
+        ("event.path=/inbox/eu/north.csv", True),
+        ("event.path=eu/north.csv", True),
+        ("event.path=north.csv", True),
+        ("event.path=th.csv", False),
+        ("event.path=", False),
+        ("event=/inbox/eu/north.csv", False),
+        ("event.size=12", True),
+        ("event.size=1", False),
+        ("event.sender.tags=b", True),
+        ("event.sender.name=acme", False),
+        ("event.path.name=north.csv", False),
+    ],
+)
+def test_a_filter_can_name_a_field(written: str, is_found: bool) -> None:
+    event = {"path": "/inbox/eu/north.csv", "size": 12, "sender": {"tags": ["a", "b"]}}
+    declared = {"event": ParamSpec(type=ParamType.JSON)}
+    assert matches([ParamFilter.parse(written)], declared, {"event": event}) == is_found

@@ -136,6 +136,9 @@ def _failed(failed: FailedJob, data: DataDays | None, label: Label) -> b.FailedJ
         name=label.name,
         params=label.params,
         params_omitted=list(label.omitted),
+        original_names=label.original_names,
+        event_file=label.event_file,
+        event_key=label.event_key,
         dismissed=failed.dismissed,
     )
 

@@ -342,6 +342,9 @@ class RunView(View, frozen=True):
     - `name`: its job's rendered `run_name`. Null if there is none, or it cannot be rendered.
     - `params`: the values of up to 256 bytes, including defaults. Null if they are unavailable.
     - `params_omitted`: the names of the params with longer values.
+    - `original_names`: by param, the name with which a file was uploaded, if that differs from its safe `name`.
+    - `event_file`: the path of the file for which `trigger.files` started it. Otherwise null.
+    - `event_key`: the key of the event from a webhook or `trigger.watch`. Null if it has none, or only a hash.
     """
 
     id: str
@@ -376,6 +379,9 @@ class RunView(View, frozen=True):
     name: str | None = None
     params: dict[str, Any] | None = None
     params_omitted: list[str] = []
+    original_names: dict[str, str] = {}
+    event_file: str | None = None
+    event_key: str | None = None
 
 
 class RunAnswer(View, frozen=True):

@@ -185,6 +185,8 @@ def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_on
     formatting.table(*run_labels.with_names(head, rows, response))
     if not rows:
         formatting.note("no runs match" if any(selection[key] for key in FILTERS) else "there are no runs yet")
+    if not rows and any(written.startswith("event=") for written in selection["param"]):
+        formatting.note("note: `event=` compares the whole event; to find a file's runs, use `--param event.path=PATH`")
     if response["next_cursor"] and not newest_only:
         formatting.note(f"there are more runs: --cursor {response['next_cursor']}")
 

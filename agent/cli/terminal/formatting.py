@@ -330,6 +330,7 @@ def show_run(
     state = coloured(state_of(run), COLOURS.get(state_of(run)))
     click.echo(f"run {run['id']}  {run['project']}/{run['namespace'] or '-'}/{run['job']}  {state}{reason}")
     _show_name(run)
+    _show_inputs(run)
     origin = f"{run.get('replay_kind') or 'replay'} {run['replay']}" if run.get("replay") else run["origin"]
     request = f"{origin} by {run['requested_by']} via {run['via']} at {cell(run['created_at'])}"
     took = duration(run["started_at"], run["finished_at"])
@@ -366,6 +367,18 @@ def show_run(
         sentence(f"{text} ({len(repeated) + 1} times in total)" if repeated else text)
     show_details(run)
     show_audit(run["audit"])
+
+
+def _show_inputs(run: api.RunView) -> None:
+    """Print the file or key of a run's event, and the original names of its uploads. Older agents send neither."""
+    if not sys.stdout.isatty():  # scripts rely on the lines
+        return
+    if path := run.get("event_file"):
+        click.echo(f"file: {cell(path)}")
+    if key := run.get("event_key"):
+        click.echo(f"event: {cell(key)}")
+    for param, name in run.get("original_names", {}).items():
+        click.echo(f"{param}: uploaded as {cell(name)}")
 
 
 def _show_name(run: api.RunView) -> None:

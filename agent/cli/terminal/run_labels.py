@@ -1,4 +1,4 @@
-"""The column of a run list that tells a job's runs apart: their names, or else their params."""
+"""The column of a run list that tells a job's runs apart: their names, or else their events or params."""
 
 from __future__ import annotations
 
@@ -22,16 +22,36 @@ def with_names(head: list[str], rows: Sequence[Row], response: api.RunsAnswer) -
         if not response.get("named"):  # scripts rely on the columns
             return head, rows
         return [*head, "NAME"], [(*row, run["name"]) for row, run in zip(rows, runs, strict=True)]
-    labels = [run.get("name") or _params(run) for run in runs]  # older agents send neither
+    labels = [_label(run) for run in runs]
     if not any(labels):
         return head, rows
-    title = "NAME" if any(run.get("name") for run in runs) else "PARAMS"
     labelled = [(*row[:2], label, *row[2:]) for row, label in zip(rows, labels, strict=True)]
-    return [*head[:2], title, *head[2:]], labelled
+    return [*head[:2], _title(runs), *head[2:]], labelled
+
+
+def _title(runs: Sequence[api.RunView]) -> str:
+    if any(run.get("name") for run in runs):
+        return "NAME"
+    return "EVENT" if all(map(_event, runs)) else "PARAMS"
+
+
+def _label(run: api.RunView) -> str | None:
+    """Return a run's name, event or params. Older agents send none of them."""
+    if not (name := run.get("name")):
+        return _event(run) or _params(run)
+    original_names = ", ".join(run.get("original_names", {}).values())  # `run_name` reads only the safe names
+    return f"{name} ({original_names})" if original_names else name
+
+
+def _event(run: api.RunView) -> str | None:
+    """Return the file or key of a run's event. A long path keeps its end, which has the file's name."""
+    text = run.get("event_file") or run.get("event_key")
+    return f"…{text[1 - PARAMS_WIDTH :]}" if text and len(text) > PARAMS_WIDTH else text
 
 
 def _params(run: api.RunView) -> str | None:
-    pairs = [f"{name}={_value(value)}" for name, value in (run.get("params") or {}).items()]
+    params = {**(run.get("params") or {}), **run.get("original_names", {})}
+    pairs = [f"{name}={_value(value)}" for name, value in params.items()]
     text = " ".join([*pairs, *(f"{name}=…" for name in run.get("params_omitted", ()))])
     return f"{text[: PARAMS_WIDTH - 1]}…" if len(text) > PARAMS_WIDTH else text or None
 

@@ -17,13 +17,14 @@ from agent.days.tables.failed_models import FailedModels
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays, data_of
 from agent.leader.notify.notice import NO_CAUSE, Batch, Cause
-from agent.runtable.rows.model import Reason, Run, RunState
+from agent.runtable.rows.model import Origin, Reason, Run, RunState
 from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.run_progress import ASKING, asks
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.queries import Queries
+from agent.service.run_labels import Label, RunLabels
 from agent.service.tick_commands import command_for_ticks
 from agent.store.errors import StoreError
 from agent.util.error_lines import ErrorLines
@@ -48,10 +49,17 @@ class AlertCauses:
     """The use case."""
 
     def __init__(
-        self, context: Context, queries: Queries, problems: Problems, outlooks: Outlooks, models: FailedModels
+        self,
+        context: Context,
+        queries: Queries,
+        problems: Problems,
+        outlooks: Outlooks,
+        models: FailedModels,
+        labels: RunLabels,
     ) -> None:
         self._context = context
         self._models = models
+        self._labels = labels
         self._queries = queries
         self._endings = problems.endings
         self._outlooks = outlooks
@@ -88,9 +96,23 @@ class AlertCauses:
             return None
         return None if data is None else Batch(len(run.batch_ticks), data)
 
+    async def _label(self, event: Event) -> Label:
+        """Return the label of the run that an alert is about."""
+        if not event.run_id or event.problem is not None or event.kind is EventKind.REPLAY:
+            return Label()
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                run = await self._queries.run(event.run_id)
+                return (await self._labels.of([run]))[run.id] if run.origin is Origin.EVENT else Label()
+        except (Refusal, StoreError, OSError, TimeoutError) as error:
+            log.warning("the event of an alert is not available", extra={"event": event.id, "error": str(error)})
+            return Label()
+
     async def of(self, event: Event) -> Cause:
         """Return the cause of an event and the days of its data, as far as they can be read now."""
         cause = replace(await self._cause(event), data=await self._data(event), batch=await self._batch(event))
+        label = await self._label(event)
+        cause = replace(cause, event_file=label.event_file or "", event_key=label.event_key or "")
         if not event.ticks:
             return cause
         key = f"{event.project}/{event.job}"

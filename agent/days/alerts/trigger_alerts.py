@@ -12,7 +12,7 @@ from agent.days.alerts.reconciler import Reconciler, retried_later
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Finding, Source
 from agent.days.alerts.waits import Waits
 from agent.days.findings import Sources
-from agent.days.problems.failed_events import FailedEvent
+from agent.days.problems.failed_events import FailedEvent, FailedEvents
 from agent.days.problems.failing_jobs import failing_paths, failing_views, last_failure
 from agent.days.problems.problem_views import FailingJobView
 from agent.days.problems.problems import PATIENCE_S
@@ -53,6 +53,7 @@ class _Failure(Finding):
     ending: Ending
     command: str = ""
     advice: Sequence[str] = ()
+    events: Sequence[FailedEvent] = ()
 
 
 class _Failures(Source[_Failure]):
@@ -60,7 +61,14 @@ class _Failures(Source[_Failure]):
 
     causes_change = True
 
-    def __init__(self, kind: str, findings: Sequence[_Failure], undecided: Mapping[str, Sequence[int]]) -> None:
+    def __init__(
+        self,
+        kind: str,
+        findings: Sequence[_Failure],
+        undecided: Mapping[str, Sequence[int]],
+        failed_events: FailedEvents,
+    ) -> None:
+        self._failed_events = failed_events
         self._kind = kind
         self._undecided = undecided
         self.findings = findings
@@ -77,6 +85,9 @@ class _Failures(Source[_Failure]):
         is_single = len(jobs) == 1
         what = first.what if is_single else _OF_SEVERAL[self._kind]
         has_error = first.why != first.ending.error_line  # for a watcher, the error is the reason
+        advice = list(first.advice) if is_single else [f"see `prime problems -p {first.place[0]}`"]
+        if events := [event for finding in findings for event in finding.events]:
+            advice.append(await self._failed_events.newest_names(events))
         facts = ProblemFacts(
             key=announcement_key(endpoint, first.cause, first.root, first.oldest_ms),
             kind=self._kind,
@@ -90,7 +101,7 @@ class _Failures(Source[_Failure]):
             blocked=(),
             blocked_count=0,
             command=first.command if is_single else "",
-            advice=tuple(first.advice) if is_single else (f"see `prime problems -p {first.place[0]}`",),
+            advice=tuple(advice),
         )
         return Draft(facts, first.cause, first.root, first.oldest_ms)
 
@@ -128,7 +139,9 @@ class TriggerAlerts:
             rows = [row for row in open_alerts if row.facts.kind == kind]
             for place in sorted({*subscribers, *((row.project, row.namespace) for row in rows)}):
                 own = [failure for failure in failures if failure.place == place]
-                source = _Failures(kind, own, undecided if kind == TRIGGERED_EVENTS else {})
+                source = _Failures(
+                    kind, own, undecided if kind == TRIGGERED_EVENTS else {}, self._sources.failed_events
+                )
                 with retried_later(waits, place):
                     await Reconciler(self._context, self._alerts, waits, place, source).reconcile(
                         subscribers.get(place, {}), [row for row in rows if (row.project, row.namespace) == place]
@@ -223,6 +236,7 @@ def _event_failure(path: str, cause: str, failed: Sequence[tuple[FailedEvent, En
         ending=ending,
         command=f"prime run retry {path} --events",
         advice=["add --latest if you have fixed the job", f"to list the events: `prime problems --job {path}`"],
+        events=[event for event, _ending in failed],
     )
 
 

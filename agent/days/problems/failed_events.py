@@ -36,9 +36,12 @@ from agent.service.queries import Queries
 from agent.store.errors import StoreError
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
+from agent.util.text import printable
 from agent.util.timestamps import moment
 
 AT_ONCE: Final = 50  # dismissals that are proposed together
+NAMES_MAX: Final = 3  # events that an alert names
+NAME_CHARACTERS_MAX: Final = 150
 _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
 
 
@@ -168,6 +171,14 @@ class FailedEvents:
         runs = [RunEnd(event.run_id, event.ended_ms) for event in events]
         await self._endings.read(runs, len(runs), PATIENCE_S)
         return [self._view(await self._with_file_name(event)) for event in events]
+
+    async def newest_names(self, events: Sequence[FailedEvent]) -> str:
+        """Return the files or keys of the newest of some failed events, as one line for an alert."""
+        newest = sorted(events, key=attrgetter("received_ms"), reverse=True)[:NAMES_MAX]
+        names = [printable((await self._with_file_name(event)).name) for event in newest]
+        names = [f"…{name[-NAME_CHARACTERS_MAX:]}" if len(name) > NAME_CHARACTERS_MAX else name for name in names]
+        rest = len(events) - len(newest)
+        return "failed: " + ", ".join(names) + (f" and {rest} more" if rest else "")
 
     async def _with_file_name(self, event: FailedEvent) -> FailedEvent:
         """Name an event of `trigger.files` by its path, because its key is only a hash."""

@@ -408,6 +408,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
+    - `failed_event_jobs`: the jobs of all those runs, as `project/job`.
     - `failing_jobs`: the first of the `failing_job_count` selected continuous jobs and watchers that are not working.
     - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
@@ -457,6 +458,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     deadlocks: list[DeadlockView] = []
     failing_jobs: list[FailingJobView] = []
     failing_job_count: int = 0
+    failed_event_jobs: list[str] = []
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

@@ -19,7 +19,7 @@ _TIME: Final = "2026-01-02T00:00:00Z"
 _TEXTS: Final = (
     *("id", "event", "at", "project", "namespace", "job", "run", "scheduled_at", "state", "reason", "instance"),
     *("message", "severity", "team", "failed_instance", "url", "error", "exception", "upstream", "summary", "text"),
-    "run_name",
+    *("run_name", "event_file", "event_key"),
 )
 ABSENT: Final[Mapping[str, object]] = {
     **dict.fromkeys(_TEXTS, ""),

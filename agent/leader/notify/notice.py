@@ -15,7 +15,7 @@ from agent.jobspec.render.notifications import NotificationAddress, Notification
 from agent.runtable.rows.messages import display_text
 from agent.runtable.rows.notification_rows import PROBLEM_GONE, TRIGGER_KINDS, Event, EventKind, NamedJobs, ProblemFacts
 from agent.runtable.views.tick_names import replay_command
-from agent.util.text import NAMES_MAX
+from agent.util.text import NAMES_MAX, printable
 from agent.util.timestamps import timestamp
 
 LABEL_CHARACTERS: Final = 100  # of a severity and a team, as they are sent
@@ -51,6 +51,7 @@ class Cause:
         command: what runs the missed ticks of the event; "" = none is known.
         batch: the batch that its run executes. `data` is then only that of the last tick.
         run_name: the name of its own run; "" = none. It comes from params, so it must never identify an alert.
+        event_file, event_key: the file or the key of the event that started its own run; "" = none.
     """
 
     error: str = ""
@@ -64,6 +65,8 @@ class Cause:
     upstream_text: str = ""
     batch: Batch | None = None
     run_name: str = ""
+    event_file: str = ""
+    event_key: str = ""
 
     @property
     def error_line(self) -> str:
@@ -157,6 +160,8 @@ def described(notice: Notice) -> dict[str, object]:
         "upstream": cause.upstream or None,
         **({"tables": cause.tables, "table_count": cause.table_count} if cause.tables else {}),
         **({"run_name": cause.run_name} if cause.run_name else {}),
+        **({"event_file": cause.event_file} if cause.event_file else {}),
+        **({"event_key": cause.event_key} if cause.event_key else {}),
         "problem": None if event.problem is None else _problem(event.problem),
     }
 
@@ -268,6 +273,8 @@ def explanation(notice: Notice) -> list[str]:
     if event.kind is EventKind.APPROVAL:
         return _question(notice)
     lines = [f"error: {cause.error_line}"] if cause.error_line else []
+    lines += [f"file: {printable(cause.event_file)}"] if cause.event_file else []
+    lines += [f"event: {printable(cause.event_key)}"] if cause.event_key else []
     lines += [cause.approval] if cause.approval else []
     lines += [f"tables: {_with_rest(cause.tables, cause.table_count - len(cause.tables))}"] if cause.tables else []
     if facts is not None:

@@ -60,6 +60,9 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
     texts = (msgspec.json.encode(blob.job), *assets)
+    for field in (".event.event_file", ".event.event_key"):
+        if field.encode() in texts[0]:
+            yield f"the notification field {field}"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"

@@ -25,12 +25,14 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.submit.param_problems import invalid_params
 from agent.store.errors import BlobMissing, ValueGone
 from agent.util.shares import Shares
+from agent.util.text import printable
 from agent.util.value_file import Held, Kind
 from prime._contract import VALUE_BYTES_MAX
 
 UNCLAIMED_MAX: Final = 100  # of one namespace (P12)
 UNCLAIMED_BYTES_MAX: Final = 1024**3
 RECEIVING_MAX: Final = 8  # at a time, each with a piece in memory; one namespace gets at most half of them
+ORIGINAL_NAME_MAX: Final = 255  # characters, as on most file systems
 TURN_WAIT_S: Final = 30.0
 AGAIN_S: Final = 60.0  # after a rejection for lack of room
 MISSING: Final = "the upload has expired, or does not exist in this namespace; upload the file again"
@@ -67,6 +69,8 @@ class Uploads:
         origin = project, row.namespace, job
         now_ms = self._context.now_ms()
         new = Held(secrets.token_hex(16), *origin, "", 0, now_ms, size, kind=Kind.UPLOAD, name=safe_name(name))
+        if name != new.name:
+            new = msgspec.structs.replace(new, original_name=printable(name)[:ORIGINAL_NAME_MAX])
         async with AsyncExitStack() as stack:
             await self._wait_for_turn(stack, f"{project}/{row.namespace}")
             if not any(_may_repeat(new, held) for held in self._values.local.held.values()):
@@ -117,10 +121,14 @@ class Uploads:
 
     async def resolved(
         self, project: str, namespace: str, job: JobSpec, params: Mapping[str, Value]
-    ) -> dict[str, Value]:
-        """Return a run's params with the name and size of each upload. Raises Refusal if one is missing."""
+    ) -> tuple[dict[str, Value], dict[str, str]]:
+        """Return a run's params with the name and size of each upload, and the bundle's `original_names`.
+
+        Raises Refusal if an upload is missing.
+        """
         found = await self._find((project, namespace), files_in(job.params, params))
-        return {**params, **{name: _value_of(held).plain() for name, held in found.items()}}
+        values = {**params, **{name: _value_of(held).plain() for name, held in found.items()}}
+        return values, {name: held.original_name for name, held in found.items() if held.original_name}
 
     async def claim(self, bundle: Bundle, run_id: str) -> None:
         """Keep a new run's uploads on a majority for `values-keep`, before the run is proposed (P1). Raises Refusal."""
