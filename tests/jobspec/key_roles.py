@@ -175,7 +175,7 @@ def effects(old, new):
     return found
 
 
-def _bundle(job):
+def bundle(job):
     plugins = used_plugins(job, shipped())
     return Bundle(job=job, project="p", namespace="n", plugins=plugins, params=defaults(job.params))
 
@@ -183,7 +183,7 @@ def _bundle(job):
 def _code(job):
     files = [Source(path, "0", b"def load(): pass", is_template=False) for path in ("jobs.py", *(job.files or ()))]
     fingerprinter = Fingerprinter(Sources(FileSet(files), FileSet([])), ModuleParser())
-    return fingerprinter.of(Version.of_bundle(_bundle(job)), None).digest
+    return fingerprinter.of(Version.of_bundle(bundle(job)), None).digest
 
 
 def _plans(job):
@@ -197,7 +197,7 @@ def _plans(job):
             "mock",
             conditional=bool(getattr(instances[planned.name], "when", "")),
         )
-        for planned in plan(_bundle(job))
+        for planned in plan(bundle(job))
     )
 
 
@@ -214,7 +214,7 @@ def _failed_run(plans):
 
 def _kept(old, new):
     changed_files = Edits(set(old.files or ()) ^ set(new.files or ()))
-    kept = kept_instances(_failed_run(_plans(old)), _bundle(old), _bundle(new), _plans(new), changed_files)
+    kept = kept_instances(_failed_run(_plans(old)), bundle(old), bundle(new), _plans(new), changed_files)
     return {instance.name for instance in kept}
 
 

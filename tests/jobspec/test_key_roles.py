@@ -9,7 +9,8 @@ import pytest
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, Role, declared_role
 from agent.service.jobs.code.versions import Version
-from tests.jobspec.key_roles import RECORD, SAMPLES, describe_edits, fields_without_sample, observed_edits
+from agent.service.jobs.code.work import has_same_hook
+from tests.jobspec.key_roles import RECORD, SAMPLES, bundle, describe_edits, fields_without_sample, observed_edits
 
 EFFECTS = {Edit.CODE: {"code", "rerun"}, Edit.WORK: {"rerun"}, Edit.NONE: set()}
 
@@ -47,6 +48,13 @@ def test_only_hooks_before_the_task_are_code():
         if edit.spec_type is HookSpec:
             is_code = edit.place == "pre_hook" and role(HookSpec, edit.field).edit is Edit.CODE
             assert ("code" in edit.effects) == is_code, edit.label
+
+
+def test_edits_to_a_hook_change_its_work_as_declared():
+    for edit in observed_edits():
+        if edit.place == "pre_hook":
+            is_changed = "rerun" in edit.effects or not has_same_hook(bundle(edit.old), bundle(edit.new), "pre")
+            assert is_changed == ("rerun" in EFFECTS[role(HookSpec, edit.field).edit]), edit.label
 
 
 def test_a_watcher_gets_the_declared_fields_of_the_job_and_of_its_last_step():

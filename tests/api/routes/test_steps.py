@@ -5,8 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.api.harness import in_loop
-from tests.api.repairing import Warehouse, hook, job, warehouse
+from tests.api.repairing import PLANS, Warehouse, hook, job, warehouse
 
 
 def step(*after: str, query: str = "v1", config: dict[str, str] | None = None, **keys: Any) -> dict[str, Any]:
@@ -210,3 +212,43 @@ async def test_a_repair_leaves_a_failed_step_whose_fallback_has_succeeded(tmp_pa
             await house.agent.ok("GET", f"/api/v1/runs/{(await house.run('dag'))['id']}{route}")
         await house.apply(graph(**sources, load=step("api", "mirror", trigger_rule="one_success")))
         assert ((await house.repair())["state"], taken(house)) == ("success", ["mirror", "load"])
+
+
+def prepared(fetch: dict[str, Any], check: str = "v1") -> dict[str, Any]:
+    """A job whose steps follow the hooks `fetch`, `unpack` and the unrelated `login`."""
+    hooks = [fetch, hook("unpack", "pre"), hook("login", "pre")]
+    if fetch["hooktype"] == "pre":
+        hooks[1]["after"] = ["fetch"]
+    return graph({"hooks": hooks}, check=step(query=check), load=step("check"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "edit", "hooks_run"),
+    [
+        ("pre", {"env": {"SOURCE": "production"}}, ["fetch", "unpack"]),
+        ("setup", {"env": {"SOURCE": "production"}}, ["fetch", "login", "unpack"]),
+        ("pre", {"timeout": "1h"}, []),
+    ],
+)
+@in_loop
+async def test_a_repair_that_keeps_no_step_reruns_a_changed_hook_and_those_after_it(tmp_path, kind, edit, hooks_run):
+    async with warehouse(tmp_path) as house:
+        house.down = {"dag.load"}
+        await ran(house, prepared(hook("fetch", kind)))
+        house.down, house.written = set(), []
+        await house.apply(prepared(hook("fetch", kind) | edit, check="v2"))
+        assert (await house.agent.ok("POST", PLANS, {"stale": True}))["plan"]["notes"] == []
+        assert (await house.repair(stale=True))["state"] == "success"
+        assert sorted(taken(house)) == sorted([*hooks_run, "check", "load"])
+
+
+@in_loop
+async def test_a_repair_that_keeps_a_step_warns_about_a_changed_hook_before_it(tmp_path):
+    async with warehouse(tmp_path) as house:
+        house.down = {"dag.load"}
+        await ran(house, prepared(hook("fetch", "pre")))
+        house.down, house.written = set(), []
+        await house.apply(prepared(hook("fetch", "pre", query="v2")))
+        [warning] = (await house.agent.ok("POST", PLANS, {}))["plan"]["notes"]
+        assert ("hook fetch" in warning, "--all --latest" in warning) == (True, True)
+        assert ((await house.repair())["state"], taken(house)) == ("success", ["load"])

@@ -358,7 +358,7 @@ class TickPlanner:
             tick.covers_all_days = True
         elif case.job.is_build and tick.state is TickState.STALE:  # new input of any day has outdated it
             tick.covers_all_days = True
-        self._describe_kept_steps(case, kept)
+        await self._describe_kept_steps(case, kept)
         tick.why += await self._words_on_models(case, kept)
         if partitions.removed_key(self._table, tick.key):
             tick.why += "; its key was removed"
@@ -368,7 +368,7 @@ class TickPlanner:
         if tick.relies_on is not None:
             tick.why += f"; it waits for a run of {relative_name(tick.project, tick.relies_on)} outside this plan"
 
-    def _describe_kept_steps(self, case: Candidate, kept: Sequence[KeptInstance]) -> None:
+    async def _describe_kept_steps(self, case: Candidate, kept: Sequence[KeptInstance]) -> None:
         """Record that a teardown hook has discarded the steps of a tick's run, or else the risks of keeping them."""
         if case.run is None or case.job.prepared is None:
             return
@@ -378,7 +378,12 @@ class TickPlanner:
         elif kept:
             finished = {one.name for one in kept if one.state is not InstanceState.PENDING}
             repeated = {one.plan.name for one in case.run.instances} - finished
-            case.tick.risks_of_keeping = tuple(risks_of_keeping(case.run, repeated, plans))
+            risks = list(risks_of_keeping(case.run, repeated, plans))
+            bundle = case.job.prepared.bundle
+            changed = await self._earlier.changed_hooks(case.run, bundle) if case.tick.job_changed else []
+            if hooks := [name for name in changed if name in finished]:
+                risks.append(f"keeps the output of the hook {listed(hooks)}, which has changed since it ran")
+            case.tick.risks_of_keeping = tuple(risks)
 
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
         """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""

@@ -7,14 +7,14 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from agent.days.gone_values import without_gone
-from agent.days.repair.reuse.job_edits import changed_steps
+from agent.days.repair.reuse.job_edits import BEFORE_TASK, changed_hooks, changed_steps
 from agent.days.repair.reuse.kept_work import (
-    BEFORE_TASK,
     has_worked,
     is_discarded,
     kept_instances,
     not_cleared,
     tasks_in,
+    without_changed_hooks,
     without_lone_approvals,
 )
 from agent.errors import Refusal
@@ -109,7 +109,18 @@ class EarlierRuns:
             with_values = await without_gone(self._context, run, bundle, plans, valid)
         except BlobError:  # nothing shows that its work is still valid
             return ()
-        return without_lone_approvals(plans, with_values)  # a step that runs again needs a new approval
+        hooks = changed_hooks(run, as_upgraded(old, bundle), bundle, edits)
+        kept = without_changed_hooks(run, plans, with_values, hooks)
+        return without_lone_approvals(plans, kept)  # a step that runs again needs a new approval
+
+    async def changed_hooks(self, run: Run, bundle: Bundle) -> list[str]:
+        """Return the hooks that succeeded before the task of a run, and are different in a newer bundle."""
+        try:
+            old = as_upgraded(await self.bundle(run.bundle), bundle)
+            edits = await self._edits_between(old, bundle)
+        except BlobError:  # then `kept` keeps nothing
+            return []
+        return changed_hooks(run, old, bundle, edits)
 
     async def changed_steps(self, run: Run, bundle: Bundle) -> list[str]:
         """Return the steps that have succeeded in a run, and are different in a newer bundle."""

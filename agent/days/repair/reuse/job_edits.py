@@ -1,22 +1,24 @@
-"""Which steps of an earlier run have to run again, because the job was edited since."""
+"""Which steps and hooks of an earlier run did other work than they would now, because the job was edited since."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from posixpath import normpath
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.instances import tasks_of
-from agent.jobspec.jobspec import TaskSpec
+from agent.jobspec.jobspec import HookSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.jobspec.render.compile import raw_config
 from agent.jobspec.workdir import has_workdir
-from agent.runtable.rows.model import InstanceState, Run
+from agent.runtable.rows.model import InstanceKind, InstanceState, Run
 from agent.service.jobs.code.fingerprints import paths_in
-from agent.service.jobs.code.work import Edits, as_upgraded, has_same_spec
+from agent.service.jobs.code.work import Edits, as_upgraded, has_same_hook, has_same_spec, hooks_by_name
 from prime._contract import CALL, IMPORTS
 
+BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
 _MODULE: Final = re.compile(r"(?:^|\s)-m\s+([\w.]+)")  # as in `python -m etl.load`
 
 
@@ -49,6 +51,16 @@ def changed_steps(run: Run, old: Bundle, new: Bundle, edits: Edits) -> set[str]:
     return changed
 
 
+def changed_hooks(run: Run, old: Bundle, new: Bundle, edits: Edits) -> list[str]:
+    """Return the hooks that succeeded before the task of a run, and whose work differs in a new bundle."""
+    if old == new:
+        return []
+    hooks = hooks_by_name(new.job)
+    succeeded = (instance.plan for instance in run.instances if instance.state is InstanceState.SUCCESS)
+    names = (plan.name for plan in succeeded if plan.kind in BEFORE_TASK and plan.name in hooks)
+    return [name for name in names if not has_same_hook(old, new, name) or _names_any(new, hooks[name], edits.paths)]
+
+
 def _is_edited(bundle: Bundle, step: TaskSpec, edits: Edits) -> bool:
     """Return whether the edits include the function of a step, or another file that its config names."""
     kind = step_kind(step.config)
@@ -56,19 +68,24 @@ def _is_edited(bundle: Bundle, step: TaskSpec, edits: Edits) -> bool:
         return True
     # The function's own module counts only through the code of that function.
     other_edits = set(edits.paths).difference(module_files(step))
-    if not other_edits.isdisjoint(_named_paths(bundle, step)):
+    return _names_any(bundle, step, other_edits)
+
+
+def _names_any(bundle: Bundle, spec: TaskSpec | HookSpec, edited_paths: Collection[str]) -> bool:
+    """Return whether the config of a step or a hook names one of the edited files or folders."""
+    if not _named_paths(bundle, spec).isdisjoint(edited_paths):
         return True
-    in_commands = _paths_in_commands(bundle, step)
-    return any(_may_be_same(named, edited) for named in in_commands for edited in other_edits)
+    in_commands = _paths_in_commands(bundle, spec)
+    return any(_may_be_same(named, edited) for named in in_commands for edited in edited_paths)
 
 
-def _named_paths(bundle: Bundle, step: TaskSpec) -> set[str]:
+def _named_paths(bundle: Bundle, step: TaskSpec | HookSpec) -> set[str]:
     """Return each value in the config of a step as a path, because any of them may name a file or a folder."""
     values = {normpath(text.strip()) for text in raw_config(bundle, step).values()}
     return values | _paths_in_commands(bundle, step)
 
 
-def _paths_in_commands(bundle: Bundle, step: TaskSpec) -> set[str]:
+def _paths_in_commands(bundle: Bundle, step: TaskSpec | HookSpec) -> set[str]:
     """Return the paths inside a step's config values, as in `python3 scripts/export.py`, if its job has `workdir`."""
     if not has_workdir(bundle):
         return set()

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from agent.days.repair.reuse.job_edits import changed_steps
+from agent.days.repair.reuse.job_edits import BEFORE_TASK, changed_steps
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.instances import condition_of
 from agent.jobspec.python_calls import has_sources
@@ -34,7 +34,6 @@ from agent.service.actions.retry_selection import (
 from agent.service.jobs.code.work import Edits, as_upgraded, has_same_spec
 
 ONCE_SUCCESSFUL: Final = frozenset({TickState.SUCCESS, TickState.MARKED_FAILED})  # of such a tick, all runs again
-BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
 ONLY_WAIT: Final = frozenset({InstanceKind.SENSOR, InstanceKind.APPROVAL})
 
 
@@ -116,6 +115,29 @@ def without_lone_approvals(plans: Sequence[InstancePlan], kept: Sequence[KeptIns
     asking = [plan for plan in plans if plan.kind is InstanceKind.APPROVAL]
     lone = {plan.name for plan in asking if approvals.step_of(plan) not in kept_names}
     return tuple(instance for instance in kept if instance.name not in lone)
+
+
+def without_changed_hooks(
+    run: Run, plans: Sequence[InstancePlan], kept: Sequence[KeptInstance], changed: Collection[str]
+) -> Sequence[KeptInstance]:
+    """Return kept instances without the `changed` hooks and all that follows them, unless a task or step is kept.
+
+    Rerunning a successful step could repeat its side effects. The hooks before it then stay too, and the plan warns.
+    """
+    if not changed or _keeps_any(kept, tasks_in(run)):
+        return kept
+    again = with_later(plans, changed)
+    if any(plan.kind is InstanceKind.SETUP and plan.name in changed for plan in plans):  # `after` never names these
+        again.update(plan.name for plan in plans if plan.kind not in (InstanceKind.SENSOR, InstanceKind.SETUP))
+    others = tuple(instance for instance in kept if (instance.item_of or instance.name) not in again)
+    others = _without_lone_state(run, others)
+    return others if _keeps_any(others, run.instances) else ()
+
+
+def _keeps_any(kept: Sequence[KeptInstance], instances: Iterable[Instance]) -> bool:
+    """Return whether the successful work of one of these instances is kept."""
+    kept_names = {instance.name for instance in kept if instance.state is InstanceState.SUCCESS}
+    return any(has_worked(instance) and instance.plan.name in kept_names for instance in instances)
 
 
 def with_later(plans: Sequence[InstancePlan], names: Collection[str]) -> set[str]:

@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from msgspec import UNSET
 
-from agent.jobspec.bundle import Bundle, executor_of
+from agent.jobspec.bundle import Bundle, executor_of, instance_name
 from agent.jobspec.environment import env_of
 from agent.jobspec.instances import tasks_of
-from agent.jobspec.jobspec import TaskSpec
+from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, defaults_of
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.volumes import volumes_of
@@ -58,23 +58,34 @@ def has_same_spec(old: Bundle, new: Bundle, name: str) -> bool:
     return before is not None and _work_of(old, before) == _work_of(new, tasks_of(new.job)[name])
 
 
+def has_same_hook(old: Bundle, new: Bundle, name: str) -> bool:
+    """Return whether a hook of the new bundle does what it did in the old one, apart from its files."""
+    before = hooks_by_name(old.job).get(name)
+    return before is not None and _work_of(old, before) == _work_of(new, hooks_by_name(new.job)[name])
+
+
+def hooks_by_name(job: JobSpec) -> dict[str, HookSpec]:
+    """Return the hooks of a job by the names of their instances."""
+    return {instance_name(job, hook): hook for hook in job.hooks}
+
+
 def changed_assets(old: Bundle | Version, new: Bundle | Version) -> set[str]:
     """Return the paths of the assets that were added, removed or edited."""
     return {path for path, _digest in old.assets.items() ^ new.assets.items()}
 
 
-def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
-    """Return everything in a bundle that can change what a task or a step writes, except the assets and files."""
+def _work_of(bundle: Bundle, spec: TaskSpec | HookSpec) -> tuple[object, ...]:
+    """Return everything in a bundle that can change what a task, step or hook writes, except the assets and files."""
     variables = {name: value for name, value in bundle.variables.items() if name != TASK_IMAGE}  # new in each deploy
     params = {name: value for name, value in bundle.params.items() if value != {}}  # an upgrade adds such ones to DAGs
     return (
-        _without_operating_keys(task),
-        env_of(bundle.job, task),
-        starts_in_workdir(bundle, task),
-        sorted(volumes_of(bundle.job, executor_of(bundle, task))),
+        _without_operating_keys(spec),
+        env_of(bundle.job, spec),
+        starts_in_workdir(bundle, spec),
+        sorted(volumes_of(bundle.job, executor_of(bundle, spec))),
         bundle.job.version,
         bundle.job.edition,
-        bundle.plugins.get(task.name),
+        bundle.plugins.get(spec.name),
         variables,
         params,
         bundle.preset,
@@ -83,11 +94,11 @@ def _work_of(bundle: Bundle, task: TaskSpec) -> tuple[object, ...]:
     )
 
 
-def _without_operating_keys(task: TaskSpec) -> TaskSpec:
-    """Return a task's spec without the keys that only set its timing, place, speed and notifications."""
-    config = {key: text for key, text in task.config.items() if key != IMPORTS}
-    task = replace(task, **defaults_of(type(task), Edit.NONE))
-    return replace(task, config=config, env=UNSET)  # `_work_of` compares `env` together with the job's entries
+def _without_operating_keys(spec: TaskSpec | HookSpec) -> TaskSpec | HookSpec:
+    """Return an instance's spec without the keys that only set its timing, place, speed and notifications."""
+    config = {key: text for key, text in spec.config.items() if key != IMPORTS}
+    spec = replace(spec, **defaults_of(type(spec), Edit.NONE))
+    return replace(spec, config=config, env=UNSET)  # `_work_of` compares `env` together with the job's entries
 
 
 # -- functions ---------------------------------------------------------------------------------------------------------
