@@ -19,6 +19,7 @@ from executors.local import cloud_identity
 
 _PROXIES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")
 _NO_PROXY: Final = ("no_proxy", "NO_PROXY")
+_GIT_CEILINGS: Final = "GIT_CEILING_DIRECTORIES"
 _LOOPBACK: Final = ("localhost", "127.0.0.1")
 DEVELOPMENT: Final = (
     "PATH",
@@ -54,6 +55,9 @@ def passed(config: AgentConfig, environment: Mapping[str, str]) -> dict[str, str
     }
     if cloud_identity.IDENTITY in config.task_environment:
         found[cloud_identity.IDENTITY] = json.dumps(cloud_identity.chosen(environment, found))
+    if config.development:  # `prime dev` keeps its data in the project, where Git would find the checkout
+        ceilings = (found.get(_GIT_CEILINGS), str(config.data_dir.resolve()))
+        found[_GIT_CEILINGS] = os.pathsep.join(filter(None, ceilings))
     if found.get("PATH"):  # a task has another working directory
         folders = found["PATH"].split(os.pathsep)
         found["PATH"] = os.pathsep.join(str(Path(folder).absolute()) for folder in folders if folder)

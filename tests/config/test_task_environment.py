@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -60,3 +61,19 @@ def test_development_passes_on_programs_certificates_and_indexes_and_what_the_us
     wanted = dict.fromkeys(("PATH", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "UV_INDEX", "PIP_INDEX_URL", "MINE"), "/x")
     environment = wanted | {"PRIME_TASK_ENVIRONMENT": "MINE", "PYTHONPATH": "/x", "GITHUB_TOKEN": "x"}
     assert chosen(" ".join(for_development(environment)), environment) == wanted
+
+
+@pytest.mark.parametrize(("development", "is_discovered"), [(True, False), (False, True)])
+def test_in_development_git_finds_the_checkout_only_by_an_explicit_path(
+    tmp_path: Path, *, development: bool, is_discovered: bool
+) -> None:
+    folder = tmp_path / ".prime/attempts/run/task/1"
+    folder.mkdir(parents=True)
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    environment = passed(AgentConfig(data_dir=tmp_path / ".prime", development=development), {})
+
+    def finds_checkout(*options: str) -> bool:
+        command = ["git", *options, "rev-parse"]
+        return not subprocess.run(command, cwd=folder, env=environment, capture_output=True, check=False).returncode
+
+    assert (finds_checkout(), finds_checkout("-C", str(tmp_path))) == (is_discovered, True)
