@@ -47,6 +47,8 @@ BATCH_SIZE_MAX: Final = 400
 ONLY_COMPARES: Final = "PRIME_ONLY_COMPARE"  # a `with.batch` test asks the `sql` task for the rows of COMPARE
 RUNS_ONCE: Final = "PRIME_RUNS_ONCE"  # an `sql` task has no ticks or retries, so it may not be idempotent
 ARTIFACTS: Final = "PRIME_ARTIFACTS"  # one pattern per line, if the worker collects them in the working directory
+ALLOW: Final = "PRIME_ALLOW"  # the checks of lost files that a Python task's job allows, with commas between
+EDITS_WATCHED: Final = "PRIME_EDITS_WATCHED"  # the worker reports the files that a Python task edits or deletes
 WORKDIR: Final = "PRIME_STARTS_IN_WORKSPACE"  # the job has `workdir: shared`
 COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its task reports a hash
 
@@ -95,6 +97,7 @@ DATA_MAGIC: Final = b"#prime-data "  # begins the line of `_data_report.py`, bef
 MISSED_WINDOW_FACT: Final = "missed_window"  # a batch's warning about its window, which the worker finds by IN_A_BATCH
 IN_A_BATCH: Final = "in a batch, so some of its days may not be loaded"
 DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: its warning about files that it left
+WARNINGS_FACT: Final = "warnings"  # among those facts: the warnings that are not in its log, one per line
 KILLED_FACT: Final = "killed_processes"  # among those facts: the programs that still ran when the task exited
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
 VALUE_FACT: Final = "value"  # among the facts of an attempt: DROPPED if its return value was not kept

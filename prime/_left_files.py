@@ -1,4 +1,8 @@
-"""The warning about files that a Python task leaves in its folder, which is deleted when the attempt ends."""
+"""The warnings about files that a task leaves in its folder, which is deleted when the attempt ends.
+
+The worker (`agent/worker/lost_files.py`) uses the same words. A Python task reports its own new files, and also its
+edits where no worker can see them, as in a pod.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +15,14 @@ if TYPE_CHECKING:
     from typing import Final
 
 _FOLDER: Final = __file__.rpartition("/")[0]
+_TEMPORARY_COPY: Final = "/.prime-job-"  # in the path of a copy of `in/` that the worker cannot see
 NAMED_MAX: Final = 5
 SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
+DELETED_WITH_ATTEMPT: Final = "deleted with the attempt's folder"
+ABSOLUTE_PATH: Final = "an absolute path or a symlink to one"
+VOLUME: Final = "a volume"
+ARTIFACTS: Final = "use `artifacts`"
+ARTIFACTS_IN_OUT: Final = "use `artifacts` with a path in $JOB_DIR/out"
 
 
 class LeftFiles:
@@ -21,23 +31,40 @@ class LeftFiles:
     def __init__(self) -> None:
         self._root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
         self._process = os.getpid()
-        self._is_shared = "PRIME_STARTS_IN_WORKSPACE" in os.environ  # `_contract.WORKDIR`; scripts load only this file
-        self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")  # `_contract.ARTIFACTS`
-        self._before = {} if self._is_shared else dict(_walk(self._root))
+        # The names of the variables are those in `_contract`, because scripts load only this file.
+        self._is_shared = "PRIME_STARTS_IN_WORKSPACE" in os.environ
+        self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")
+        self._allowed = os.environ.get("PRIME_ALLOW", "").split(",")
+        is_watched = "PRIME_EDITS_WATCHED" in os.environ and _TEMPORARY_COPY not in self._root
+        self._reports_edits = not is_watched and "edited_files" not in self._allowed
+        self._before = {} if self._is_shared else self._listing()
 
-    def warn(self, other_cure: str = "", returned: Collection[str] = ()) -> None:
-        """Name the files that have been written since, or the new folders with them. returned: real paths."""
+    def warn(self, other_download: str = "", returned: Collection[str] = ()) -> None:
+        """Name the files that have been changed, deleted or created since. returned: real paths."""
         if os.getpid() != self._process:  # a child of the task ends
             return
         if self._is_shared:  # the worker watches a `workdir`, because it knows whether later steps follow
             return
-        changed = (path for path, state in _walk(self._root) if state and self._before.get(path) != state)
-        names = sorted({self._name(path) for path in self._not_kept(changed) if path not in returned})
-        if names:
-            more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-            verb, them = ("is", "it") if len(names) == 1 else ("are", "them")
-            what = f"{', '.join(names[:NAMED_MAX])}{more} {verb} deleted with the attempt's folder"
-            sys.stderr.write(f"warning: {what}; to keep {them}, {_cure()}{other_cure}\n")
+        after = self._listing()
+        lasting_place, download = _cures()
+        warnings = self._edit_warnings(after, lasting_place) if self._reports_edits else []
+        created = (path for path, state in after.items() if state and path not in self._before)
+        names = {self._name(path) for path in self._not_kept(created) if path not in returned}
+        if names and "new_files" not in self._allowed:
+            download += other_download if download else other_download.removeprefix(", or ")
+            warnings.append(new_files_warning(names, DELETED_WITH_ATTEMPT, lasting_place, download))
+        for warning in warnings:
+            sys.stderr.write(f"warning: {warning}\n")
+
+    def _listing(self) -> dict[str, tuple[int, ...]]:
+        return dict(_walk(self._root, with_times=self._reports_edits))
+
+    def _edit_warnings(self, after: dict[str, tuple[int, ...]], lasting_place: str) -> list[str]:
+        """Return the warnings about earlier files. A file that now lies behind a link is not lost."""
+        files = [path for path, state in self._before.items() if state]
+        changed = [self._name(path) for path in files if after.get(path) and after[path] != self._before[path]]
+        deleted = [self._name(path) for path in files if path not in after and os.path.realpath(path) == path]
+        return edit_warnings(changed, deleted, DELETED_WITH_ATTEMPT, lasting_place)
 
     def _not_kept(self, paths: Iterator[str]) -> Iterator[str]:
         """Return the files that are not artifacts."""
@@ -59,23 +86,47 @@ class LeftFiles:
         return path.removeprefix(f"{self._root}/") + end
 
 
-def _cure() -> str:
-    """Return how a task can keep a file. No artifacts are collected from a container's working directory."""
+def edit_warnings(changed: Collection[str], deleted: Collection[str], fate: str, lasting_place: str) -> list[str]:
+    """Return the warnings about the job's own files. fate: what happens to their folder."""
+    facts = [f"changes to {named(changed)} are {fate}"] if changed else []
+    facts += [f"{named(deleted)} will be back in the next run, because only a copy is {fate}"] if deleted else []
+    cure = f"to keep such changes, use {lasting_place}; if they are temporary, set `allow: [edited_files]`"
+    return [f"{fact}; {cure}" for fact in facts]
+
+
+def new_files_warning(paths: Collection[str], fate: str, lasting_place: str, download: str) -> str:
+    """Return the warning about new files. download: what turns them into downloads; "" = nothing does."""
+    verb, them = ("is", "it") if len(paths) == 1 else ("are", "them")
+    cures = [f"to keep {them} for later runs, use {lasting_place}"]
+    if download:
+        cures.append(f"to only download {them}, {download}")
+    return f"{named(paths)} {verb} {fate}; {'; '.join(cures)}; for temporary files, set `allow: [new_files]`"
+
+
+def named(paths: Collection[str]) -> str:
+    """Return the first few paths for a message. No name can add a line to it."""
+    names = [path if path.isprintable() else ascii(path) for path in sorted(paths)[:NAMED_MAX]]
+    more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
+    return ", ".join(names) + more
+
+
+def _cures() -> tuple[str, str]:
+    """Return how a task can keep a file for later runs, and for download. A container's folder yields no artifacts."""
     if os.environ.get("JOB_DIR") != "/data":
-        return "use `artifacts` or an absolute path"
-    if "KUBERNETES_SERVICE_HOST" in os.environ:
-        return "use a volume"
-    return "use a volume, or `artifacts` with a path in $JOB_DIR/out"
+        return ABSOLUTE_PATH, ARTIFACTS
+    return VOLUME, "" if "KUBERNETES_SERVICE_HOST" in os.environ else ARTIFACTS_IN_OUT
 
 
-def _walk(root: str) -> Iterator[tuple[str, tuple[int, ...]]]:
-    """Yield each file with its time and size, and each folder or link with ()."""
+def _walk(root: str, *, with_times: bool) -> Iterator[tuple[str, tuple[int, ...]]]:
+    """Yield each file with its time and size, or with zeros, and each folder or link with ()."""
     pending = [root]
     for folder in pending:  # grows in the loop
         try:
             for entry in [entry for entry in os.scandir(folder) if not entry.name.startswith(SCRATCH)]:
-                status = entry.stat() if entry.is_file(follow_symlinks=False) else None
                 pending += [entry.path] if entry.is_dir(follow_symlinks=False) else []
-                yield entry.path, (status.st_mtime_ns, status.st_size) if status else ()
+                if not entry.is_file(follow_symlinks=False):
+                    yield entry.path, ()
+                else:
+                    yield entry.path, (entry.stat().st_mtime_ns, entry.stat().st_size) if with_times else (0, 0)
         except OSError:  # noqa: PERF203  the task has deleted or closed the folder, and a warning must not fail it
             continue

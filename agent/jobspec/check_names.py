@@ -30,6 +30,9 @@ class Check(StrEnum):
 
     # Checked during a run
     EDITED_FILES = "edited_files"
+    NEW_FILES = "new_files"
+    OLD_FILES = "old_files"
+    MISSING_VALUE = "missing_value"
 
 
 def is_allowed(job: JobSpec, check: str) -> bool:

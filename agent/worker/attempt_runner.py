@@ -33,7 +33,7 @@ from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
 from agent.util.clock import loop_time
 from agent.worker.artifacts.collector import ArtifactCollector
-from agent.worker.attempt import EndNote, LocalAttempt, StartNote
+from agent.worker.attempt import MESSAGE_MAX, EndNote, LocalAttempt, StartNote
 from agent.worker.attempt_records import AttemptRecords
 from agent.worker.capabilities import new_capability
 from agent.worker.conditions import Conditions
@@ -60,7 +60,7 @@ from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.exit_waiters import pause
 from executors.given import NAME as GIVEN
-from prime._contract import ARTIFACTS_FACT, COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT, VALUE_FACT
+from prime._contract import ARTIFACTS_FACT, COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT, VALUE_FACT, WARNINGS_FACT
 from prime._dag_contract import ASKS
 
 log = logging.getLogger(__name__)
@@ -140,8 +140,9 @@ class AttemptRunner:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
         note, artifacts = await self._with_artifacts(attempt, note)
-        if note.reason is None:
-            await self._preparer.warn_of_lost_files(attempt, artifacts)
+        if attempt.file_check is not None:
+            run = self.replica.table.rows.runs.get(attempt.run_id)
+            self._preparer.close_file_check(attempt, run if note.reason is None else None, artifacts)
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)
@@ -564,6 +565,10 @@ class AttemptRunner:
             attempt.failure = note
         current = self._preparer.secrets(self.replica.table, run)
         collected = await self._preparer.collect_outputs(attempt, run, current, outputs_of_run(run))
+        if attempt.lost_files:  # as after a shutdown, nothing may repeat the work automatically
+            facts = {**note.facts, "result": "unknown"}
+            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=facts)
+            note = note.with_message(joined(attempt.lost_files, message_of(note)))
         if collected.elsewhere:  # the function can return it again
             note = msgspec.structs.replace(note, reason=note.reason or Reason.AGENT_LOST)
         elif collected.large is not None:
@@ -585,6 +590,8 @@ class AttemptRunner:
         message = joined(message, "; ".join(filter(None, attempt.warnings)))
         fact = {OUTPUTS_FACT: DROPPED if dropped else COMPLETE} if message and note.reason is None else reported
         facts = note.facts | fact | attempt.log_facts | ({VALUE_FACT: DROPPED} if collected.is_gone else {})
+        if attempt.unlogged_warnings:
+            facts[WARNINGS_FACT] = attempt.without_secrets("\n".join(attempt.unlogged_warnings))[:MESSAGE_MAX]
         return msgspec.structs.replace(note, outputs=collected.data, facts=facts).with_message(message)
 
     async def _with_question(self, attempt: LocalAttempt, note: EndNote) -> EndNote:

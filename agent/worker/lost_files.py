@@ -1,28 +1,220 @@
-"""The warning about what a task writes to a shared `workdir`, which is deleted when its run succeeds.
+"""The check for files that a successful task has edited, deleted or created, and that its next run will not find.
 
-The worker compares the folder before and after an attempt, so the warning also covers shell and container tasks.
+The worker compares the attempt's directory, a shared `workdir` and the parents of both before and after an attempt, so
+the check covers shell, container and Python tasks alike. Only a Python task's new files in its own folder are left to
+`prime/_left_files.py`, which can tell them from those that installing its packages has created.
 """
 
 from __future__ import annotations
 
-import contextlib
 import os
-import stat
-from collections.abc import Collection, Generator, Iterator
-from itertools import islice
-from pathlib import Path, PurePosixPath
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
-from agent.runtable.rows.model import INSTANCE_FINAL, Run
-from agent.util.text import listed
+from agent.jobspec.bundle import Bundle, spec_of
+from agent.jobspec.check_names import Check, is_allowed
+from agent.jobspec.editions import rules_of
+from agent.jobspec.file_archive import Member
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.workdir import EXECUTORS, supports_workdir
+from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceKind, Run
+from agent.worker.folder_changes import Folder, Listing, edits, new_files, records_reads, unread_files
 from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
-from prime._left_files import NAMED_MAX, SCRATCH
+from prime import _left_files as words
+from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, VALUES_FOLDER
 
-ENTRIES_MAX: Final = 20_000  # that one listing reads (P12)
-_DEPTH_MAX: Final = 30  # each level needs a file descriptor
-_CURE: Final = "use an absolute path, or a symlink to one"
+# The names that prime itself uses in each folder
+_IN_INPUTS: Final = frozenset({".env", ".secret", VALUES_FOLDER}).__contains__
+_IN_ATTEMPT: Final = re.compile(r"in|out|workspace|\.env|\.secret|\.volume-\d+").fullmatch
+_IN_HOME: Final = re.compile(r"in|out|workspace|\..*").fullmatch  # the attempt's directory may be its user's HOME
+_BESIDE_WORKDIR: Final = re.compile(r"files|volumes|secrets|user|\.env|run(\.new)?|deployed(\..*)?").fullmatch
+_OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
 
-_State = tuple[int, int] | None  # a file's modification time and size; None for a folder or a link
+
+@dataclass(frozen=True, slots=True)
+class LostFiles:
+    """The result of the check.
+
+    Attributes:
+        error: why the attempt fails although its task succeeded; "" = it does not.
+        warnings: without the prefix "warning: ".
+    """
+
+    error: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class WorkdirListing:
+    """A shared working directory before an attempt.
+
+    Attributes:
+        deployed: the job's `files` in it.
+        is_last: no later instance can read the files that appear now.
+    """
+
+    folder: Path
+    deployed: Mapping[str, Member]
+    is_last: bool
+    entries: Listing
+    beside: Listing
+
+    @classmethod
+    def take(cls, folder: Path, deployed: Mapping[str, Member], *, is_last: bool) -> WorkdirListing:
+        """Return the listing of a folder as it is now. Blocks."""
+        return cls(folder, deployed, is_last, Folder(str(folder)).listing(), _beside(folder).foreign_entries())
+
+
+@dataclass(slots=True)
+class FileCheck:
+    """The check of one attempt. Its methods block, and raise nothing.
+
+    Attributes:
+        directory: the attempt's.
+        is_python: the task is a Python script or function.
+        is_local: it is a process on this host.
+        has_own_user: it runs as the user of its namespace.
+        deployed, inputs: the job's `files` in `in/`, and that folder's listing before the start.
+        artifacts: the paths of the files that the attempt has stored for download.
+        is_final: no other instance of its run will read a file.
+        is_hook: the attempt is not one of the job's task or steps.
+    """
+
+    job: JobSpec
+    directory: str
+    is_python: bool = False
+    is_local: bool = True
+    has_own_user: bool = False
+    is_hook: bool = False
+    deployed: Mapping[str, Member] | None = None
+    inputs: Listing | None = None
+    workdir: WorkdirListing | None = None
+    artifacts: Collection[str] = ()
+    is_final: bool = False
+
+    @property
+    def warns_in_log(self) -> bool:
+        """Whether the warnings go to the task's log. Programs may rely on the exact log of any other task."""
+        return self.is_python or self.workdir is not None
+
+    def list_inputs(self, deployed: Mapping[str, Member]) -> None:
+        """Note what is in `in/` before the start."""
+        self.deployed = deployed
+        self.inputs = Folder(self.directory, ("in",), _IN_INPUTS).listing()
+
+    def result(self, returned: Collection[str] = ()) -> LostFiles:
+        """Return what a successful attempt has lost. returned: the files in a function's return value."""
+        places = [*self._in_attempt(), *self._in_workdir({*returned, *self.artifacts})]
+        edited = {path: change for place in places for path, change in place.edited.items()}
+        error = ""
+        warnings = []
+        if edited and not is_allowed(self.job, Check.EDITED_FILES):
+            changed = [path for path, change in edited.items() if change == "changed"]
+            deleted = [path for path, change in edited.items() if change == "deleted"]
+            if rules_of(self.job).edited_files_fail:
+                error = _error(changed, deleted, self._lasting_place)
+            else:
+                fate = DELETED_WITH_WORKDIR if self.workdir else words.DELETED_WITH_ATTEMPT
+                warnings += words.edit_warnings(changed, deleted, fate, self._lasting_place)
+        if not is_allowed(self.job, Check.NEW_FILES):
+            warnings += [
+                words.new_files_warning(place.created, place.fate, self._lasting_place, place.download)
+                for place in places
+                if place.created
+            ]
+        return LostFiles(error, tuple(warnings))
+
+    @property
+    def _lasting_place(self) -> str:
+        return words.ABSOLUTE_PATH if self.is_local else words.VOLUME
+
+    def _in_attempt(self) -> Iterator[_Place]:
+        """Yield the changes in `in/`, in the attempt's directory and in its parent."""
+        has_copy = self.is_python and os.path.lexists(f"{self.directory}/{COPY_FOLDER}/in")  # the task worked there
+        above = (COPY_FOLDER,) if has_copy else ()
+        inputs = Folder(self.directory, (*above, "in"), _IN_INPUTS)
+        before = self.inputs or {}
+        after = inputs.listing() if before else inputs.foreign_entries()
+        edited = edits(inputs, self.deployed or {}, before, after)
+        if self.is_python:  # installing a local package writes to its folder
+            edited = {path: change for path, change in edited.items() if not _OF_BUILDS.search(path)}
+        created = set() if self.is_python else new_files(before, after, self.artifacts)
+        created.update(self._changed_assets(before, after))
+        download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
+        yield _Place(edited, created, words.DELETED_WITH_ATTEMPT, download)
+
+        attempt = Folder(self.directory, above, _IN_HOME if self.has_own_user else _IN_ATTEMPT)
+        parent = Folder(self.directory.rpartition("/")[0], (), str.isdigit)  # the numbers are the other attempts
+        outside = {f"$JOB_DIR/{path}" for path in new_files({}, attempt.foreign_entries(), self.artifacts)}
+        outside.update(f"$JOB_DIR/../{path}" for path in new_files({}, parent.foreign_entries()))
+        yield _Place({}, outside, words.DELETED_WITH_ATTEMPT, words.ARTIFACTS_IN_OUT)
+
+    def _changed_assets(self, before: Listing, after: Listing) -> Iterator[str]:
+        for path, earlier in before.items():
+            state = after.get(path)
+            is_written = earlier and state and state.is_written_since(earlier)
+            if is_written and path not in (self.deployed or ()) and not _OF_BUILDS.search(path):
+                yield path
+
+    def _in_workdir(self, kept: Collection[str]) -> Iterator[_Place]:
+        """Yield the changes in the shared working directory and in its parent."""
+        before = self.workdir
+        if before is None:
+            return
+        folder = Folder(str(before.folder))
+        after = folder.listing()
+        created = new_files(before.entries, after, {*kept, *before.deployed}) if before.is_last else set()
+        if self.is_final:
+            created |= self._left_by_earlier_attempts(before, after)
+        yield _Place(edits(folder, before.deployed, before.entries, after), created, DELETED_WITH_WORKDIR)
+
+        outside = new_files(before.beside, _beside(before.folder).foreign_entries())
+        yield _Place({}, {f"../{path}" for path in outside}, DELETED_WITH_WORKDIR, download="")
+
+    def _left_by_earlier_attempts(self, before: WorkdirListing, after: Listing) -> set[str]:
+        """Return the files that earlier instances wrote, and that were not meant for a later one.
+
+        Only access times show that. Without them, files that a single task leaves to its hooks are still reported.
+        """
+        unread = unread_files(before.deployed, before.entries, after)
+        follows_single_task = self.is_hook and not self.job.steps
+        return unread if unread and (follows_single_task or records_reads(str(before.folder.parent))) else set()
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    """The changes in one folder. fate: what happens to it. download: how its files can become downloads, if at all."""
+
+    edited: Mapping[str, str]
+    created: Collection[str]
+    fate: str
+    download: str = words.ARTIFACTS
+
+
+def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str, user: str) -> FileCheck | None:
+    """Return the check of an attempt. None: its files are on another host, or its plugin has a check of its own."""
+    plugin = bundle.plugins[spec_of(bundle.job, instance.plan.in_job).name]
+    if executor not in EXECUTORS or instance.plan.sensor is not None or not supports_workdir(plugin):
+        return None
+    return FileCheck(
+        bundle.job,
+        str(directory),
+        is_python=plugin.origin == "python",
+        is_local=executor == "process",
+        has_own_user=bool(user),
+        is_hook=instance.plan.kind is not InstanceKind.TASK,
+    )
+
+
+def python_variables(job: JobSpec, executor: str) -> dict[str, str]:
+    """Return the variables that tell a Python task which of its files it need not report itself."""
+    variables = {EDITS_WATCHED: "true"} if executor in EXECUTORS else {}
+    if allowed := [check for check in (Check.EDITED_FILES, Check.NEW_FILES) if is_allowed(job, check)]:
+        variables[ALLOW] = ",".join(allowed)
+    return variables
 
 
 def has_handovers_left(run: Run) -> bool:
@@ -34,61 +226,20 @@ def has_handovers_left(run: Run) -> bool:
     return any(one.plan.name in followed and one.state not in INSTANCE_FINAL for one in run.instances)
 
 
-class WorkdirListing:
-    """The content of a shared working directory before an attempt starts. It blocks, and raises nothing."""
-
-    def __init__(self, folder: Path, deployed: Collection[str], *, is_last: bool) -> None:
-        """deployed: the paths of the job's `files`. is_last: no later instance can read the files that appear now."""
-        self._folder = folder
-        self._deployed = deployed
-        self._before = _listing(folder)
-        self._reports_new_files = is_last and len(self._before) < ENTRIES_MAX
-
-    def warnings(self, returned: Collection[str] = ()) -> Iterator[str]:
-        """Yield the log lines about what has been written since. returned: the files that are kept elsewhere."""
-        files = {path: state for path, state in _listing(self._folder).items() if state and path not in returned}
-        old_files = files.keys() & self._before.keys()
-        edited = [path for path in old_files if path in self._deployed and files[path] != self._before[path]]
-        if edited:
-            yield f"warning: changes to {_names(edited)} are {DELETED_WITH_WORKDIR}; to keep them, {_CURE}"
-        created = {self._new_part(path) for path in files.keys() - old_files} if self._reports_new_files else set()
-        if created:
-            verb, them = ("is", "it") if len(created) == 1 else ("are", "them")
-            cure = "use `artifacts`, an absolute path, or a symlink to one"
-            yield f"warning: {_names(created)} {verb} {DELETED_WITH_WORKDIR}; to keep {them}, {cure}"
-
-    def _new_part(self, path: str) -> str:
-        """Return the outermost new folder around a new file, or else the file's path."""
-        folders = map(str, reversed(PurePosixPath(path).parents[:-1]))  # without "."
-        return next((f"{folder}/" for folder in folders if folder not in self._before), path)
+def is_final_reader(run: Run, name: str) -> bool:
+    """Return whether all other instances that use the run's files have ended. A task's items stand for the task."""
+    readers = (instance for instance in run.instances if instance.plan.needs_files and instance.items is None)
+    return all(instance.final or instance.plan.name == name for instance in readers)
 
 
-def _names(paths: Collection[str]) -> str:
-    return listed([path if path.isprintable() else ascii(path) for path in sorted(paths)], NAMED_MAX)
+def _beside(workdir: Path) -> Folder:
+    return Folder(str(workdir.parent), (), _BESIDE_WORKDIR)
 
 
-def _listing(folder: Path) -> dict[str, _State]:
-    with contextlib.closing(_walk(folder)) as entries:
-        return dict(islice(entries, ENTRIES_MAX))
-
-
-def _walk(root: Path) -> Generator[tuple[str, _State], None, None]:
-    """Yield each relative path with its state. `os.fwalk` follows no link, even if a task swaps one in meanwhile."""
-    with contextlib.suppress(OSError):  # a warning must not fail the attempt
-        for place, folders, files, descriptor in os.fwalk(root):
-            above = PurePosixPath(place).relative_to(root)
-            folders[:] = [name for name in folders if not name.startswith(SCRATCH)]
-            yield from ((str(above / name), None) for name in folders)
-            for name in files:
-                if not name.startswith(SCRATCH):
-                    yield str(above / name), _state(name, descriptor)
-            if len(above.parts) >= _DEPTH_MAX:
-                folders.clear()
-
-
-def _state(name: str, folder: int) -> _State:
-    try:
-        status = os.lstat(name, dir_fd=folder)
-    except OSError:  # a concurrent step has deleted it
-        return None
-    return (status.st_mtime_ns, status.st_size) if stat.S_ISREG(status.st_mode) else None
+def _error(changed: Collection[str], deleted: Collection[str], lasting_place: str) -> str:
+    actions = [f"{verb} {words.named(paths)}" for verb, paths in (("changed", changed), ("deleted", deleted)) if paths]
+    return (
+        f"the task finished, but {' and '.join(actions)} in its copy of the job's `files`, and the next run gets the "
+        f"originals again; to keep the changes, use {lasting_place}, or set `allow: [edited_files]` if they are "
+        "temporary. Its work is done, so it is not retried"
+    )

@@ -145,9 +145,6 @@ class Preparing:
     async def bundle_with_artifacts(self, run: Run) -> None:
         """See Preparer: no job has artifacts."""
 
-    async def warn_of_lost_files(self, attempt: LocalAttempt, artifacts: object) -> None:
-        """See Preparer: there are no files."""
-
     async def collect_outputs(self, attempt: LocalAttempt, run: Run, now: object, outputs: object) -> CollectedOutputs:
         """See Preparer: only a job with state has outputs."""
         load = run.instance("state-load")

@@ -148,6 +148,37 @@ def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
     assert kept.read_text() == "seen\nseen\n"
 
 
+def test_a_script_without_a_workdir_is_warned_on_stderr_and_its_log_stays_as_it_is(
+    agent: AgentProcess, project: Project
+) -> None:
+    job = "version: 3\nname: note\ntask: {name: shell, config: {SCRIPT: echo 1 | tee seen.txt}}\n"
+    project.apply({"jobs/this.yaml": "owner: tests\n", "jobs/note/job.yaml": job})
+    followed = project.prime("job", "run", "note", "--follow")
+    assert ("seen.txt" in followed.err, "seen.txt" in followed.out) == (True, False)
+
+
+def test_with_an_edition_an_edit_fails_the_task_and_only_a_named_repair_repeats_it(project: Project) -> None:
+    mails = project.folder / "mails"
+    job = f"""
+version: 3
+edition: 2027
+name: mail
+files: [data]
+schedule: {{start_date: "2024-02-27", end_date: "2024-03-03", interval: 0 2 * * *}}
+window: {{size: 1d}}
+behavior: {{needs_ticks: all, retry: {{count: 2, delay: 0s}}}}
+task: {{name: shell, config: {{SCRIPT: echo sent | tee -a {mails} data/rows.csv}}}}
+"""
+    project.apply({"jobs/mail/job.yaml": job})
+    host = ("--host", project.agent.url)
+    assert prime("backfill", "mail", "--day", "2024-03-01", "--yes", "--wait", *host, folder=project.folder).code == 1
+    run_id = project.prime("run", "list", "--job", "mail", "-o", "json").json()["runs"][0]["id"]
+    (attempt,) = project.agent.run(run_id)["instances"][0]["attempts"]
+    assert (attempt["state"], attempt["exit_code"], "data/rows.csv" in attempt["message"]) == ("failed", 0, True)
+    plan = project.prime("repair", "mail", "--dry-run")
+    assert ("--include" in plan.out, mails.read_text()) == (True, "sent\n"), plan.out
+
+
 def test_functions_and_their_items_do_the_same(agent: AgentProcess, project: Project) -> None:
     project.apply({"jobs/build_jobs.py": FUNCTIONS})
     run = project.run("job", "run", "build")

@@ -30,3 +30,26 @@ def test_a_task_is_advised_only_what_its_executor_supports(tmp_path, monkeypatch
     warning = capsys.readouterr().err
     assert "report.html" in warning
     assert {way for way in ("`artifacts`", "$JOB_DIR/out", "volume") if way in warning} == advised
+
+
+@pytest.mark.parametrize(
+    ("variables", "named"),
+    [
+        pytest.param({}, {"seen.txt", "input.csv", "new.db"}, id="in a pod"),
+        pytest.param({"PRIME_ARTIFACTS": "*.txt\n*.db"}, {"seen.txt", "input.csv"}, id="artifacts hide no edit"),
+        pytest.param({"PRIME_EDITS_WATCHED": "true"}, {"new.db"}, id="the worker reports edits"),
+        pytest.param({"PRIME_ALLOW": "edited_files,new_files"}, set(), id="allowed"),
+    ],
+)
+def test_a_task_reports_the_changes_that_nothing_else_covers(tmp_path, monkeypatch, capsys, variables, named):
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.chdir(tmp_path)
+    for name in ("seen.txt", "input.csv"):
+        (tmp_path / name).write_text("old")
+    left = LeftFiles()
+    (tmp_path / "seen.txt").write_text("longer")
+    (tmp_path / "input.csv").rename(tmp_path / "new.db")
+    left.warn()
+    warnings = capsys.readouterr().err
+    assert {name for name in ("seen.txt", "input.csv", "new.db") if name in warnings} == named

@@ -1,47 +1,154 @@
-"""Which files in a shared working directory are reported as lost."""
+"""Which files in an attempt's directory and in a shared working directory are reported as lost."""
 
 from __future__ import annotations
 
+import hashlib
+import os
 import re
+import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from agent.worker.lost_files import WorkdirListing
+from agent.jobspec.file_archive import Member
+from agent.jobspec.jobspec import Edition
+from agent.worker.folder_changes import records_reads
+from agent.worker.lost_files import FileCheck, WorkdirListing
+from tests.jobspec.specs import job
 from tests.project.trees import write
 
+JOB = job("version: 3\nname: load\nowner: me\ntask: {name: shell, config: {SCRIPT: sh run.sh}}")
+DEPLOYED = ("run.sh", "data/seen.txt", "inbox/a.csv")
+MEMBERS = {path: Member(path, 3, False, hashlib.sha256(b"old").hexdigest()) for path in DEPLOYED}
 
-def reported(listing: WorkdirListing) -> list[str]:
+
+class Attempt:
+    """An attempt's directory, and a workspace, as the worker prepares them. `folder` is where the task works."""
+
+    def __init__(self, root: Path, *, shared: bool) -> None:
+        self.directory = root / "attempts/task/1"
+        self.workdir = root / "workspace/files" if shared else None
+        self.folder = self.workdir or self.directory / "in"
+        write(self.directory, {"in/.env": "", "in/.secret": "", "out/outputs.json": "{}"})
+        write(self.directory / "in", dict.fromkeys(DEPLOYED, "old"))
+        write(self.folder, dict.fromkeys(DEPLOYED, "old"))
+
+    def start(self, *, is_last: bool = True, is_python: bool = False, **keys: object) -> FileCheck:
+        check = FileCheck(replace(JOB, **keys), str(self.directory), is_python=is_python)
+        check.list_inputs(MEMBERS)
+        check.workdir = self.workdir and WorkdirListing.take(self.workdir, MEMBERS, is_last=is_last)
+        return check
+
+
+@pytest.fixture(params=["own folder", "workdir"])
+def attempt(request: pytest.FixtureRequest, tmp_path: Path) -> Attempt:
+    return Attempt(tmp_path, shared=request.param == "workdir")
+
+
+@pytest.fixture
+def shared(tmp_path: Path) -> Attempt:
+    return Attempt(tmp_path, shared=True)
+
+
+def reported(check: FileCheck) -> list[str]:
     """Return the paths in each warning."""
-    return [re.sub(r"^warning: (changes to )?| (is|are) deleted .*", "", line) for line in listing.warnings()]
+    return [
+        re.sub(r"^changes to | (is deleted|are deleted|will be back) .*", "", line) for line in check.result().warnings
+    ]
 
 
 @pytest.mark.parametrize(("is_last", "created"), [(False, []), (True, ["data/new.db, site/"])])
-def test_edits_of_deployed_files_always_count_and_new_files_only_at_the_end(
-    tmp_path: Path, is_last: bool, created: list[str]
-) -> None:
-    write(tmp_path, dict.fromkeys(["run.sh", "data/seen.txt", "handed.csv"], "old"))
-    listing = WorkdirListing(tmp_path, {"run.sh", "data/seen.txt"}, is_last=is_last)
+def test_edits_of_deployed_files_always_count_and_new_files_only_at_the_end(shared, is_last, created):
+    write(shared.folder, {"handed.csv": "old"})
+    check = shared.start(is_last=is_last)
     written = ["data/seen.txt", "handed.csv", "data/new.db", "site/a/b.html", ".tmp/a", "data/__pycache__/a.pyc"]
-    write(tmp_path, dict.fromkeys(written, "longer"))
-    (tmp_path / "empty").mkdir()
-    assert reported(listing) == ["data/seen.txt", *created]
+    write(shared.folder, dict.fromkeys(written, "longer"))
+    (shared.folder / "empty").mkdir()
+    assert reported(check) == ["data/seen.txt", *created]
 
 
-def test_links_are_not_followed_and_a_file_that_replaces_one_counts(tmp_path: Path) -> None:
-    write(tmp_path, {"work/seen.txt": "old", "kept/rows.csv": "old"})
-    work = tmp_path / "work"
-    (work / "seen.txt").unlink()
-    (work / "seen.txt").symlink_to(tmp_path / "kept/rows.csv")
-    listing = WorkdirListing(work, {"seen.txt"}, is_last=True)
-    (work / "data").symlink_to(tmp_path / "kept")
-    write(work, {"data/new.csv": "new", "seen.txt": "longer"})
-    assert reported(listing) == []
-    (work / "data/new.csv").replace(work / "seen.txt")
-    assert reported(listing) == ["seen.txt"]
+def test_edits_deletions_and_new_files_are_reported(attempt):
+    check = attempt.start()
+    write(attempt.folder, {"data/seen.txt": "longer", "done/b.csv": "new"})
+    shutil.rmtree(attempt.folder / "inbox")
+    assert reported(check) == ["data/seen.txt", "inbox/a.csv", "done/"]
 
 
-def test_a_file_name_cannot_add_a_log_line(tmp_path: Path) -> None:
-    listing = WorkdirListing(tmp_path, (), is_last=True)
-    (tmp_path / "a\nb").write_text("")
-    assert reported(listing) == ["'a\\nb'"]
+def test_only_a_change_of_the_content_is_an_edit(attempt):
+    check = attempt.start()
+    write(attempt.folder, {"run.sh": "old", "data/seen.txt": "new"})
+    for path in ("run.sh", "data/seen.txt"):
+        os.utime(attempt.folder / path, (1, 1))
+    assert reported(check) == ["data/seen.txt"]
+
+
+def test_an_artifact_pattern_hides_a_new_file_but_never_an_edit(attempt):
+    check = attempt.start()
+    check.artifacts = {"data/seen.txt", "report.html"}
+    write(attempt.folder, dict.fromkeys(check.artifacts, "longer"))
+    assert reported(check) == ["data/seen.txt"]
+
+
+def test_files_outside_the_working_directory_are_reported(shared):
+    check = shared.start()
+    write(shared.folder.parent, dict.fromkeys(["archive/a.csv", "secrets", "deployed.0f.tmp"], "new"))
+    write(shared.directory, dict.fromkeys(["log.txt", "out/report.html", "../backups/a", "../2/in/a"], "new"))
+    assert reported(check) == ["$JOB_DIR/../backups/, $JOB_DIR/log.txt", "../archive/"]
+
+
+def test_links_are_not_followed_and_a_file_that_replaces_one_counts(attempt, tmp_path):
+    write(tmp_path, {"kept/rows.csv": "old"})
+    check = attempt.start()
+    (attempt.folder / "data/seen.txt").unlink()
+    (attempt.folder / "data/seen.txt").symlink_to(tmp_path / "kept/rows.csv")
+    shutil.rmtree(attempt.folder / "inbox")
+    (attempt.folder / "inbox").symlink_to(tmp_path / "kept")
+    write(attempt.folder, {"inbox/new.csv": "new", "data/seen.txt": "longer"})
+    assert reported(check) == []
+    (attempt.folder / "inbox/new.csv").replace(attempt.folder / "data/seen.txt")
+    assert reported(check) == ["data/seen.txt"]
+
+
+def test_the_final_attempt_reports_what_earlier_steps_left_and_none_has_read(shared):
+    if not records_reads(str(shared.folder)):
+        pytest.skip("the file system keeps no access times")
+    earlier = {"cursor.txt": "1", "handed.csv": "1", "clone/used": "1", "clone/unused": "1", "marker": ""}
+    write(shared.folder, earlier)
+    for path in earlier:
+        os.utime(shared.folder / path, (1, 1))
+    check = shared.start()
+    for path in ("handed.csv", "clone/used"):
+        (shared.folder / path).read_text()
+    assert reported(check) == []
+    check.is_final = True
+    assert reported(check) == ["cursor.txt"]
+
+
+def test_a_python_task_reports_its_own_new_files_and_may_work_in_a_copy(tmp_path):
+    attempt = Attempt(tmp_path, shared=False)
+    check = attempt.start(is_python=True)
+    copy = shutil.copytree(attempt.folder, attempt.directory / ".prime-job/in")
+    write(copy, {"new.csv": "new", "../above.csv": "new"})
+    (copy / "inbox/a.csv").unlink()
+    assert reported(check) == ["inbox/a.csv", "$JOB_DIR/above.csv"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "fails", "warned"),
+    [
+        ({"edition": Edition.E2027}, True, ["new.db"]),
+        ({"edition": Edition.E2027, "allow": ("edited_files",)}, False, ["new.db"]),
+        ({"allow": ("new_files",)}, False, ["data/seen.txt"]),
+    ],
+)
+def test_an_edition_fails_the_attempt_for_an_edit_unless_the_job_allows_it(attempt, keys, fails, warned):
+    check = attempt.start(**keys)
+    write(attempt.folder, {"data/seen.txt": "longer", "new.db": "new"})
+    assert ("data/seen.txt" in check.result().error, reported(check)) == (fails, warned)
+
+
+def test_a_file_name_cannot_add_a_log_line(attempt):
+    check = attempt.start()
+    (attempt.folder / "a\nb").write_text("")
+    assert reported(check) == ["'a\\nb'"]

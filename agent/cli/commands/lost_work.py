@@ -1,4 +1,4 @@
-"""Warnings about lost files, processes, steps and days in the runs of a backfill, repair or replay."""
+"""Warnings about lost files, processes, steps and days in a run, or in the runs of a backfill, repair or replay."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from agent.cli.terminal import formatting
 from agent.client.errors import ClientError
 from agent.util.skip_notes import conditional_skips
 from agent.util.text import listed
+from prime._contract import WARNINGS_FACT
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -26,7 +27,10 @@ def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView
             job = run.get("family") or run["job"]
             skips.update((job, one["name"]) for one in run["instances"] if _is_conditional_skip(one))
             for instance in run["instances"]:
-                for fact, warning in formatting.lost_work(instance).items():
+                warnings = formatting.lost_work(instance)
+                if unlogged := _unlogged_warnings(instance):
+                    warnings[WARNINGS_FACT] = "; ".join(unlogged)
+                for fact, warning in warnings.items():
                     newest.setdefault((run["project"], job, fact), (warning, run["id"]))
     except ClientError as error:  # the work has ended, and its result decides the exit code
         formatting.note(f"note: cannot check the runs for warnings: {error}")
@@ -38,6 +42,21 @@ def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView
         formatting.note(f"warning: {listed(list(runs))}: {warning}; see `prime run show {example}`")
     for text in conditional_skips(skips):
         formatting.note(f"note: {text}")
+
+
+def show_unlogged_warnings(run: api.RunView) -> None:
+    """Print the warnings about a run's attempts that their logs do not contain. Items often have the same one."""
+    first_instances: dict[str, str] = {}
+    for instance in run["instances"]:
+        for warning in _unlogged_warnings(instance):
+            first_instances.setdefault(warning, instance["name"])
+    for warning, name in first_instances.items():
+        formatting.note(f"{run['job']}/{name}: warning: {warning}")
+
+
+def _unlogged_warnings(instance: api.InstanceView) -> list[str]:
+    facts = instance["attempts"][-1]["facts"] if instance["attempts"] else {}
+    return [formatting.cell(line) for line in facts.get(WARNINGS_FACT, "").splitlines()]
 
 
 def _is_conditional_skip(instance: api.InstanceView) -> bool:

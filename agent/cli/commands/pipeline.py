@@ -10,6 +10,7 @@ import click
 
 from agent.cli import api
 from agent.cli.commands.follow import WAIT_S, Follower, Screen, heads, leave, warn_if_dropped, warn_if_function_skipped
+from agent.cli.commands.lost_work import show_unlogged_warnings
 from agent.cli.common import RUN_FAILED, USAGE, WENT_WELL, count, fail, listed
 from agent.cli.terminal import formatting
 from agent.util.ids import PIPELINE
@@ -54,6 +55,7 @@ def end(final: api.PipelineView, *, shown: bool = False) -> None:
     formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else lambda _: _show(final))
     for run in final["runs"]:
         warn_if_dropped(run)
+        show_unlogged_warnings(run)
         if shown:
             warn_if_function_skipped(run)
         for instance in () if shown else run["instances"]:

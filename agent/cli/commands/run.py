@@ -23,6 +23,7 @@ from agent.cli.commands.days import (
     zones_of_job,
 )
 from agent.cli.commands.import_run import import_run
+from agent.cli.commands.lost_work import show_unlogged_warnings
 from agent.cli.commands.named_run import IDS, on_a_run, on_the_run_of_a_tick, run_argument, stripped
 from agent.cli.common import (
     REFUSED,
@@ -252,6 +253,7 @@ def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
         except Refused as error:
             if error.code != "invalid":  # an older agent has no values
                 formatting.note(f"note: cannot show this run's values: {error}")
+    show_unlogged_warnings(response["run"])
     formatting.note_artifacts(response["run"])
     formatting.show_notifications(response)
     show_questions(client, response["run"])

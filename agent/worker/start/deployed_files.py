@@ -80,9 +80,9 @@ class Workdir:
                 self._save(_Record(dict(archives), files))
             self.folder.with_name(".env").touch()  # it ends python-dotenv's search through the folders above
 
-    def deployed_paths(self) -> frozenset[str]:
-        """Return the paths of the files that `deploy` has put there. Raises OSError."""
-        return frozenset(self._record().files)
+    def deployed_files(self) -> Mapping[str, Member]:
+        """Return the files that `deploy` has put there, by path. Raises OSError."""
+        return self._record().files
 
     def _record(self) -> _Record:
         try:
