@@ -198,6 +198,9 @@ if TYPE_CHECKING:
         artifacts: Sequence[str] = ...,
         env: Mapping[str, Any] = ...,
         secrets: Sequence[str] = ...,
+        notify: str | Sequence[str] = ...,
+        edition: int | str = ...,
+        allow: Sequence[str] = ...,
         # The other top-level keys of a job.yaml. `**keys` would hide a misspelt keyword from type checkers.
         api: Any = ...,
         behavior: Any = ...,
@@ -266,6 +269,9 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         workdir: "shared" starts all steps and hooks in one folder that holds the job's `files`, on one agent.
         volumes: the named volumes that Docker containers mount, such as ["archive:/archive:ro"].
         artifacts: patterns for the files to keep from each attempt, such as ["report.html", "logs/**"].
+        notify: the channels to alert when the job has a problem, such as ["mail://data@example.com"].
+        edition: the rules that the job follows, such as 2027. Default: the project's edition. "none" opts out.
+        allow: the named checks to silence, such as ["not_expanded"].
         keys: any top-level key of a job.yaml.
     """
 
@@ -344,7 +350,12 @@ def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
 
 
 def spec(name: str, /, **keys: Any) -> Job:
-    """Define a job with any task. Accepts `job` keywords, plus `assets`, which maps paths to contents."""
+    """Define a job with any task. Accepts the keywords of `job`, and two more.
+
+    Args:
+        run: a shell command, in place of `task`. Steps and hooks accept it too.
+        assets: maps the paths of template files to their contents.
+    """
     return Job(None, {**keys, "name": name})
 
 

@@ -189,11 +189,11 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         "modules": modules,
         "code": code,
         "files": sorted({*code.values()}),
-        "lacks": lacking(job),
+        "lacks": lacking(job.keys),
         "timezone": str(job.keys.get("timezone", "")),
         "has_run": calls is None or calls.has_run,
         "skips_after_steps": has_steps and can_skip(job.function, is_own),
-        "warnings": [*keyword_warnings(job), *warnings],
+        "warnings": [*(f"{keyword}: {text}" for keyword, text in keyword_warnings(job.keys)), *warnings],
     }
 
 

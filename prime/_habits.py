@@ -1,4 +1,4 @@
-"""What users of Airflow, Dagster and Prefect write out of habit, and prime's equivalent. Errors add it as a hint."""
+"""What users of other schedulers write out of habit, and prime's equivalent. Errors add it as a hint."""
 
 from __future__ import annotations
 
@@ -34,6 +34,53 @@ _HABITS: Final = {
         "config op_kwargs": 'pass args={"schema": "{{ .proj.schema }}"}, or env={...} for environment variables',
         "cwd working_dir working_directory": 'write workdir="shared" to start all steps in one folder',
         "env_vars environment": 'write env={"NAME": "value"}',
+    },
+    "project key": {  # at the top of a prime.yaml
+        "on schedule schedules cron timezone": 'schedule each job separately, such as `cron: "30 2 * * *"`',
+        "name": "name the project with `project: NAME`",
+        "services deployments flows tasks dags workflows": "list the jobs by name under `jobs`",
+        "steps run command": "put it inside a job, under `jobs`",
+        "env environment defaults secrets notify retries owner allow": "set it on a job, or for all in a this.yaml",
+        "variables vars params config": "write `project: {name: NAME, variables: {...}}`",
+        "environments": "define environments in environments.yaml, beside this file",
+    },
+    "job key": {  # of an inline job
+        "name": "a job's name is its key under `jobs`; for a longer title, use `description`",
+        "on interval schedule_interval schedules rrule": 'write `cron: "30 2 * * *"`, or use `trigger` for events',
+        "start_date anchor_date": "write `start: YYYY-MM-DD`",
+        "end_date": "move it to schedule.end_date",
+        "catchup": "remove it to skip past runs, or write `behavior: {catch_up: true}` to run them",
+        "depends depends_on deps upstream wait_for": "write `after: JOB`, or `needs: [JOB]` beside its own `cron`",
+        "if when": "only steps and hooks can be conditional; set `when` on a step",
+        "args store typed_params": "it only applies to @prime.job functions; pass values in `env` or `params`",
+        "parameters arguments": "declare them under `params`",
+        "tags": "write `labels: {team: data}`",
+        "concurrency concurrency_limit maxActiveRuns": "write `behavior: {max_active_runs: 1}`",
+        "runs-on work_pool": "remove it to use any agent, or choose agents with metadata.scheduler.constraints",
+        "strategy matrix parallel": "write `for_each: [a, b]`, and read each value as {{ .item }}",
+        "handlerOn handler_on": "write `notify: [CHANNEL]` for alerts, or list commands under `hooks`",
+        "mailOn mail_on": 'write `notify: ["mail://data@example.com"]`',
+        "continue-on-error continueOn continue_on": "set `allow_failure: true` on a step",
+        "build": "prime does not build images; push one, and use it in a `container` task",
+        "config": "move it to task.config, or use `env` for environment variables",
+    },
+    "step key": {  # of an inline job's step
+        "name id": "a step's name is its key under `steps`; to choose a plugin, set `task`",
+        "needs depends depends_on": "write `after: STEP`",
+        "if precondition preconditions": 'write a template as `when`, such as "{{ .params.full }}"',
+        "continue-on-error continueOn continue_on": "write `allow_failure: true`",
+    },
+    "task key": {  # of an inline job or its step
+        "command commands cmd script exec": "write `run: COMMAND`",
+        "entrypoint": "write `run: COMMAND`, or make the function a job with @prime.job in jobs/jobs.py",
+        "uses with": "prime has no actions; write `run: COMMAND`, and list the scripts that it needs in `files`",
+        "shell": "`run` uses bash; for another interpreter, begin the script with a line such as #!/bin/zsh",
+        "environment env_vars variables": "write `env: {NAME: value}`",
+        "env_file dotenv": "set variables in `env`, and pass secrets by name in `secrets`",
+        "working-directory working_dir workingDir dir cwd": "list the folder in `files`, and begin `run` with `cd`",
+        "timeout-minutes timeout_seconds timeoutSec timeout_sec": "write `timeout: 30m`",
+        "restart retryPolicy retry_policy retry_delay_seconds": "write `retries: 3` and `retry_delay: 30s`",
+        "output outputs": "write JSON to $JOB_DIR/out/outputs.json; later steps read {{ .tasks.STEP.outputs.KEY }}",
     },
     "template": {
         "ds ds_nodash partition_key": "use {{ .START_DATE }} for the first day of the window",

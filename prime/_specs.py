@@ -1,4 +1,4 @@
-"""The spec of a job that Python defines: its keywords become the keys of a job.yaml."""
+"""The spec of a job that Python or a prime.yaml defines: its keywords become the keys of a job.yaml."""
 
 from __future__ import annotations
 
@@ -35,22 +35,39 @@ _SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _OF_TASK: Final = ("for_each", "approval")
 _OF_BEHAVIOR: Final = ("on_stale", "lookback", "check_rows", "compare_data", "expect_gaps", "batch_size")
 _OF_ATTEMPTS: Final = ("timeout", "pool", "memory")
-_OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store", "typed_params")
+_OTHERS: Final = ("after", "needs", "window", "timezone", "args", "assets", "store", "typed_params", "run", "notify")
+_OF_FUNCTIONS: Final = ("args", "store", "typed_params")
 _SHORT: Final = {*_SCHEDULE, *RETRY, *_OF_TASK, *_OF_BEHAVIOR, *_OF_ATTEMPTS, *_OTHERS}
 _KEYS: Final = {
     *("revision", "revision_since", "requires_prime", "state", "partitions", "run_name"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
-    *("env", "secrets", "workdir", "volumes", "artifacts"),
+    *("env", "secrets", "workdir", "volumes", "artifacts", "edition", "allow"),
 }
 """The top-level keys of a job.yaml."""
-_ONLY_IN_BEHAVIOR: Final = {
+SPEC_KEYWORDS: Final = frozenset(_SHORT | _KEYS).difference(_OF_FUNCTIONS)
+"""The keywords of a job without a function."""
+ONLY_IN_BEHAVIOR: Final = {
     *("catch_up", "depends_on_past", "disable_after", "keep_logs", "max_active_runs", "max_active_steps"),
-    *("needs_ticks", "notify", "on_agent_lost", "overlap", "queue_timeout", "start_within", "starts_disabled"),
+    *("needs_ticks", "on_agent_lost", "overlap", "queue_timeout", "start_within", "starts_disabled"),
     *("wait_for_window", "webhook", "workspace"),
 }
 """The keys below `behavior` that have no keyword."""
 _MEANT_AS_SECONDS_MIN: Final = 3600  # a smaller number as `lookback` is rather meant as days, hours or ticks
+_SHELL: Final = "shell"
+CONTAINER_HINT: Final = (
+    'to use an image, replace `run` with a `task` of {"name": "container", "config": {"IMAGE": ..., "COMMAND": ...}}'
+)
+
+
+class KeywordError(ValueError):
+    """An invalid keyword, worded so that it suits Python and YAML. key: its path, such as `steps.build.run`."""
+
+    def __init__(self, key: str, message: str, hint: str = "") -> None:
+        super().__init__(f"{key}: {message}; {hint}" if hint else f"{key}: {message}")
+        self.key = key
+        self.message = message
+        self.hint = hint
 
 
 def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
@@ -61,9 +78,20 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     keys = job.keys
     _check_keywords(keys)
     upstreams = _upstreams(keys)
+    if job.function is not None and "run" in keys:
+        raise KeywordError("run", "not allowed on a function", "for a shell command, use prime.spec(NAME, run=...)")
     calls = Calls(job, upstreams, _job_named) if job.function is not None else None
+    return _spec(job.name, keys, upstreams, calls), calls
+
+
+def spec_of_keywords(keys: Spec) -> Spec:
+    """Return the job.yaml keys of an inline job, whose keywords have valid names and forms. Raises KeywordError."""
+    return _spec(keys["name"], keys, _upstreams(keys), None)
+
+
+def _spec(name: str, keys: Spec, upstreams: Upstreams, calls: Calls | None) -> Spec:
     own = calls.spec if calls is not None else _without_function(keys)
-    spec = merge({"version": 3, "name": job.name}, _timing(keys, has_steps="steps" in own))
+    spec = merge({"version": 3, "name": name}, _timing(keys, has_steps="steps" in own))
     merge(spec, _attempt_defaults(keys, own))
     merge(spec, own)
     if behavior := _behavior(keys):
@@ -71,15 +99,56 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     merge(spec, {key: value for key, value in keys.items() if key in _KEYS and key not in ("task", "steps")})
     if isinstance(trigger := spec.get("trigger"), dict) and trigger.get("watch") is not None:
         if calls is None:
-            raise ValueError("trigger.watch: only supported for @prime.job functions")
+            raise KeywordError("trigger.watch", "only supported for @prime.job functions")
         trigger["watch"] = watch_keys(trigger["watch"])
         calls.modules = [*dict.fromkeys([*calls.modules, trigger["watch"]["function"].partition(":")[0]])]
     if isinstance(trigger, dict) and "files" in trigger:
         trigger["files"] = files_keys(trigger["files"])
-    if calls is not None and isinstance(spec.get("hooks"), list | tuple):
-        spec["hooks"] = [_with_condition(hook, calls) for hook in spec["hooks"]]
+    if isinstance(spec.get("hooks"), list | tuple):
+        spec["hooks"] = [_with_command(hook, f"hooks[{index}]", "name") for index, hook in enumerate(spec["hooks"])]
+        if calls is not None:
+            spec["hooks"] = [_with_condition(hook, calls) for hook in spec["hooks"]]
     _depend(spec, upstreams, calls.tick_inputs if calls is not None else ())
-    return spec, calls
+    return spec
+
+
+def _with_command(instance: Any, path: str, plugin_key: str) -> Any:
+    """Return a task, a step or a hook in which `run` has become the script of a `shell` task.
+
+    Args:
+        path: its place in errors, "" for the job's own task.
+        plugin_key: the key that names its plugin.
+    """
+    if not isinstance(instance, Mapping) or instance.get("run") is None:
+        return instance
+    key = f"{path}.run" if path else "run"
+    command = instance["run"]
+    config = instance.get("config") or {}
+    if isinstance(command, list | tuple):
+        raise KeywordError(key, "expected a string, got a list", "write one command per line in a multiline string")
+    if (plugin := instance.get(plugin_key)) not in (None, _SHELL):
+        hint = "to name a hook, set `instance`" if path.startswith("hooks[") and plugin != "container" else ""
+        message = f"runs a shell command on the agent's host, so it cannot be combined with the {plugin} plugin"
+        raise KeywordError(key, message, hint or CONTAINER_HINT)
+    if not isinstance(config, Mapping):
+        raise KeywordError(f"{path or 'task'}.config", "expected a mapping of strings")
+    if "SCRIPT" in config:
+        raise KeywordError(key, "conflicts with config.SCRIPT", "remove one of them")
+    if "IMAGE" in config:
+        raise KeywordError(key, "runs on the agent's host, so config.IMAGE would be ignored", CONTAINER_HINT)
+    others = {name: value for name, value in instance.items() if name != "run"}
+    return {**others, plugin_key: _SHELL, "config": {"SCRIPT": command, **config}}
+
+
+def _step(name: str, written: Any) -> Any:
+    """Return a step without a function, with its keywords as the keys of a job.yaml."""
+    if not isinstance(written, Mapping):
+        return written
+    step = _with_command(written, f"steps.{name}", "task")
+    keys = {key: value for key, value in step.items() if key not in RETRY}
+    if isinstance(keys.get("after"), str | int):
+        keys["after"] = [keys["after"]]
+    return merge(retry_of(step), keys)
 
 
 def _with_condition(hook: object, calls: Calls) -> object:
@@ -89,9 +158,8 @@ def _with_condition(hook: object, calls: Calls) -> object:
     return {**hook, "when": calls.condition(hook["when"])["when"]}
 
 
-def lacking(job: prime.Job) -> list[str]:
+def lacking(keys: Spec) -> list[str]:
     """Return what a job takes from the job in its keyword `after`."""
-    keys = job.keys
     if not listed(keys.get("after", [])) or "window" in keys.get("task", ()) or keys.get("window", "") is None:
         return []
     return [what for keyword, what in (("window", "window"), ("timezone", "time zone")) if keyword not in keys]
@@ -102,7 +170,17 @@ def _behavior(keys: Spec) -> Spec:
     behavior = {keyword: keys[keyword] for keyword in _OF_BEHAVIOR if keys.get(keyword) is not None}
     if type(behavior.get("lookback")) in (int, float):
         behavior["lookback"] = f"{behavior['lookback']}s"
+    if channels := _channels(keys.get("notify")):
+        behavior["notify"] = [{"on": "problem", "channels": channels}]
     return retry_of(keys) | behavior
+
+
+def _channels(notify: object) -> list[str]:
+    channels = [] if notify is None else listed(notify)
+    if not all(isinstance(channel, str) for channel in channels):
+        expected = 'expected a list of channels, such as ["mail://data@example.com"]'
+        raise KeywordError("notify", expected, "to choose the events, set `notify` under `behavior`")
+    return channels
 
 
 def _attempt_defaults(keys: Spec, own: Spec) -> Spec:
@@ -122,11 +200,11 @@ def _attempt_defaults(keys: Spec, own: Spec) -> Spec:
     return spec
 
 
-def keyword_warnings(job: prime.Job) -> list[str]:
-    """Return the warnings about keywords that probably do not mean what their author expects."""
-    lookback = job.keys.get("lookback", "")
+def keyword_warnings(keys: Spec) -> list[tuple[str, str]]:
+    """Return the keywords that probably do not mean what their author expects, each with a warning."""
+    lookback = keys.get("lookback", "")
     if type(lookback) in (int, float) and lookback < _MEANT_AS_SECONDS_MIN:
-        return [f'lookback: {lookback} means {lookback} seconds; write it with a unit, such as "3d" or "6h"']
+        return [("lookback", f'{lookback} means {lookback} seconds; write it with a unit, such as "3d" or "6h"')]
     return []
 
 
@@ -150,9 +228,11 @@ def _hint_for(keyword: str) -> str:
     """Return what to write in place of an unknown keyword."""
     from difflib import get_close_matches
 
+    if keyword == "image":
+        return CONTAINER_HINT
     if own := equivalent("keyword", keyword):
         return own
-    if keyword in _ONLY_IN_BEHAVIOR:
+    if keyword in ONLY_IN_BEHAVIOR:
         return f'write behavior={{"{keyword}": ...}}'
     if near := get_close_matches(keyword, _SHORT | _KEYS, 1):
         return f"did you mean {near[0]!r}?"
@@ -161,7 +241,7 @@ def _hint_for(keyword: str) -> str:
 
 def _without_function(keys: Spec) -> Spec:
     """Return the task or the steps of a job from `prime.spec`."""
-    for keyword in keys.keys() & {"args", "store", "typed_params"}:
+    for keyword in keys.keys() & _OF_FUNCTIONS:
         raise ValueError(f"{keyword}: only supported for @prime.job functions")
     steps = keys.get("steps", {})
     tasks = (
@@ -172,11 +252,18 @@ def _without_function(keys: Spec) -> Spec:
     if any(map(callable, tasks)):
         raise ValueError("steps: prime.spec steps must name a plugin; for functions, write @prime.job(steps=[...])")
     if "steps" in keys:
-        for keyword in keys.keys() & _OF_TASK:
-            raise ValueError(f"{keyword}: not allowed on a job with steps; set it on one of the steps")
+        for keyword in sorted(keys.keys() & {*_OF_TASK, "run"}):
+            raise KeywordError(keyword, "not allowed on a job with steps", "set it on one of the steps")
     spec = {"task": {"for_each": {"values": _plain_items(keys["for_each"])}}} if "for_each" in keys else {}
     merge(spec, {"task": approval} if (approval := approval_of(keys)) else {})
-    return merge(spec, {key: keys[key] for key in ("task", "steps") if key in keys})
+    merge(spec, {key: keys[key] for key in ("task", "steps") if key in keys})
+    if keys.get("run") is not None:
+        if not isinstance(task := spec.get("task", {}), Mapping):
+            raise KeywordError("run", "conflicts with `task`", "remove one of them")
+        spec["task"] = _with_command({**task, "run": keys["run"]}, "", "name")
+    if "steps" in keys and isinstance(steps, Mapping):
+        spec["steps"] = {name: _step(name, step) for name, step in steps.items()}
+    return spec
 
 
 def _plain_items(values: Any) -> str:
@@ -233,7 +320,9 @@ def _upstreams(keys: Spec) -> dict[str, str | list[str]]:
     found: dict[str, str | list[str]] = {}
     for name in map(_name_of, named):
         if (other := found.setdefault(argument := re.sub(r"\W", "_", name), name)) != name:
-            raise ValueError(f"needs: {other} and {name} would both be the argument {argument}; name them in a dict")
+            raise KeywordError(
+                "needs", f"{other} and {name} would both be the argument {argument}", "name them in a dict"
+            )
     if isinstance(needs, Mapping):
         for argument, jobs in needs.items():
             found[argument] = [*map(_name_of, jobs)] if isinstance(jobs, list | tuple) else _name_of(jobs)
@@ -254,7 +343,7 @@ def _depend(spec: Spec, upstreams: Upstreams, tick_inputs: Collection[str]) -> N
         wanted[name]["trigger_rule"] = "none_failed_min_one_success"
     if wanted:
         written = [
-            {**wanted.pop(one.get("job", ""), {}), **one} if isinstance(one, Mapping) else one
+            {**wanted.pop(str(one.get("job", "")), {}), **one} if isinstance(one, Mapping) else one
             for one in json.loads(json.dumps(spec.get("dependencies", []), default=plain))
         ]
         spec["dependencies"] = [*wanted.values(), *written]

@@ -312,9 +312,9 @@ def _has_only_namespaces(project: str) -> bool:
 
 
 def _valid_project_here() -> ProjectConfig | None:
-    """Return the current optimus.yaml without importing the code that reads jobs. None: ask `folder_here` instead."""
+    """Return the current project file without importing the code that reads jobs. None: ask `folder_here` instead."""
     from agent.jobspec.errors import has_errors
-    from agent.project.layout import PROJECT_FILE, find_folder
+    from agent.project.layout import find_folder, project_files
 
     meta = click.get_current_context().meta
     if FOLDER in meta or (root := find_folder(meta.get(START) or Path.cwd())) is None:
@@ -322,8 +322,10 @@ def _valid_project_here() -> ProjectConfig | None:
     from agent.jobspec.files.project import parse_project
     from agent.project.disk import Reader
 
+    if len(names := project_files(root)) != 1:
+        return None
     reader = Reader(root)
-    project, problems = parse_project(reader.read(root / PROJECT_FILE), PROJECT_FILE)
+    project, problems = parse_project(reader.read(root / names[0]), names[0])
     return None if reader.problems or has_errors(problems) else project
 
 
@@ -335,7 +337,7 @@ def _host_of_folder() -> str:
 
 
 def folder_here() -> Folder | None:
-    """Return the project that contains the command's PATH or the current folder, else None. Reads optimus.yaml once."""
+    """Return the project that contains the command's PATH or the current folder, else None. It is read only once."""
     context = click.get_current_context()
     if FOLDER not in context.meta:
         from agent.project.folder import load_project
@@ -420,7 +422,7 @@ def no_environment(name: str, environments: Mapping[str, Environment]) -> str:
     from agent.jobspec.yaml_document import nearest
     from agent.project.layout import ENVIRONMENTS_FILE
 
-    hint = nearest(name, environments) if environments else "; define it in that file, beside optimus.yaml"
+    hint = nearest(name, environments) if environments else "; define it in that file, beside the project file"
     return f"{ENVIRONMENTS_FILE} has no environment {name!r}{hint}"
 
 
@@ -442,12 +444,10 @@ def in_environment(folder: Folder) -> Folder:
 
 def no_project(start: str | Path) -> str:
     """Return the message for a path outside any project."""
-    from agent.project.layout import PROJECT_FILE, almost_named
+    from agent.project.layout import why_not_in_project
 
     place = Path(start).resolve()
-    misnamed = next((path for folder in (place, *place.parents) for path in almost_named(folder, PROJECT_FILE)), None)
-    hint = f"; rename {misnamed} to {PROJECT_FILE}" if misnamed is not None else "; create one with `prime init`"
-    return f"{place} is not in a project: no {PROJECT_FILE} was found there or in any parent folder{hint}"
+    return f"{place} is not in a project: {why_not_in_project(place)}"
 
 
 def checked(folder: Folder) -> Folder:
@@ -477,7 +477,7 @@ def project_name(name: str | None) -> str:
 
 def project_option(command: F) -> F:
     """Add `--project`, which is needed outside a project folder."""
-    return click.option("-p", "--project", help="Project. Default: from optimus.yaml.")(command)
+    return click.option("-p", "--project", help="Project. Default: from the project file.")(command)
 
 
 def problem_view(problem: Problem) -> api.ProblemView:
@@ -531,6 +531,8 @@ def _keyword_of(problem: api.ProblemView) -> str:
 def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
     """Return a problem as `placed` does. That of a job in a jobs file is at the line that defines the job."""
     found: api.ProblemView = {**problem, "file": folder.shown(problem["file"])}
+    if (origin := folder.origin(problem["file"], problem["key"], problem["line"])) is not None:
+        return {**found, "line": origin.position.line, "column": origin.position.column, "key": origin.key}
     if (line := folder.defining_line(problem["file"])) is None:
         return found
     hint = f"; check the keyword {keyword}=" if (keyword := _keyword_of(problem)) else ""

@@ -49,11 +49,15 @@ _CORE_TAG = re.compile(r"!|tag:yaml\.org,2002:(str|int|float|bool|null|map|seq|t
 
 @dataclass(slots=True, eq=False)
 class Scalar:
-    """A text. `plain` = written without quotes, so that `null` and `true` can have their YAML meaning."""
+    """A text. `plain` = written without quotes, so that `null` and `true` can have their YAML meaning.
+
+    `is_block` = written after `|`, so that each of its lines is a line of the file.
+    """
 
     text: str
     plain: bool
     position: Position
+    is_block: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -337,7 +341,7 @@ class _Composer:
             if event.tag:
                 self._check_tag(event.tag, position)
             # A tag defines the type of the text: `!!str null` is the word, not a missing value.
-            node = Scalar(event.value, bool(event.implicit[0]) and not event.tag, position)
+            node = Scalar(event.value, bool(event.implicit[0]) and not event.tag, position, event.style == "|")
             self._add(node, 1, 0)
             if event.anchor is not None:
                 self._anchors[event.anchor] = (node, 1, 0)

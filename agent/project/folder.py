@@ -1,8 +1,8 @@
-"""A project folder of Optimus, read from disk: optimus.yaml, presets, plugins, and jobs with their assets.
+"""A project folder, read from disk: the project file, presets, plugins, and jobs with their assets.
 
 Jobs are the files named exactly `job.yaml` below a namespace's `job.path`, except in the `assets` folder of a job. The
 `this.yaml` files from the job's own folder up to the project's apply to it. Jobs files define more (`jobs_files.py`),
-and so do DAG files (`airflow/`).
+and so do DAG files (`airflow/`) and a prime.yaml (`inline_jobs.py`).
 
 Files with almost such a name (`Job.yml`, `this.yaml.txt`) are warnings, because their content has no effect. Files that
 editors and desktops leave behind (`query.sql~`, `.DS_Store`) are left out.
@@ -17,18 +17,19 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Problem, Severity, has_errors
+from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
 from agent.project.followers import Followers, WrittenProject
 from agent.project.kept_imports import KeptImports
-from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, find_folder
+from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, find_folder, project_files, why_no_project
 from agent.project.plugin_folder import read_plugins
 from agent.project.sent_files import Packer
 
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from agent.jobspec.files.plugin import Plugin
     from agent.jobspec.files.project import NamespaceConfig, ProjectConfig, WindowPreset
     from agent.project.airflow.dag_folders import DagFolder, Importing
+    from agent.project.inline_jobs import InlineJob, Origin
 
 UNNAMED: Final = ""  # the namespace of jobs outside any project
 _USUAL: Final = frozenset({JOB_FILE, ASSETS})  # the content of most folders of jobs
@@ -98,7 +100,8 @@ class Folder(Reader):
     """The content of a project folder.
 
     Attributes:
-        project: None outside a project, or if optimus.yaml has errors. `is_project` tells the two cases apart.
+        project: None outside a project, or if its project file has errors. `is_project` tells the two cases apart.
+        project_file: the name of that file.
         environment: the one whose variables `project` has (`environments.enter`), "" = none.
         broken_plugins: the likely names of plugins whose files have errors. No shipped plugin runs in their place.
         plugin_files: (path, text) of each plugin, with the content of its `program_files`.
@@ -116,6 +119,7 @@ class Folder(Reader):
 
     is_project: bool = False
     project: ProjectConfig | None = None
+    project_file: str = OPTIMUS_FILE
     environment: str = ""
     presets: dict[str, WindowPreset] = field(default_factory=dict)
     plugins: dict[str, Plugin] = field(default_factory=dict)
@@ -130,6 +134,7 @@ class Folder(Reader):
     dag_importing: Importing | None = field(default=None, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
+    _inline: dict[str, tuple[InlineJob, jobs_files.Defined]] | None = field(default=None, repr=False, compare=False)
     _modules: dict[str, None] = field(default_factory=dict)  # the Python files that were seen beside jobs
     packer: Packer = field(init=False, repr=False, compare=False)
     importer: jobs_files.Importer | None = field(init=False, repr=False, compare=False)
@@ -137,19 +142,19 @@ class Folder(Reader):
 
     def __post_init__(self) -> None:
         Reader.__post_init__(self)
-        self.packer = Packer(self.root)
+        self.packer = Packer(self.root, self.project_file)
         self.set_project(self.project)
         self.importer = jobs_files.Importer(self._real_root, self.packer)
         self.followers = Followers(self._as_written)
 
     @property
     def valid_project(self) -> ProjectConfig:
-        """The content of optimus.yaml, for a caller that has already ruled out errors in it."""
+        """The content of the project file, for a caller that has already ruled out errors in it."""
         assert self.project is not None
         return self.project
 
     def set_project(self, project: ProjectConfig | None) -> None:
-        """Take the content of optimus.yaml, which also decides what the packer refuses."""
+        """Take the content of the project file, which also decides what the packer refuses."""
         self.project = project
         self.packer.checks_passwords = project is not None and project.check_passwords
         self.packer.password_exemptions = frozenset(project.password_exemptions if project else ())
@@ -165,7 +170,11 @@ class Folder(Reader):
         no jobs file is run.
         """
         dags = list(self._dags(below)) if chosen is None else []
+        inline = list(self._inline_jobs(chosen)) if self._has_project_file(below) else []
         if below is not None and below.is_file():
+            if self._has_project_file(below):
+                yield from inline
+                return
             if self._has_dags(below) and not jobs_files.NAME.fullmatch(below.name) and below.suffix != ".yaml":
                 yield from dags
                 return
@@ -177,6 +186,7 @@ class Folder(Reader):
                 base = (below or self.root).resolve()
                 yield from self._jobs_in(UNNAMED, base, self._job_files(base, (), None))
             return
+        yield from inline
         bases = self._bases()
         files = {}
         for name, base in bases.items():
@@ -189,6 +199,63 @@ class Folder(Reader):
         if chosen is None and below is None:
             self._warn_of_unread_modules()
         yield from dags
+
+    def _has_project_file(self, below: Path | None) -> bool:
+        """Return whether a path is the project file or its folder. None stands for the whole project."""
+        if not self.is_project:
+            return False
+        return (
+            below is None
+            or location(below) == self._real_root / self.project_file
+            or below.resolve() == self._real_root
+        )
+
+    def read_inline(self) -> Mapping[str, tuple[InlineJob, jobs_files.Defined]]:
+        """Return the jobs of a prime.yaml by their paths. The first call adds their problems."""
+        if self.project is None or not self.project.inline_jobs:
+            return {}
+        if self._inline is None:
+            from agent.project.inline_jobs import read_inline_jobs
+
+            self._inline, problems = read_inline_jobs(self.project.inline_jobs)
+            self._add_of_definitions(PRIME_FILE, problems)
+        return self._inline
+
+    def _inline_jobs(self, chosen: Callable[[bytes], object] | None) -> Iterator[FolderJob]:
+        """Yield the jobs of a prime.yaml. chosen: see `jobs`."""
+        defined = [job for _written, job in self.read_inline().values()]
+        if not defined:
+            return
+        namespace = self.valid_project.namespaces[0].name
+        parents = self._inherited(namespace, self._real_root / PRIME_FILE).parents
+        jobs = self._followed(defined, parents)
+        if chosen is not None:  # looking for a window outside the file would run the jobs files
+            may_look = bool(self._bases() or self._has_dags(None))
+            jobs = [(file, job) for file, job in jobs if chosen(job.text.encode()) and not (job.lacks and may_look)]
+        for file, job in jobs:
+            text, problem = self.followers.text_of(job) if self.inherits_windows else (job.text, None)
+            self._add_of_definitions(PRIME_FILE, [problem] if problem is not None else [])
+            yield FolderJob(namespace, replace(file, text=text), self.packer, self)
+
+    def origin(self, path: str, key: str, line: int) -> Origin | None:
+        """Return the place in prime.yaml of a problem with an inline job or its asset, and None for any other path."""
+        job, _slash, asset = path.partition(f"/{ASSETS}/")
+        if not is_inline(path) or job not in self.read_inline():
+            return None
+        written, _defined = self.read_inline()[job]
+        return written.asset_origin(asset, line) if asset else written.origin(key)
+
+    def paths_of(self, namespace: NamespaceConfig) -> list[str]:
+        """Return the files and folders that define the jobs of a namespace, without a default folder that is absent."""
+        absent = namespace.has_default_path and not (self.root / namespace.job_path).exists()
+        paths = [path for path in namespace.paths if not (absent and path == namespace.job_path)]
+        return [*paths, PRIME_FILE] if namespace.has_inline_jobs else paths
+
+    @property
+    def defaults(self) -> _Parents:
+        """What every job except a DAG inherits from the project file, in the form of a this.yaml."""
+        edition = self.project.edition if self.project is not None else ""
+        return ((self.project_file, f"edition: {edition}\n"),) if edition else ()
 
     def keep_imports(self, named: Collection[str] = (), *, is_read: bool = True) -> None:
         """From now on, import only the jobs files that have changed. For the arguments see `KeptImports`."""
@@ -222,7 +289,7 @@ class Folder(Reader):
         """Return what the jobs in a jobs file inherit. Without an owner, a job has its namespace as one."""
         owner = (self.name(path), f'owner: "{namespace}"\n')
         return jobs_files.Inherited(
-            parents=(*self._parents(self._above(path.parent, namespace)), owner),
+            parents=(*self._parents(self._above(path.parent, namespace)), owner, *self.defaults),
             requirements=next((one.requirements for one in self.valid_project.namespaces if one.name == namespace), ""),
             plugins={one.name: repr((one.default_config, one.default_assets)) for one in self.plugins.values()},
         )
@@ -293,7 +360,8 @@ class Folder(Reader):
 
     def _without_assets(self, *, inherits_windows: bool) -> Folder:
         """Return a folder with its own `problems`, which shares the results of this one's imports."""
-        plain = Folder(self.root, self.is_project, self.project, reads_assets=False, _names=self._names)
+        plain = Folder(self.root, self.is_project, self.project, self.project_file, reads_assets=False)
+        plain._names = self._names
         plain.importer = self.importer
         plain.dags = self.dags
         plain.followers = self.followers
@@ -365,18 +433,30 @@ class Folder(Reader):
             lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents)),
             inherited,
         )
-        jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in found.jobs]
-        self.followers.add(jobs)
+        jobs = self._followed(found.jobs, parents)
         texts = [self.followers.text_of(job) if self.inherits_windows else (job.text, None) for job in found.jobs]
         problems = [*found.problems, *found.warnings, *(problem for _text, problem in texts if problem is not None)]
-        for problem in problems:
-            self._add(problem)
-        self.ignored |= {problem: None for problem in problems if problem.severity is Severity.WARNING}
+        self._add_of_definitions(name, problems)
         if has_errors(problems):
-            self.unread += [name] if name not in self.unread else []
             return
         for (file, _job), (text, _problem) in zip(jobs, texts, strict=True):
             yield FolderJob(namespace, replace(file, text=text), self.packer, self)
+
+    def _followed(
+        self, defined: Iterable[jobs_files.Defined], parents: _Parents
+    ) -> list[tuple[JobOnDisk, jobs_files.Defined]]:
+        """Return jobs that keywords define, each with its file, and let other jobs inherit their windows."""
+        jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in defined]
+        self.followers.add(jobs)
+        return jobs
+
+    def _add_of_definitions(self, file: str, problems: Sequence[Problem]) -> None:
+        """Add the problems of a file that defines several jobs. After an error, its jobs are not all known."""
+        for problem in problems:
+            self._add(problem)
+        self.ignored |= {problem: None for problem in problems if problem.severity is Severity.WARNING}
+        if has_errors(problems) and file not in self.unread:
+            self.unread.append(file)
 
     def _job_files(self, base: Path, others: Collection[str], below: Path | None) -> list[tuple[str, bool]]:
         """Return every job.yaml and jobs file below `base` in order, each with whether it has only `assets` nearby.
@@ -453,9 +533,11 @@ class Folder(Reader):
             if base.is_dir() and base not in bases.values():
                 bases[namespace.name] = base
                 continue
+            if namespace.has_default_path:
+                continue
             wrong = "belongs to another namespace" if base.is_dir() else "does not exist"
             message = f"the folder {namespace.job_path} for namespace {namespace.name} {wrong}"
-            self._add(Problem(PROJECT_FILE, 1, 1, f"namespaces[{index}].job.path", message))
+            self._add(Problem(self.project_file, 1, 1, f"namespaces[{index}].job.path", message))
         return bases
 
     def _job(self, namespace: str, path: str, parents: _Parents, *, named: bool = False) -> FolderJob:
@@ -466,9 +548,8 @@ class Folder(Reader):
         )
         inside = path.removeprefix(f"{self._real_root}{os.sep}")
         name = self.name(Path(path)) if inside == path else inside.replace(os.sep, "/")
-        return FolderJob(
-            namespace, JobOnDisk(name, text, assets, parents, executable, self.job_names), self.packer, self
-        )
+        file = JobOnDisk(name, text, assets, parents + self.defaults, executable, self.job_names)
+        return FolderJob(namespace, file, self.packer, self)
 
     def _parents(self, folders: list[Path]) -> _Parents:
         """Return the names and texts of the `this.yaml` files in these folders."""
@@ -507,14 +588,24 @@ def entries_of(file: JobOnDisk) -> tuple[str, ...]:
     return (draft.files or ()) if draft is not None else ()
 
 
-def load_project(root: Path) -> Folder:
-    """Read only optimus.yaml. That is enough for commands that need the name of the project or its host."""
+def load_project(root: Path, expected: str = OPTIMUS_FILE) -> Folder:
+    """Read only the project file. That is enough for commands that need the name of the project or its host.
+
+    expected: the file to read if the folder no longer has a project file, so that the error names it.
+    """
     from agent.jobspec.files.project import parse_project
 
-    folder = Folder(root, is_project=True)
-    text = folder.read(root / PROJECT_FILE)
+    names = project_files(root)
+    folder = Folder(root, is_project=True, project_file=names[-1] if names else expected)
+    text = folder.read(root / folder.project_file)
+    if len(names) > 1:  # an older CLI would miss the inline jobs, and could prune them
+        message = f"conflicts with {OPTIMUS_FILE} in the same folder"
+        hint = f"move the keys of {OPTIMUS_FILE} to {PRIME_FILE}, and delete {OPTIMUS_FILE}"
+        folder.problems.append(Problem(PRIME_FILE, 1, 1, "", message, hint=hint))
+    elif not names and text and (reason := why_no_project(root / expected)):
+        folder.problems.append(Problem(expected, 1, 1, "", f"is no longer a project file: {reason}"))
     if not folder.problems:
-        project, problems = parse_project(text, PROJECT_FILE)
+        project, problems = parse_project(text, folder.project_file)
         folder.set_project(project)
         folder.problems += problems
     return folder
@@ -526,6 +617,7 @@ def load_folder(start: Path) -> Folder:
     if root is None:
         return Folder(start if start.is_dir() else start.parent)
     folder = load_project(root)
+    folder.read_inline()
     _load_presets(folder)
     spaces = folder.project.namespaces if folder.project is not None else ()
     sources = (one.airflow for one in spaces if one.airflow)
@@ -545,7 +637,7 @@ def _load_presets(folder: Folder) -> None:
     path = folder.root / folder.project.preset_path
     if not path.is_file():
         message = f"the file {folder.project.preset_path} does not exist"
-        folder.problems.append(Problem(PROJECT_FILE, 1, 1, "project.preset_path", message))
+        folder.problems.append(Problem(folder.project_file, 1, 1, "project.preset_path", message))
         return
     text = folder.read(path)
     if not text and any(problem.file == folder.name(path) for problem in folder.problems):  # it cannot be read

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.package_assets import PINS_ASSET
+from agent.jobspec.project_files import PRIME_FILE, is_inline
 from agent.project import children
 from agent.project.children import ChildFailed
 from agent.project.function_packages import PACKAGES_ASSET, UV_PROJECT, PackageFinder, Packages
@@ -44,7 +45,7 @@ _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
 @dataclass(frozen=True, slots=True)
 class Defined:
-    """A job of a jobs file, or a DAG. The latter has only the first four attributes.
+    """A job of a jobs file, an inline job, or a DAG. A DAG has only the first four attributes.
 
     Attributes:
         text, spec: its job.yaml, and the keys of that.
@@ -117,6 +118,8 @@ def defines_jobs(text: str) -> bool:
 
 def file_of(path: str) -> str:
     """Return the file that defines the job with this path."""
+    if is_inline(path):
+        return PRIME_FILE
     return found[1] if "#" in path and (found := _PATH.fullmatch(path)) else path
 
 
@@ -267,15 +270,14 @@ class Importer:
 
     def _hint_for_missing(self, module: str, packages: Packages) -> str:
         """Return what to do about a module that the import has not found."""
-        own_modules = "import your own modules by their path from optimus.yaml"
+        own_modules = "import your own modules by their path from the project folder"
         if packages.requirements == PINS_ASSET:
             return f"add its package to the lock file, outside any development group, or {own_modules}"
         if packages.requirements not in ("", PACKAGES_ASSET, MANIFEST):
             return f"add its package to {packages.requirements}, or {own_modules}"
         if not packages.requirements and (unused := self._finder.unused_file()):
-            return (
-                f"to install the packages in {unused}, add `requirements: {unused}` beside `job.path` in optimus.yaml"
-            )
+            place = f"beside `job.path` in {self._packer.project_file}"
+            return f"to install the packages in {unused}, add `requirements: {unused}` {place}"
         block = f'\n    # /// script\n    # dependencies = ["{module}"]\n    # ///'
         in_file = f"{own_modules}, or declare the package in the jobs file:{block}"
         if (self._root / MANIFEST).is_file():

@@ -7,7 +7,9 @@ import re
 from pathlib import Path
 from typing import Final
 
-PROJECT_FILE: Final = "optimus.yaml"
+from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE
+
+PROJECT_FILE: Final = OPTIMUS_FILE
 ENVIRONMENTS_FILE: Final = "environments.yaml"
 JOB_FILE: Final = "job.yaml"
 PARENT_FILE: Final = "this.yaml"
@@ -17,10 +19,13 @@ _ALMOST: Final = {
     **{name: re.compile(rf"{name}?", re.IGNORECASE) for name in (ASSETS, PLUGINS)},
     **{
         name: re.compile(rf"{name.removesuffix('.yaml')}(\.yaml)?( ?\(\d+\))?\.ya?ml(\.txt)? *", re.IGNORECASE)
-        for name in (PROJECT_FILE, JOB_FILE, PARENT_FILE)
+        for name in (OPTIMUS_FILE, PRIME_FILE, JOB_FILE, PARENT_FILE)
     },
 }
 """For each name that is read, the forms that browsers, editors and other systems make of it."""
+_PROJECT_LINE: Final = re.compile(r"""^["']?project["']?[ \t]*:""", re.MULTILINE)
+_EDITION_LINE: Final = re.compile(r"""^["']?edition["']?[ \t]*:[ \t]+["']?[0-9]{4}["']?[ \t]*(#|$)""", re.MULTILINE)
+_READ_MAX: Final = 1 << 20  # characters, as in `yaml_document.TEXT_MAX`
 
 
 def almost_named(directory: Path, right: str) -> list[Path]:
@@ -34,10 +39,57 @@ def almost_named(directory: Path, right: str) -> list[Path]:
 
 
 def find_folder(start: Path) -> Path | None:
-    """Return the nearest folder with an optimus.yaml, from `start` upwards."""
+    """Return the nearest folder with a project file, from `start` upwards."""
     start = start.resolve()
     candidates = (start, *start.parents) if start.is_dir() else start.parents
     for folder in candidates:
-        if (folder / PROJECT_FILE).is_file():
+        if project_files(folder):
             return folder
     return None
+
+
+def why_not_in_project(place: Path) -> str:
+    """Return why no project was found at a resolved path or above it, and what to do."""
+    folders = (place, *place.parents)
+    missing = f"no {PRIME_FILE} or {OPTIMUS_FILE} was found there or in any parent folder"
+    for folder in folders:
+        for name in (OPTIMUS_FILE, PRIME_FILE):
+            if misnamed := almost_named(folder, name):
+                return f"{missing}; rename {misnamed[0]} to {name}"
+        if os.path.isfile(folder / PRIME_FILE):  # noqa: PTH113  never raises
+            return f"{folder / PRIME_FILE} was ignored, because {why_no_project(folder / PRIME_FILE)}"
+    return f"{missing}; create one with `prime init`"
+
+
+def project_files(folder: Path) -> list[str]:
+    """Return the names of the project files in a folder. `load_project` rejects a folder that has both."""
+    names = [OPTIMUS_FILE] if (folder / OPTIMUS_FILE).is_file() else []
+    if os.path.isfile(folder / PRIME_FILE) and not why_no_project(folder / PRIME_FILE):  # noqa: PTH113  never raises
+        names.append(PRIME_FILE)
+    return names
+
+
+def why_no_project(path: Path) -> str:
+    """Return why a prime.yaml is not a project file, or "" if it is one. Other tools' files can have that name too."""
+    try:
+        with path.open(encoding="utf-8-sig", errors="replace") as file:
+            text = file.read(_READ_MAX)
+    except OSError as error:
+        return f"it cannot be read: {error.strerror}"
+    if _PROJECT_LINE.search(text) and _EDITION_LINE.search(text):
+        return ""  # even with a syntax error further down, which is then reported at its line
+    from agent.jobspec.jobspec import Edition
+    from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose
+
+    problems = Problems()
+    root = compose(text, PRIME_FILE, problems)
+    if root is None and problems.refused:
+        first = problems.listed()[0]
+        return f"line {first.line} has an error: {first.message}"
+    entries = root.entries if isinstance(root, MappingNode) else {}
+    edition = entries["edition"].value if "edition" in entries else None
+    has_edition = isinstance(edition, Scalar) and re.fullmatch("[0-9]{4}", edition.text)
+    missing = [
+        line for line, found in (("edition: 2027", has_edition), ("project: NAME", "project" in entries)) if not found
+    ]
+    return f"it needs {' and '.join(f'`{line}`' for line in missing)} at the top level" if missing else ""

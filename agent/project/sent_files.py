@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
+from agent.jobspec.project_files import OPTIMUS_FILE
 
 if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec
@@ -57,11 +58,13 @@ class Packer:
     """The reader of the entries of one project. It keeps each result, so it does not see later changes on disk.
 
     Attributes:
+        project_file: the name of the project's file, for messages.
         checks_passwords: it refuses an entry with a file that seems to have a password.
         password_exemptions: the findings that it accepts nevertheless.
     """
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, project_file: str = OPTIMUS_FILE) -> None:
+        self.project_file = project_file
         self.checks_passwords = False
         self.password_exemptions: Collection[str] = ()
         self._root = root.resolve()
@@ -217,7 +220,8 @@ class Packer:
             return f"{name} is a broken symlink; remove it, or list it in {IGNORE_FILE}"
         if re.search(r"[*?]", name):
             return f"{name} does not exist; specify a file or folder, not a pattern"
-        return f"{name} does not exist; paths are relative to optimus.yaml, or to the job's folder with a ./ prefix"
+        rule = f"paths are relative to {self.project_file}, or to the job's folder with a ./ prefix"
+        return f"{name} does not exist; {rule}"
 
     def _above(self, path: Path, base: Path) -> Sequence[Path]:
         """Return the folders above a path whose rules apply to it, from the top down."""

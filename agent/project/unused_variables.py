@@ -12,7 +12,6 @@ from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.yaml_document import closest
 from agent.project.environments import read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_project
-from agent.project.layout import PROJECT_FILE
 
 
 def unused_variables(folder: Folder, jobs: Sequence[FolderJob], only: str = "") -> list[Problem]:
@@ -30,17 +29,17 @@ def unused_variables(folder: Folder, jobs: Sequence[FolderJob], only: str = "") 
         use = rf"""(?:\.|GLOBAL__|AIRFLOW_VAR_)({names})(?!\w)|["']({names})\\?["']"""  # in a template, or in quotes
         unused -= {"".join(found).upper() for found in re.findall(use, text, re.IGNORECASE)}
     return [
-        Problem(*place, f"{one.name}.variables.{name}", _message(name, declared), Severity.WARNING)
+        Problem(*place, f"{one.name}.variables.{name}", _message(folder, name, declared), Severity.WARNING)
         for one in environments
         for name, place in one.places.items()
         if name.upper() in unused
     ]
 
 
-def _message(name: str, declared: set[str]) -> str:
+def _message(folder: Folder, name: str, declared: set[str]) -> str:
     near = closest(name, sorted(declared))
     cure = f"did you mean {near!r}?" if near else "correct its name, or remove it"
-    return f"{PROJECT_FILE} does not declare this variable, and no job uses it; {cure}"
+    return f"{folder.project_file} does not declare this variable, and no job uses it; {cure}"
 
 
 def _texts(folder: Folder, jobs: Sequence[FolderJob]) -> Iterator[str]:

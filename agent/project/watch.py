@@ -12,7 +12,7 @@ from pathlib import Path
 
 from agent.project import jobs_files
 from agent.project.folder import Folder
-from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE
+from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS
 
 _Stamp = tuple[int, int, int, int] | None
 
@@ -55,7 +55,6 @@ class Watch:
 
 def project_paths(folder: Folder) -> Iterator[Path | str]:
     """Yield the paths of plugins, presets, jobs and assets, each folder before it is listed. Raises nothing."""
-    yield folder.root / PROJECT_FILE
     yield folder.root / ENVIRONMENTS_FILE
     yield from _tree(str(folder.root / PLUGINS), whole=True)
     if folder.project is None:

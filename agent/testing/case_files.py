@@ -11,7 +11,7 @@ from typing import Final
 
 from agent.jobspec.errors import Problem, has_errors
 from agent.project.folder import Folder, FolderJob
-from agent.project.layout import ASSETS, PROJECT_FILE
+from agent.project.layout import ASSETS, project_files
 from agent.testing.case import Case
 from agent.testing.case_checks import CaseChecks
 from agent.testing.case_reader import NO_JOB, parse_cases
@@ -48,7 +48,7 @@ def find_test_files(folder: Folder, below: Path | None = None) -> Iterator[Path]
         return
     start = (below or folder.root).resolve()
     for directory, folders, files in os.walk(start):
-        if PROJECT_FILE in files and Path(directory) != folder.root.resolve():
+        if Path(directory) != folder.root.resolve() and project_files(Path(directory)):
             folders.clear()
             continue
         folders[:] = sorted(name for name in folders if name != ASSETS and not name.startswith("."))

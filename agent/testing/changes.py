@@ -14,9 +14,10 @@ from agent.errors import PrimeError
 from agent.jobspec.errors import SpecError, has_errors
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin
 from agent.jobspec.partitions import family_of
+from agent.jobspec.project_files import is_inline
 from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, entries_of, load_folder
-from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE
+from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, project_files
 from agent.testing.case import Case, Scope
 from agent.testing.case_files import SUFFIX
 from agent.testing.job_index import JobIndex
@@ -112,7 +113,7 @@ def _files_read(index: JobIndex) -> Iterator[str]:
 def _of_project(folder: Folder) -> list[str]:
     """Return the files that concern all jobs."""
     presets = [os.path.normpath(folder.valid_project.preset_path)] if folder.valid_project.preset_path else []
-    return [PROJECT_FILE, ENVIRONMENTS_FILE, *presets]
+    return [folder.project_file, ENVIRONMENTS_FILE, *presets]
 
 
 def _links_from(path: Path) -> Iterator[Path]:
@@ -175,7 +176,7 @@ def _index_at(root: Path, commit: str, place: Path) -> JobIndex | None:
     old_root = place / "tree" / root.resolve().relative_to(top)
     for start in dict.fromkeys((root.resolve(), top)):  # the whole repository only if links lead out of the project
         _git(start, *git, "checkout-index", "--all", "--force", f"--prefix={place / 'tree'}/", environment=own_index)
-        if not (old_root / PROJECT_FILE).is_file():
+        if not project_files(old_root):
             continue
         folder = load_folder(old_root)
         index = JobIndex(folder) if folder.project is not None else None
@@ -196,8 +197,10 @@ def _concerned(index: JobIndex, file: str, *, in_entry: bool) -> set[str] | None
         return set(_users(index, file))
     found = set()
     for name in index.names:
-        folder = PurePosixPath(index.source(name).file.path).parent
-        if path.is_relative_to(folder) or (path.name == PARENT_FILE and folder.is_relative_to(path.parent)):
+        source = index.source(name).file.path
+        folder = PurePosixPath(source).parent
+        is_own = path.is_relative_to(folder) and not is_inline(source)  # an inline job has no folder of its own
+        if is_own or (path.name == PARENT_FILE and folder.is_relative_to(path.parent)):
             found.add(name)
     return found if found or in_entry or file.endswith(SUFFIX) else None
 

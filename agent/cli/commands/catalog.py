@@ -88,7 +88,7 @@ def _show_project(response: api.ProjectView) -> None:
 @format_option
 @online
 def apply_project_command(client: api.Client, where: Path) -> None:
-    """Apply the project in optimus.yaml: its variables, presets and namespaces."""
+    """Apply the project file: its variables, presets and namespaces."""
     folder = open_folder(where)
     name = folder.valid_project.name
     own = own_namespaces(client, name)
@@ -108,11 +108,11 @@ def plugin() -> None:
 @format_option
 @online
 def apply_plugins(client: api.Client, where: Path) -> None:
-    """Apply the project's plugins, from plugins/*.yaml next to optimus.yaml."""
-    from agent.project.layout import PLUGINS, PROJECT_FILE
+    """Apply the project's plugins, from plugins/*.yaml next to the project file."""
+    from agent.project.layout import PLUGINS
 
     folder = open_folder(where)
-    selected = folder.name(where) if where.is_file() and where.name != PROJECT_FILE else None
+    selected = folder.name(where) if where.is_file() and where.name != folder.project_file else None
     plugins = [(file, text) for file, text in folder.plugin_files if selected in (None, file)]
     if not plugins:
         fail(f"{where} contains no plugins: expected *.yaml files in {folder.root / PLUGINS}", USAGE)

@@ -161,10 +161,10 @@ def _with_executor(config: AgentConfig, root: Path) -> AgentConfig:
     """Return the settings with the `executor` of the environment. Exits if the chosen environment does not exist."""
     from agent.project.environments import DEV, read_environments
     from agent.project.folder import Folder
-    from agent.project.layout import PROJECT_FILE
+    from agent.project.layout import project_files
     from agent.testing.private_agent import only_executor
 
-    folder = Folder(root, is_project=(root / PROJECT_FILE).exists())
+    folder = Folder(root, is_project=bool(project_files(root)))
     environment = environment_of(folder) or read_environments(folder)[0].get(DEV)
     if environment is None or not environment.executor:
         return config
@@ -342,7 +342,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     from agent.cli.project.dev_apply import Applier
     from agent.cli.project.dev_loop import EditLoop
     from agent.client.client import Client
-    from agent.project.layout import PROJECT_FILE
+    from agent.project.layout import project_files
 
     try:
         client = cast("api.Client", Client(urls, user_name(), token=_token(urls, config)))
@@ -372,7 +372,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
         )
     if client.token:
         click.echo(f"the web UI and remote commands need a token: export PRIME_TOKEN={client.token}")
-    if not (root / PROJECT_FILE).exists():
+    if not project_files(root):
         then = "and it will be applied automatically" if watch else "then run `prime job apply`"
         click.echo(f"this is not a project folder: create one here with `prime init`, {then}")
     else:

@@ -16,7 +16,6 @@ from agent.project.airflow.imports import DagImport, Imported
 from agent.project.children import ChildFailed
 from agent.project.folder import FolderJob, JobOnDisk
 from agent.project.jobs_files import as_yaml
-from agent.project.layout import PROJECT_FILE
 from agent.project.requests import APPLY_S, job_body, send_jobs
 from prime._dag_contract import FACTS, FACTS_OFFSET
 
@@ -73,7 +72,8 @@ def _secrets(client: api.Client, project: str, namespace: str) -> tuple[dict[str
 def _run(client: api.Client, project: str, order: DagImport, secrets: dict[str, str]) -> bytes:
     """Run the reader on an agent, and return its JSON. Raises ChildFailed, ClientError."""
     keys, assets = order.as_job(secrets)
-    job = FolderJob(order.namespace, JobOnDisk(f"{PROJECT_FILE}#import", as_yaml(keys), assets, ()), order.packer)
+    path = f"{order.packer.project_file}#import"
+    job = FolderJob(order.namespace, JobOnDisk(path, as_yaml(keys), assets, ()), order.packer)
     url: Final = ("projects", project, "namespaces", order.namespace, "runs")
     body = {"spec": job_body(job), "reason": "import of the DAG files"}
     key = uuid.uuid4().hex

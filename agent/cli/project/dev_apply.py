@@ -19,10 +19,11 @@ from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
 from agent.jobspec.errors import Problem, Severity, has_errors
+from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project.checks.offline_checks import duplicate_names, folder_problems
 from agent.project.environments import DEV, enter, read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_folder, load_project
-from agent.project.layout import ENVIRONMENTS_FILE, PROJECT_FILE
+from agent.project.layout import ENVIRONMENTS_FILE, project_files
 from agent.project.requests import project_body
 from agent.project.unused_variables import unused_variables
 from agent.project.watch import Watch, project_paths
@@ -77,6 +78,7 @@ class Applier:
         self.refused: dict[str, tuple[object, _Problems]] = {}
         self.warned: dict[str, bool] = {}
         self._applied = _Applied()
+        self._project_file = OPTIMUS_FILE
         self._reported: dict[str, tuple[object, _Problems]] = {}
         self._ignored: set[Problem] = set()
         self._of_dags: set[Problem] = set()
@@ -89,11 +91,12 @@ class Applier:
 
     def apply(self, watch: Watch) -> None:
         """Apply what has changed, and print it. The watch gets each path before it is read. Raises ClientError."""
-        watch.add([self.root / PROJECT_FILE])
-        if not (self.root / PROJECT_FILE).exists() and not self.project:
+        watch.add([self.root / OPTIMUS_FILE, self.root / PRIME_FILE])
+        if not project_files(self.root) and not self.project:
             return
         self._reported, self.refused = self.refused, {}
-        settings = load_project(self.root)
+        settings = load_project(self.root, self._project_file)
+        self._project_file = settings.project_file
         watch.add(project_paths(settings))
         folder = load_folder(self.root) if settings.project is not None else settings
         watch.add(folder.program_files)  # those behind links
@@ -154,14 +157,14 @@ class Applier:
         return problems
 
     def _settings(self, folder: Folder) -> list[str]:
-        """Apply optimus.yaml and the presets if they have changed. Return what to call that."""
+        """Apply the project file and the presets if they have changed. Return what to call that."""
         settings = {**project_body(folder), "environment": folder.environment}
         if settings == self._applied.settings:
             return []
         try:
             apply_project(self.client, folder, switch=True)  # the cluster is its own
         except Refused as error:
-            self._refuse(folder, PROJECT_FILE, settings, _problems_of(error, PROJECT_FILE))
+            self._refuse(folder, folder.project_file, settings, _problems_of(error, folder.project_file))
             return []
         self._applied.project = folder.valid_project.name
         self._applied.settings = settings
@@ -340,6 +343,8 @@ class Applier:
         if self._reported.get(what) != self.refused[what]:
             show_problems([problem for problem in problems if problem not in shown], folder)
             name = what if what == WHOLE else folder.shown(what)
+            if is_inline(what):  # the file's other jobs are applied
+                name = f"the {what.partition('#')[2]} job in {name}"
             formatting.note(f"{name} was not applied; fix it and save again")
 
 

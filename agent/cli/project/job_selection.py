@@ -17,6 +17,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import ClientError, Refused
 from agent.jobspec.errors import Severity, has_errors
+from agent.jobspec.project_files import PRIME_FILE
 from agent.project.job_digests import text_digest
 from agent.project.requests import APPLY_S, JOBS_MAX, digest_of
 
@@ -233,7 +234,10 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
     show_problems((*folder.ignored, *folder.dag_problems(selection.below)), folder)
     for job in changed:
         if not job.namespace:
-            fail(f"{folder.shown(job.file.path)} is outside all namespaces in {folder.shown('optimus.yaml')}", USAGE)
+            project_file = folder.shown(folder.project_file)
+            fail(f"{folder.shown(job.file.path)} is outside all namespaces in {project_file}", USAGE)
     if not selection.jobs and not (selection.is_plan and selection.unchecked):
         selection.exit_if_refused()
+        if folder.project_file == PRIME_FILE and selection.below is None:
+            fail(f"the project has no jobs; add one under `jobs` in {folder.shown(PRIME_FILE)}", USAGE)
         fail(f"no job.yaml found under {where} in any namespace folder", USAGE)

@@ -12,7 +12,6 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.client.errors import Refused
 from agent.jobspec.errors import Problem, as_forecast
-from agent.project.layout import PROJECT_FILE
 from agent.project.requests import APPLY_S
 
 if TYPE_CHECKING:
@@ -42,7 +41,7 @@ def planned_warnings(
     try:
         response = _request(client, selection, body)
     except Refused as error:
-        return [*_rejections(error), *warnings], []
+        return [*_rejections(error, selection.folder.project_file), *warnings], []
     skips = skip_warnings(selection, response["downstreams"])
     of_agent = with_plugin_advice(response["warnings"], client, selection.folder, selection.changed)
     return [*of_agent, *warnings, *map(problem_view, skips)], response["notes"]
@@ -78,7 +77,7 @@ def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody
     return client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
 
 
-def _rejections(error: Refused) -> list[api.ProblemView]:
+def _rejections(error: Refused, project_file: str) -> list[api.ProblemView]:
     """Turn a failed rehearsal of the apply into warnings, or note why the agent could not try it."""
     if error.status not in _REJECTIONS or error.code == "invalid":
         _note_failure(error)
@@ -88,7 +87,7 @@ def _rejections(error: Refused) -> list[api.ProblemView]:
         Problem(one["file"], one["line"], one["column"], one["key"], one["message"], hint=one.get("hint", ""))
         for one in error.problems
     ]
-    unplaced = Problem(PROJECT_FILE, 1, 1, "", error.detail, hint=error.hint)
+    unplaced = Problem(project_file, 1, 1, "", error.detail, hint=error.hint)
     return [problem_view(as_forecast(problem)) for problem in problems or [unplaced]]
 
 

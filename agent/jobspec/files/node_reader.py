@@ -334,18 +334,22 @@ class Reader:
         node = self.find(key)
         return [node] if isinstance(node, Scalar) else self._items(key)
 
-    def close(self, moved: Mapping[str, str] | None = None) -> None:
+    def close(self, moved: Mapping[str, str] | None = None, hints: Mapping[str, str] | None = None) -> None:
         """Report the keys that were never read, except `x-...` at the top, which hold anchors for the rest of the file.
 
         moved: key -> path, for keys that users often put here by mistake.
+        hints: key -> what to write instead, for the keys of other tools.
         """
         if not self._node:
             return
         for key, entry in self._node.entries.items():
             if key in self._read_keys or (not self._shape and key.startswith("x-")):
                 continue
-            hint = f"; move it to {moved[key]}" if moved and key in moved else nearest(key, self._read_keys)
             path = self.path(shorten(key)[1:-1])
+            if hints and (advice := hints.get(key)):
+                self._reading.problems.add(entry.position, path, f"unknown key {shorten(key)}", hint=advice)
+                continue
+            hint = f"; move it to {moved[key]}" if moved and key in moved else nearest(key, self._read_keys)
             self._reading.problems.add(entry.position, path, f"unknown key {shorten(key)}{hint}")
 
     def _shape_of(self, key: str) -> str:

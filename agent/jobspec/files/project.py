@@ -1,11 +1,11 @@
-"""The readers of `optimus.yaml`, which defines a project, and of the file with its window presets."""
+"""The readers of the project file, which is `optimus.yaml` or `prime.yaml`, and of the file with its window presets."""
 
 from __future__ import annotations
 
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Position, Problem, Severity
@@ -13,8 +13,10 @@ from agent.jobspec.files.airflow import AirflowConfig, read_airflow
 from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
 from agent.jobspec.files.pools import POOL_PREFIX, pools_of
 from agent.jobspec.files.unexpanded import plain_values
+from agent.jobspec.project_files import PRIME_FILE
 from agent.jobspec.timing import duration
-from agent.jobspec.yaml_document import Problems, compose, shorten
+from agent.jobspec.yaml_document import Entry, MappingNode, Problems, Scalar, compose, kind_of, shorten
+from prime._habits import equivalent
 
 if TYPE_CHECKING:
     from agent.jobspec.jobspec import WindowSpec
@@ -36,15 +38,20 @@ _OF_PROJECT: Final = ("check_passwords", "password_exemptions", "preset_path")  
 _NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and does not create tables"}
 _LOCK_FILES: Final = ("poetry.lock", "Pipfile.lock", "pylock.toml")
 _UV_FILES: Final = ("pyproject.toml", "uv.lock")
+JOBS: Final = "jobs"  # the key of a prime.yaml's inline jobs, and the default folder of its other jobs
+MAIN: Final = "main"  # the default namespace of a prime.yaml
+_NO_INLINE_JOBS: Final = f"only {PRIME_FILE} can contain jobs; rename this file, and set its `edition`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceConfig:
-    """A namespace with its config and variables. Paths are relative to `optimus.yaml`.
+    """A namespace with its config and variables. Paths are relative to the project file.
 
     Attributes:
         job_path: its job folder; "" = it has only DAG files.
         requirements: the file that lists the packages of its Python functions; "" = none.
+        has_inline_jobs: it is the first namespace of a prime.yaml.
+        has_default_path: its `job_path` was not set, so the folder does not have to exist.
     """
 
     name: str
@@ -53,6 +60,8 @@ class NamespaceConfig:
     config: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
     requirements: str = ""
+    has_inline_jobs: bool = False
+    has_default_path: bool = False
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -62,7 +71,12 @@ class NamespaceConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProjectConfig:
-    """The content of `optimus.yaml`. Values keep their source text; `config` and `variables` are free-form."""
+    """The content of a project file. Values keep their source text; `config` and `variables` are free-form.
+
+    Attributes:
+        edition: the default of its jobs; "" = none.
+        inline_jobs: the entries of `jobs` in a prime.yaml. They are only lowered when a command needs the jobs.
+    """
 
     version: int
     name: str
@@ -75,6 +89,8 @@ class ProjectConfig:
     password_exemptions: tuple[str, ...] = ()
     namespaces: tuple[NamespaceConfig, ...] = ()
     auth: dict[str, str] = field(default_factory=dict, repr=False)  # credentials: not shown in logs
+    edition: str = ""
+    inline_jobs: Mapping[str, Entry] = field(default_factory=dict, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,35 +103,37 @@ class WindowPreset:
 
 
 def parse_project(text: str, file: str) -> tuple[ProjectConfig | None, tuple[Problem, ...]]:
-    """Parse an `optimus.yaml`. Return the project and all problems; raises nothing.
+    """Parse a project file. Return the project and all problems; raises nothing.
 
     The project is None exactly if there is an error.
 
     Args:
         text: the content of the file.
-        file: the file name in problems.
+        file: its name, which decides whether it can have the short forms of a prime.yaml.
     """
     problems = Problems()
     reader = Reader.of_document(compose(text, file, problems), file, Reading(problems, _NOTES))
-    project = read_project(reader)
+    project = read_project(reader, is_prime_file=file == PRIME_FILE)
     return None if problems.refused else project, problems.listed()
 
 
 def project_positions(text: str, file: str) -> dict[str, Position]:
-    """Return the place of every value of an `optimus.yaml`, by the path of its key. Raises nothing."""
+    """Return the place of every value of a project file, by the path of its key. Raises nothing."""
     problems = Problems()
     reading = Reading(problems)
-    read_project(Reader.of_document(compose(text, file, problems), file, reading))
+    read_project(Reader.of_document(compose(text, file, problems), file, reading), is_prime_file=file == PRIME_FILE)
     return reading.positions
 
 
-def read_project(reader: Reader) -> ProjectConfig:
-    """Read the keys of an `optimus.yaml`."""
-    project = reader.child("project")
+def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfig:
+    """Read the keys of a project file."""
+    is_short = is_prime_file and isinstance(reader.find("project"), Scalar)  # `project: NAME`
+    project = Reader(None, reader.position("project"), Reading()) if is_short else reader.child("project")
+    named, name_key = (reader, "project") if is_short else (project, "name")
     log = reader.child("log")
     config = ProjectConfig(
         version=reader.integer("version", 1, minimum=1),
-        name=project.required("name", _NAME_EXPECTED, pattern=_NAME),
+        name=named.required(name_key, _NAME_EXPECTED, pattern=_NAME),
         host=reader.string("host", ""),
         log_level=log.string("level", ""),
         config=_config(project),
@@ -123,8 +141,10 @@ def read_project(reader: Reader) -> ProjectConfig:
         preset_path=project.string("preset_path", ""),
         check_passwords=project.boolean("check_passwords", False),
         password_exemptions=project.strings("password_exemptions"),
-        namespaces=_namespaces(reader),
+        namespaces=_namespaces(reader, is_prime_file=is_prime_file),
         auth=reader.string_map("auth"),
+        edition=_edition(reader),
+        inline_jobs=_inline_jobs(reader) if is_prime_file else {},
     )
     _check_pools(project.child("config"), config)
     _warn_of_misplaced(project, "config", (key for key in config.config if not _is_setting(key)))
@@ -132,8 +152,27 @@ def read_project(reader: Reader) -> ProjectConfig:
     log.find("format")
     log.close()
     project.close()
-    reader.close()
+    habits = {key: equivalent("project key", key) for key in reader.names()}
+    reader.close(hints=habits if is_prime_file else {JOBS: _NO_INLINE_JOBS})
     return config
+
+
+def _edition(reader: Reader) -> str:
+    if not reader.has("edition"):
+        return ""
+    from agent.jobspec.files.edition import read_edition  # slow to import, and most commands read the project file
+
+    return str(read_edition(reader) or "")
+
+
+def _inline_jobs(reader: Reader) -> Mapping[str, Entry]:
+    node = reader.find(JOBS)
+    if isinstance(node, MappingNode):
+        return node.entries
+    if node is not None:
+        hint = "write each name as a key, such as `export: {run: echo exporting}`"
+        reader.problem(JOBS, f"expected a mapping of job names to jobs, got {kind_of(node)}", hint=hint)
+    return {}
 
 
 def _config(project: Reader) -> dict[str, str]:
@@ -234,7 +273,7 @@ def _warn_of_misplaced(parent: Reader, block: str, keys: Iterable[str]) -> None:
         parent.child(block).problem(key, f"has no effect here; set {shorten(name)} {place}", Severity.WARNING)
 
 
-def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
+def _namespaces(project: Reader, *, is_prime_file: bool) -> tuple[NamespaceConfig, ...]:
     namespaces: dict[str, NamespaceConfig] = {}
     for reader in project.children("namespaces"):
         name = reader.required("name", _NAME_EXPECTED, pattern=_NAME)
@@ -243,7 +282,8 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         job = reader.child("job")
         airflow = read_airflow(reader.child("airflow")) if reader.has("airflow") else None
         only_dags = airflow is not None and not reader.has("job")
-        path = "" if only_dags else job.required("path", "the namespace's job folder")
+        is_optional = only_dags or (is_prime_file and not namespaces and not job.has("path"))
+        path = "" if is_optional else job.required("path", "the namespace's job folder")
         requirements = _requirements(job)
         job.close()
         config = plain_values(reader, "config")
@@ -258,7 +298,15 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         )
         reader.find("datastore")
         reader.close()
-    return tuple(namespaces.values())
+    return _with_inline_jobs(*namespaces.values()) if is_prime_file else tuple(namespaces.values())
+
+
+def _with_inline_jobs(first: NamespaceConfig | None = None, *others: NamespaceConfig) -> tuple[NamespaceConfig, ...]:
+    """Return the namespaces of a prime.yaml. The first gets the inline jobs, and `jobs/` unless that is taken."""
+    first = replace(first or NamespaceConfig(name=MAIN, job_path=""), has_inline_jobs=True)
+    if not first.job_path and all(posixpath.normpath(other.job_path) != JOBS for other in others):
+        first = replace(first, job_path=JOBS, has_default_path=True)
+    return first, *others
 
 
 def _requirements(job: Reader) -> str:
