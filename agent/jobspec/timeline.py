@@ -348,12 +348,22 @@ class Timeline:
         return replace(self, parts=(*self.cut(BEGINNING_MS, part.after_ms), part, *self.cut(part.through_ms, END_MS)))
 
 
-def reaching_back(parts: Iterable[Part]) -> Timeline:
-    """Return the timeline of some parts, in which the first one reaches back to the earliest start_date of any."""
+def reaching_back(parts: Iterable[Part], since_ms: int = BEGINNING_MS) -> Timeline:
+    """Return the timeline of some parts, in which the first one reaches back to the earliest start_date of any.
+
+    A part without a start extends nothing. If the first part has none but a later one does, then the first keeps only
+    its ticks after `since_ms`, when the job was first applied, and the later start limits the time before that.
+    """
     found = list(parts)
     if found and found[0].after_ms == BEGINNING_MS:
         for later in found[1:]:
             first = found[0]
+            if later.spec.start_date == schedules.NO_START:
+                continue
+            if first.spec.start_date == schedules.NO_START and since_ms > BEGINNING_MS:
+                begins_ms = min(since_ms, first.through_ms)
+                found[:1] = [Part(later.spec, BEGINNING_MS, begins_ms), replace(first, after_ms=begins_ms)]
+                continue
             if not later.spec.start_date or later.spec.start_date >= first.spec.start_date:
                 continue
             if not schedules.is_anchored(first.spec.interval):

@@ -204,11 +204,9 @@ class Folder(Reader):
         """Return whether a path is the project file or its folder. None stands for the whole project."""
         if not self.is_project:
             return False
-        return (
-            below is None
-            or location(below) == self._real_root / self.project_file
-            or below.resolve() == self._real_root
-        )
+        if below is None or below.resolve() == self._real_root:
+            return True
+        return location(below) == self._real_root / self.project_file
 
     def read_inline(self) -> Mapping[str, tuple[InlineJob, jobs_files.Defined]]:
         """Return the jobs of a prime.yaml by their paths. The first call adds their problems."""

@@ -89,7 +89,6 @@ def why_no_project(path: Path) -> str:
     entries = root.entries if isinstance(root, MappingNode) else {}
     edition = entries["edition"].value if "edition" in entries else None
     has_edition = isinstance(edition, Scalar) and re.fullmatch("[0-9]{4}", edition.text)
-    missing = [
-        line for line, found in (("edition: 2027", has_edition), ("project: NAME", "project" in entries)) if not found
-    ]
-    return f"it needs {' and '.join(f'`{line}`' for line in missing)} at the top level" if missing else ""
+    missing = [] if has_edition else [f"`edition: {max(Edition)}`"]
+    missing += [] if "project" in entries else ["`project: NAME`"]
+    return f"it needs {' and '.join(missing)} at the top level" if missing else ""

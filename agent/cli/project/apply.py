@@ -284,7 +284,7 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
     whole = [
         namespace.name
         for namespace in folder.valid_project.namespaces
-        if all(_is_below(folder.root / path, where) for path in namespace.paths)
+        if all(_is_below(folder.root / path, where) for path in folder.paths_of(namespace))
         if (own is None or namespace.name in own) and namespace.name not in selection.unchecked
     ]
     try:
@@ -333,7 +333,7 @@ def _is_below(folder: Path, where: Path) -> bool:
 
 
 def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:
-    """Send the settings in optimus.yaml to the agent, and return those that have changed.
+    """Send the settings in the project file to the agent, and return those that have changed.
 
     They are printed at once, because they stay changed if the rest of the command fails. A new project has no earlier
     settings to lose, so nothing is printed for it. With `own`, only the settings of these namespaces are sent.

@@ -15,6 +15,7 @@ import yaml
 from agent.jobspec.jobspec import CONTINUOUS, JobSpec
 from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron import load_location
+from agent.jobspec.timing.schedules import NO_START
 
 _RARE_LINE_ENDS = re.compile("[\x85\u2028\u2029]")
 _EXPONENT = re.compile(r"-?[0-9.]+[eE][+-]?[0-9]+")  # a number in `state`, although not in YAML 1.1
@@ -28,6 +29,8 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain.pop("feeds", None)
     if job.edition:
         plain["edition"] = int(job.edition)
+    if job.schedule.start_date == NO_START:
+        del plain["schedule"]["start_date"]
     if job.schedule.continuous:
         del plain["schedule"]["continuous"]
         plain["schedule"]["interval"] = CONTINUOUS

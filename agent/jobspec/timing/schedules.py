@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from functools import lru_cache
+from typing import Final
 
 from agent.jobspec.timing import cron, time_lists
 
+NO_START: Final = "2000-01-01T00:00:00"
+"""The start_date of a job that has none. A written date never has this form, because a midnight is stored as a day."""
 _RESOLUTION = timedelta(microseconds=1)  # turns "at or after" into "after"
 
 

@@ -89,7 +89,7 @@ def _timeline(table: Table, key: str, after_ms: int, through_ms: int, followers:
             followed = job_names.known_as(table, period.after, period.until_ms)
             parts += _timeline(table, followed, first_ms, last_ms, (*followers, key)).cut(first_ms, last_ms)
         begun_ms = period.until_ms
-    timeline = reaching_back(parts)
+    timeline = reaching_back(parts, row.since_ms)
     return timeline if row.terms.ticks == ALL_TICKS else timeline.limited(*row.terms.ticks)
 
 

@@ -1,0 +1,45 @@
+"""The start date of a schedule that has none, which an edition allows as long as the job's past does not matter."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.jobspec.editions import rules_of
+from agent.jobspec.files.node_reader import Reader
+from agent.jobspec.jobspec import JobSpec, NeedsTicks
+from agent.jobspec.timing import time_lists
+from agent.jobspec.timing.schedules import NO_START
+
+
+def with_start(job: JobSpec, schedule: Reader) -> JobSpec:
+    """Return a job with the default start date if it needs one. Report an error if it may not have that default."""
+    interval = job.schedule.interval
+    if not (interval and rules_of(job).optional_start) or is_start_given(schedule):
+        return job
+    if reason := _why_start_matters(job):
+        cure = "set its first day as `start: YYYY-MM-DD`, or in a job.yaml as schedule.start_date"
+        schedule.problem("start_date", f"a job with {reason} requires a start date", hint=cure)
+        return job
+    return replace(job, schedule=replace(job.schedule, start_date=NO_START))
+
+
+def is_start_given(schedule: Reader) -> bool:
+    """Return whether a schedule has a start date, valid or not."""
+    return schedule.has("start_date") and not schedule.is_blank("start_date")
+
+
+def _why_start_matters(job: JobSpec) -> str:
+    """Return the setting that makes a job's past runs count, or that takes its run times from the start date."""
+    window = job.task.window
+    behavior = job.behavior
+    settings = {
+        "a window": window is not None and (window.size or window.preset),
+        "`times`": time_lists.is_list(job.schedule.interval),
+        "@once": "@once" in job.schedule.interval.lower(),
+        "`catch_up`": behavior.catch_up,
+        "`depends_on_past`": behavior.depends_on_past,
+        "`needs_ticks: all`": behavior.needs_ticks is NeedsTicks.ALL,
+        "`compare_data`": behavior.compare_data,  # this and the next imply `needs_ticks: all`
+        "`batch_size`": behavior.batch_size,
+    }
+    return next((name for name, is_set in settings.items() if is_set), "")
