@@ -72,7 +72,7 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
     "project": {
         "list": "List projects",
         "show": "Show the variables and namespaces of a project",
-        "apply": "Apply optimus.yaml without the jobs",
+        "apply": "Apply the project file without the jobs",
     },
     "plugin": {
         "list": "List the plugins that the project's jobs can use",
@@ -87,7 +87,7 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
     "pool": {
         "list": "List pools and their usage",
         "set": "Resize a pool immediately",
-        "reset": "Reset a pool to the size in optimus.yaml",
+        "reset": "Reset a pool to the size in the project file",
     },
     "replay": {
         "create": "Rerun a job for past ticks, whatever their state",

@@ -20,7 +20,7 @@ def normal_entry(text: str) -> str:
     place = "/".join(part for part in text.split("/") if part not in ("", "."))
     if not text.strip() or text.startswith("/") or (place and leaves_folder(place)):
         raise ValueError(
-            f"expected a path in the project, got {shorten(text)}; use a path without '..', relative to optimus.yaml "
+            f"expected a path in the project, got {shorten(text)}; use a path without '..', relative to the project "
             f"or, with a {OF_JOB} prefix, to the job's folder"
         )
     if place and (message := name_problem(place)):

@@ -17,3 +17,9 @@ def inline_path(name: str) -> str:
 def is_inline(path: str) -> bool:
     """Return whether a path is that of an inline job, or of one of its assets."""
     return path.startswith(_INLINE)
+
+
+def asset_path(job: str, asset: str) -> str:
+    """Return the path of an asset in problems. Inline jobs share their folder, so theirs begin with the job's path."""
+    folder = job if is_inline(job) else job.rpartition("/")[0]
+    return f"{folder}/assets/{asset}" if folder else f"assets/{asset}"

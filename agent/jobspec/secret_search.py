@@ -100,5 +100,5 @@ def _as_word(text: str) -> str:
 
 def rejection(name: str) -> str:
     """Return the end of a message about data that contains a secret."""
-    cure = "read it where it is needed, or if it is a plain setting, move it to `variables` in optimus.yaml"
+    cure = "read it where it is needed, or if it is a plain setting, move it to `variables` in the project file"
     return f"the secret {name} ({cure})"

@@ -94,7 +94,7 @@ class PackageFinder:
         return None
 
     def of_project(self, file: str) -> Packages:
-        """Return the packages in the pyproject.toml beside optimus.yaml."""
+        """Return the packages in the pyproject.toml beside the project file."""
         project = self._texts(*UV_PROJECT)
         if re.search(r"(?m)^\s*\[project\]", project.get(MANIFEST, "")):
             document = _declaration(MANIFEST, project[MANIFEST])
@@ -109,7 +109,7 @@ class PackageFinder:
         from agent.project import lock_files
 
         if not (self._root / path).is_file():
-            hint = "correct `job.requirements` in optimus.yaml; the path is relative to that file"
+            hint = f"correct `job.requirements` in {self._packer.project_file}; the path is relative to that file"
             raise ChildFailed(f"the requirements file {path} does not exist", hint=hint)
         if path in UV_PROJECT:
             return self._of_own_project(file)
@@ -153,7 +153,8 @@ class PackageFinder:
         if name == MANIFEST and (workspace := parent_workspace(self._root)):
             notes.append(
                 f"this project is a member of the uv workspace in {workspace}, but tasks ignore that workspace's lock "
-                "file and settings, so package versions may differ; move optimus.yaml to the workspace's root, or run "
+                f"file and settings, so package versions may differ; move {self._packer.project_file} to the "
+                "workspace's root, or run "
                 "`uv export --no-dev --no-emit-project -o requirements.txt` and name that file in `job.requirements`"
             )
         return Packages(name, texts, *self._pack_local(file, paths), notes)

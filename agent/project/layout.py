@@ -9,7 +9,6 @@ from typing import Final
 
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE
 
-PROJECT_FILE: Final = OPTIMUS_FILE
 ENVIRONMENTS_FILE: Final = "environments.yaml"
 JOB_FILE: Final = "job.yaml"
 PARENT_FILE: Final = "this.yaml"

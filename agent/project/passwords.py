@@ -92,7 +92,7 @@ def has_password_in_url(text: str) -> bool:
     return _has_password(text, [_IN_URL])
 
 
-def about_passwords(findings: Sequence[Finding]) -> str:
+def about_passwords(findings: Sequence[Finding], project_file: str) -> str:
     """Return the message that names some findings, and what to do."""
     places = listed([finding.place for finding in findings], PLACES_SHOWN)
     exemptions = list(dict.fromkeys(finding.exemption for finding in findings[:PLACES_SHOWN]))
@@ -100,7 +100,7 @@ def about_passwords(findings: Sequence[Finding]) -> str:
         f"found a possible password in {places}, which any viewer could read. "
         "Store it with `prime secret set NAME`, add NAME to the job's `secrets`, and read that "
         "environment variable. If no task needs the file, list it in .primeignore. "
-        f"If a line is harmless, add the comment `{EXEMPTION}` to it, or list it under `project` in optimus.yaml: "
+        f"If a line is harmless, add the comment `{EXEMPTION}` to it, or list it under `project` in {project_file}: "
         f"`password_exemptions: {json.dumps(exemptions, ensure_ascii=False)}`"
     )
 

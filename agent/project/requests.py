@@ -116,7 +116,7 @@ def _with_hashes(specs: Sequence[dict[str, Any]], archives: dict[str, str]) -> l
 
 
 def project_body(folder: Folder) -> dict[str, Any]:
-    """Return the settings in optimus.yaml in the form of a request."""
+    """Return the settings in the project file in the form of a request."""
     project = folder.project
     assert project is not None
     return {

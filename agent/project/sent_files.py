@@ -157,7 +157,7 @@ class Packer:
         if self.checks_passwords:
             folder = base.relative_to(self._root) if base.is_relative_to(self._root) else Path()
             in_project = {(folder / name).as_posix(): content for name, content in contents.items()}
-            _refuse_passwords(in_project, self.password_exemptions)
+            _refuse_passwords(in_project, self.password_exemptions, self.project_file)
         data, listing = pack(contents, executable)
         return Packed(hashlib.sha256(data).hexdigest(), data, listing)
 
@@ -302,7 +302,7 @@ def _refuse_captures(contents: Mapping[str, bytes]) -> None:
             raise ArchiveError(f"{name} {NEVER_SENT}")
 
 
-def _refuse_passwords(contents: Mapping[str, bytes], exemptions: Collection[str]) -> None:
+def _refuse_passwords(contents: Mapping[str, bytes], exemptions: Collection[str], project_file: str) -> None:
     """Raise ArchiveError if some of these files seem to have a password."""
     from agent.project.passwords import about_passwords, find_passwords
 
@@ -310,7 +310,7 @@ def _refuse_passwords(contents: Mapping[str, bytes], exemptions: Collection[str]
     for name, content in contents.items():
         findings += [finding for finding in find_passwords(name, content) if finding.exemption not in exemptions]
     if findings:
-        raise ArchiveError(about_passwords(findings))
+        raise ArchiveError(about_passwords(findings, project_file))
 
 
 def _exact(line: str) -> str:

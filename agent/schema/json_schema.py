@@ -6,7 +6,6 @@ No key is required: a `this.yaml` has only some of them, and supplies them to th
 from __future__ import annotations
 
 import copy
-import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -34,11 +33,6 @@ def _or_text(schema: Schema) -> Schema:
 
 
 _SECRETS: Final = {"type": ["object", "null"], "additionalProperties": _or_text(_mapping({"env": TEXT}))}
-
-
-def text_of(kind: str) -> str:
-    """Return the schema as a file has it."""
-    return json.dumps(schema_of(kind), indent=2) + "\n"
 
 
 def schema_of(kind: str) -> Schema:
@@ -88,6 +82,10 @@ def _of_job(root: Schema) -> Iterator[tuple[str, Schema]]:
         yield path, _or_text(_at(root, path))
 
 
+def _of_project(_root: Schema) -> Iterator[tuple[str, Schema]]:
+    yield "edition", EDITION
+
+
 def _of_plugin(root: Schema) -> Iterator[tuple[str, Schema]]:
     yield "command", TEXT_OR_TEXTS
     yield "hooktype", {"enum": [*_at(root, "hooktype")["enum"], ""]}
@@ -112,7 +110,13 @@ def _of_environments(_root: Schema) -> Iterator[tuple[str, Schema]]:
     yield f"{NAME}.secrets", _SECRETS
 
 
-_SPECIAL: Final = {"job": _of_job, "plugin": _of_plugin, "test": _of_test, "environments": _of_environments}
+_SPECIAL: Final = {
+    "job": _of_job,
+    "project": _of_project,
+    "plugin": _of_plugin,
+    "test": _of_test,
+    "environments": _of_environments,
+}
 
 
 def _share_with_all_tests(root: Schema) -> None:

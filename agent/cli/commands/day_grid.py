@@ -25,7 +25,9 @@ WIDTH: Final = 80  # without a terminal
 
 @click.command(cls=Command)
 @click.argument("words", nargs=-1, metavar="[WORD...]")
-@click.option("-p", "--project", help="Only this project. Default: from optimus.yaml; outside a project folder, all.")
+@click.option(
+    "-p", "--project", help="Only this project. Default: from the project file; outside a project folder, all."
+)
 @click.option("--namespace", help="Only jobs in this namespace.")
 @partitions_option
 @click.option("--problems", is_flag=True, help="Only jobs with missing or stale data on these days.")

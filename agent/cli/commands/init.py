@@ -24,6 +24,7 @@ from agent.cli.project.init_jobs import JOBS, job_files, job_name, pytest_files
 from agent.cli.project.init_source import Source, of_wheel, running_source
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
+from agent.jobspec.project_files import OPTIMUS_FILE
 
 PROJECT: Final = """\
 version: 1
@@ -194,7 +195,7 @@ def init(
 
     To choose between compose files, set COMPOSE_FILE as you would for Docker Compose.
     """
-    from agent.project.layout import PROJECT_FILE, find_folder
+    from agent.project.layout import find_folder, project_files
 
     owner = _NOT_IN_NAME.sub("-", user_name()) or "me"
     if minimal:
@@ -203,11 +204,12 @@ def init(
     adds = bool(tasks or image) and freeze is None and capture is None  # these options also work in an existing project
     if adds and folder == Path() and (root := find_folder(folder)) is not None:
         folder = Path(os.path.relpath(root))
-    if adds and (folder / PROJECT_FILE).exists():
+    project_file = folder / next(iter(project_files(folder)), OPTIMUS_FILE)
+    if adds and project_file.exists():
         start = _Start()
         name, jobs = _place_for(folder, tasks) if tasks else ("", "")
-    elif os.path.lexists(folder / PROJECT_FILE):
-        fail(f"{folder / PROJECT_FILE} already exists; choose another folder", USAGE)
+    elif os.path.lexists(project_file):
+        fail(f"{project_file} already exists; choose another folder", USAGE)
     else:
         name = _project_name(folder)
         jobs = "jobs"
@@ -224,8 +226,9 @@ def init(
         fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
     files = {file: first_line(file) + text for file, text in files.items()}
     if (folder / EDITOR_SETTINGS).exists():
-        note_editor_settings(folder / EDITOR_SETTINGS)
-    _create(folder, files | {file: text for file, text in editor_files().items() if not os.path.lexists(folder / file)})
+        note_editor_settings(folder)
+    for_editors = editor_files(folder)
+    _create(folder, files | {file: text for file, text in for_editors.items() if not os.path.lexists(folder / file)})
     if deploying:
         _add_source(folder, source)
     for note in start.notes:
@@ -256,6 +259,7 @@ def _project_name(folder: Path) -> str:
 def _init_minimal(folder: Path, owner: str) -> None:
     """Create the three files of `--minimal`. An existing .gitignore is left unchanged."""
     from agent.project.function_packages import USUAL_FILES
+    from agent.project.layout import project_files
 
     context = click.get_current_context()
     for name, flag in NOT_MINIMAL.items():
@@ -265,7 +269,7 @@ def _init_minimal(folder: Path, owner: str) -> None:
         "optimus.yaml": PROJECT.format(name=_project_name(folder), settings="") + JOB_PATH,
         "jobs/jobs.py": MINIMAL_JOBS.format(owner=owner),
     }
-    if existing := [file for file in files if os.path.lexists(folder / file)]:
+    if existing := [file for file in (*project_files(folder), *files) if os.path.lexists(folder / file)]:
         fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
     if os.path.lexists(folder / ".gitignore"):
         formatting.note(f"{folder / '.gitignore'} was left unchanged")
@@ -304,7 +308,8 @@ def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
         lines = plain(listed(defaults, PLACES_SHOWN))
         formatting.note(f"warning: viewers can read the default password in {lines}; remove it if it is real")
     if findings:
-        formatting.note(plain(f"warning: `prime job apply` will fail because {about_passwords(findings)}"))
+        reason = about_passwords(findings, OPTIMUS_FILE)
+        formatting.note(plain(f"warning: `prime job apply` will fail because {reason}"))
 
 
 def _print_steps(folder: Path, own: list[str], capture: Path | None) -> None:
@@ -422,7 +427,7 @@ def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     paths = [space.job_path for space in folder.valid_project.namespaces if space.job_path]
     if not paths:
         remedy = "create one and set a namespace's job.path to it"
-        fail(f"{folder.shown('optimus.yaml')} has no jobs folder; {remedy}", USAGE)
+        fail(f"{folder.shown(folder.project_file)} has no jobs folder; {remedy}", USAGE)
     for task in tasks:
         if has_job(folder, job_name(task)):
             fail(f"the project already has a {job_name(task)} job; remove {task} from --with", USAGE)

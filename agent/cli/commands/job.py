@@ -338,7 +338,7 @@ def _from_stdin(folder: Folder) -> FolderJob:
         text = sys.stdin.buffer.read().decode()
     except UnicodeDecodeError as error:
         fail(f"stdin is not UTF-8: {error.reason}", USAGE)
-    return FolderJob(UNNAMED, JobOnDisk("<stdin>", text, {}, (), names=folder.job_names), folder.packer)
+    return FolderJob(UNNAMED, JobOnDisk("<stdin>", text, {}, folder.defaults, names=folder.job_names), folder.packer)
 
 
 @job.command("list")

@@ -173,7 +173,7 @@ def exec_(
     )
     compiled = _with_debugger(bundle, compiled) if debug else compiled
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
-    values = f"environment {environment.name}" if environment else "optimus.yaml"
+    values = f"environment {environment.name}" if environment else folder.project_file
     _announce(bundle, compiled, moment, f"{name}/{label}", values)
     in_container = _in_container(bundle, instance, environment)
     formatting.note(f"note: nothing is recorded; {listed(list(_left_out(bundle)))} do not apply")

@@ -35,7 +35,9 @@ def run_argument(command: F) -> F:
 
 def job_project_option(command: F) -> F:
     """Add `--project` to a command whose argument can be a job name. Run IDs need no project."""
-    return click.option("-p", "--project", help="With a job name: its project. Default: from optimus.yaml.")(command)
+    return click.option("-p", "--project", help="With a job name: its project. Default: from the project file.")(
+        command
+    )
 
 
 def stripped(_context: click.Context, _param: click.Parameter, text: str | None) -> str | None:

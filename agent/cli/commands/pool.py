@@ -61,7 +61,7 @@ def _show_pools(response: api.PoolsAnswer) -> None:
 def set_pool(client: api.Client, name: str, slots: int, reason: str, project: str | None) -> None:
     """Resize a pool immediately. Running attempts continue.
 
-    This overrides optimus.yaml until you run `prime pool reset`. With 0 slots, nothing new starts.
+    This overrides the project file until you run `prime pool reset`. With 0 slots, nothing new starts.
     """
     body: api.PoolBody = {"slots": slots}
     show_applied(client.put(_url(project, name), with_reason(body, reason)))
@@ -73,7 +73,7 @@ def set_pool(client: api.Client, name: str, slots: int, reason: str, project: st
 @project_option
 @online
 def reset_pool(client: api.Client, name: str, project: str | None) -> None:
-    """Reset a pool to the size in optimus.yaml."""
+    """Reset a pool to the size in the project file."""
     show_applied(client.delete(_url(project, name)))
     click.echo(f"{name} was reset to its configured size")
 

@@ -636,7 +636,7 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 @click.option("--callbacks", is_flag=True, help="Dismiss these DAGs' failed callbacks instead of days.")
 @click.option("--reason", default="", help="Why no repair is needed, for the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the days.")
-@click.option("-p", "--project", help="Filter by project. Default: from optimus.yaml; with --problem, all.")
+@click.option("-p", "--project", help="Filter by project. Default: from the project file; with --problem, all.")
 @format_option
 @online
 def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project: str | None, **options: Any) -> None:

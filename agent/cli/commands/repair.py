@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 @period_options
 @click.option("--since", help="Only runs due from this time on: RFC 3339, a date, or an age (2d).", type=TIME)
 @click.option("--until", help="Only runs due up to this time. A date includes that day.", type=TIME)
-@click.option("-p", "--project", help="Filter by project. Default: from optimus.yaml, otherwise all.")
+@click.option("-p", "--project", help="Filter by project. Default: from the project file, otherwise all.")
 @choice_options
 @click.option("--match", default="", help="Only problems with this text in their cause.", metavar="TEXT")
 @click.option("--problem", multiple=True, help="Repair this problem's days. Can be repeated.", metavar="ID")

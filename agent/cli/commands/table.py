@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 PAGE: Final = 500
 NAMES_MAX: Final = 3  # jobs in a cell
 BUILDS_MAX: Final = 5
-_PROJECT: Final = "Default: from optimus.yaml; outside a project folder, all."
+_PROJECT: Final = "Default: from the project file; outside a project folder, all."
 
 
 @click.group(cls=LazyGroup)

@@ -46,7 +46,7 @@ def find(options: Mapping[str, str], host_of_folder: Callable[[], str]) -> Targe
 
     Args:
         options: the values of --host, --context and --ca.
-        host_of_folder: returns `host` in optimus.yaml, "" if there is none.
+        host_of_folder: returns `host` in the project file, "" if there is none.
     """
     contexts = context_file.read()
     chosen = options.get(CONTEXT, "")

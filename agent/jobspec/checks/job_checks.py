@@ -34,6 +34,7 @@ from agent.jobspec.jobspec import (
     TriggerRule,
 )
 from agent.jobspec.limits import argument_problem, asset_problems
+from agent.jobspec.project_files import asset_path
 from agent.jobspec.python_calls import has_typed_arguments, is_dag
 from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
@@ -288,7 +289,7 @@ def _waits(
     name = pool_of(scheduler, pools) if pools is not None else ""
     if pools is not None and name and name not in pools:
         hint = nearest(name, pools)
-        advice = f"tasks will wait until you add `pool.{name}: SLOTS` to project.config in optimus.yaml"
+        advice = f"tasks will wait until you add `pool.{name}: SLOTS` to project.config in the project file"
         yield "pool", f"the project has no pool {name!r}{hint}; {advice}"
     elif pools is not None and name and pools[name] < scheduler.pool_slots:
         yield "pool_slots", f"exceeds the size of the {name} pool ({pools[name]}); tasks will wait until you add slots"
@@ -454,8 +455,7 @@ def relocate(problem: Problem, file: str, positions: Mapping[str, Position], ass
     A value that is not in the file, such as a plugin's default, gets the place of the nearest key above it.
     """
     if problem.file in assets:
-        folder = file.rpartition("/")[0]
-        return replace(problem, file=f"{folder}/assets/{problem.file}" if folder else f"assets/{problem.file}")
+        return replace(problem, file=asset_path(file, problem.file))
     place = _place(problem.key, file, positions)
     return replace(problem, file=place.file, line=place.line, column=place.column)
 

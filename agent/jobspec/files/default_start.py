@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.jobspec.editions import rules_of
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.jobspec import JobSpec, NeedsTicks
 from agent.jobspec.timing import time_lists
@@ -13,8 +12,7 @@ from agent.jobspec.timing.schedules import NO_START
 
 def with_start(job: JobSpec, schedule: Reader) -> JobSpec:
     """Return a job with the default start date if it needs one. Report an error if it may not have that default."""
-    interval = job.schedule.interval
-    if not (interval and rules_of(job).optional_start) or is_start_given(schedule):
+    if not job.schedule.interval or is_start_given(schedule):
         return job
     if reason := _why_start_matters(job):
         cure = "set its first day as `start: YYYY-MM-DD`, or in a job.yaml as schedule.start_date"

@@ -16,6 +16,7 @@ from typing import Any, Final
 from msgspec import UNSET, UnsetType
 
 from agent import __version__
+from agent.jobspec.editions import RULES
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels, params
@@ -23,6 +24,7 @@ from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
+from agent.jobspec.files.default_start import is_start_given, with_start
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.edition import freed_names, read_edition, with_edition
 from agent.jobspec.files.environment import read_environment
@@ -119,6 +121,7 @@ _MOVED = {
     "needs": "dependencies",
     "retries": "behavior.retry.count",
     "retry_delay": "behavior.retry.delay",
+    "run": "task.config.SCRIPT, and set task.name to shell",
     "start": "schedule.start_date",
     "timezone": "schedule.location",
     "batch_size": "behavior.batch_size",
@@ -222,7 +225,8 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     """Read the keys of a job."""
     version = _version(reader)
     edition = read_edition(reader)
-    schedule = _schedule(reader.child("schedule"))
+    needs_start = not (edition and RULES[edition].optional_start)
+    schedule = _schedule(reader.child("schedule"), needs_start=needs_start)
     written = [(item, _dependency(item)) for item in reader.children("dependencies", "; write `- job: NAME`")]
     name = reader.required("name", _JOB_EXPECTED, pattern=JOB_NAME)
     dependencies = (patterns or Patterns()).resolve(name, written)
@@ -265,6 +269,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_workdir(with_partitions(job, reader), reader)
     job = with_edition(job, edition, reader)
+    job = job if needs_start else with_start(job, reader.child("schedule"))
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)
@@ -315,7 +320,7 @@ def _version(reader: Reader) -> int:
 # --- schedule ------------------------------------------------------------------------------------------------------
 
 
-def _schedule(reader: Reader) -> ScheduleSpec:
+def _schedule(reader: Reader, *, needs_start: bool) -> ScheduleSpec:
     location = read_location(reader, "location", "UTC")
     start, end = (read_date(reader, key, location or "UTC") for key in ("start_date", "end_date"))
     interval = _interval(reader)
@@ -332,7 +337,7 @@ def _schedule(reader: Reader) -> ScheduleSpec:
         if not continuous:
             reader.problem(key, f"{CONTINUOUS} cannot be combined with other intervals or `except`; remove them")
         interval = ""
-    if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
+    if interval and needs_start and not is_start_given(reader):
         cure = 'set the first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
         reader.missing("start_date", f"a job with {'`times`' if times else '`interval`'} requires a start date; {cure}")
     if start and end and end <= start:

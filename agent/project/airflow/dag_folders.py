@@ -178,7 +178,8 @@ def _unshared_files(order: DagImport, facts: Facts, folder: DagFolder) -> Iterat
             continue
         text = (
             "a run's tasks may use different agents, so a task may not find a file that another task left in /tmp, "
-            "or read an old one. Add `workspace: true` under `airflow` in optimus.yaml to keep each run on one agent, "
+            f"or read an old one. Add `workspace: true` under `airflow` in {order.packer.project_file} "
+            "to keep each run on one agent, "
             "or `workspace: false` if tasks do not share files"
         )
         yield Problem(order.source.dag_sources[0], 1, 1, "", text, Severity.WARNING)

@@ -28,7 +28,7 @@ _CURES: Final = {
     "run_as_user": "set run_as in the namespace's policy",
     "sla": "add a notification on sla_miss in a this.yaml",
     "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
-    "deadline": "set airflow.deadlines to true in optimus.yaml",
+    "deadline": "set airflow.deadlines to true in the project file",
     _OTHER_DEADLINE: f"use DAGRUN_QUEUED_AT or DAGRUN_LOGICAL_DATE, with a timedelta of up to {DEADLINE_DAYS_MAX} days",
     _LIMIT_IN_LOOP: "each iteration has its own limit, so use a pool",
     QUERY_IN_IMPORT: "move it into a task, because imports can read only Connections and Variables",

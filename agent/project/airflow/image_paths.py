@@ -20,7 +20,7 @@ from prime._dag_contract import IMAGE_HOMES
 _AS_SEARCH_PATH: Final = re.compile(r"""template_searchpath\s*=\s*([\[(]\s*(["'][^"']*["']\s*,\s*)*)?["']$""")
 _AS_DEFAULT: Final = re.compile(r"""AIRFLOW_HOME(["']\s*(,|\)\s*or)\s*(default=)?["']|:?-)$""")
 _TEXTS: Final = frozenset({".py", ".sh", ".bash", ".sql", ".yml", ".yaml", ".json", ".toml", ".ini", ".cfg", ".conf"})
-_OF_THE_IMAGE: Final = re.compile(r"(docker-)?compose\b.*\.ya?ml|airflow\.cfg|optimus\.yaml")
+_OF_THE_IMAGE: Final = re.compile(r"(docker-)?compose\b.*\.ya?ml|airflow\.cfg|(optimus|prime)\.yaml")
 _OF_EVERY_HOME: Final = ("logs", "config", "plugins", "airflow.*", ".*")
 _BYTES_MAX: Final = 1024 * 1024  # a larger file is data
 _EDITS_MAX: Final = 10  # warnings for one file
@@ -72,7 +72,7 @@ def _sent_secret_files(packer: Packer, source: AirflowConfig) -> Iterator[Proble
         place = source.source_of(path)
         if any(place in archive.listing.files for archive in archives):
             text = f"{place} is uploaded with the jobs, so any viewer can read it; list it in .primeignore"
-            yield Problem("optimus.yaml", 1, 1, "airflow.secret_files", text, Severity.WARNING)
+            yield Problem(packer.project_file, 1, 1, "airflow.secret_files", text, Severity.WARNING)
 
 
 def _texts(packer: Packer, source: AirflowConfig) -> Iterator[tuple[str, str]]:
@@ -136,7 +136,7 @@ def _of_the_image(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
     image = _Image(mounts_of(packer.start("", ".")[0], source.dags))
     for name, code in _texts(packer, source):
         yield from _in_file(name, code, source, image)
-    yield from _in_variables(source.env, image)
+    yield from _in_variables(source.env, image, packer.project_file)
 
 
 def _in_file(name: str, code: str, source: AirflowConfig, image: _Image) -> Iterator[Problem]:
@@ -180,11 +180,11 @@ def _edit(name: str, use: _Use, source: AirflowConfig) -> str:
     return f"{edit}, and list {top} in airflow.files, or in airflow.keep if tasks write there"
 
 
-def _in_variables(variables: Mapping[str, str], image: _Image) -> Iterator[Problem]:
+def _in_variables(variables: Mapping[str, str], image: _Image, file: str) -> Iterator[Problem]:
     for name, value in variables.items():
         if use := next(image.uses(value), None):
             text = f"{use.path} is a path in the Airflow image; use a relative path, {use.relative}"
-            yield Problem("optimus.yaml", 1, 1, f"airflow.env.{name}", text, Severity.WARNING)
+            yield Problem(file, 1, 1, f"airflow.env.{name}", text, Severity.WARNING)
 
 
 def _not_sent(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
@@ -198,4 +198,4 @@ def _not_sent(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
                 f"{folder} starts empty, because files such as {file.name} are not uploaded; list it in "
                 "airflow.files if tasks read them, or otherwise in .primeignore"
             )
-            yield Problem("optimus.yaml", 1, 1, "airflow.keep", text, Severity.WARNING)
+            yield Problem(packer.project_file, 1, 1, "airflow.keep", text, Severity.WARNING)

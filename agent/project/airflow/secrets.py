@@ -21,7 +21,9 @@ class HasPools(PrimeError):
     """An export has pools instead of secrets. lines: those that define them in `project.config`."""
 
     def __init__(self, lines: list[str]) -> None:
-        super().__init__("contains pools, which are not secrets; add the lines above to project.config in optimus.yaml")
+        super().__init__(
+            "contains pools, which are not secrets; add the lines above to project.config in the project file"
+        )
         self.lines = lines
 
 

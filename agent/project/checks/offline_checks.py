@@ -62,7 +62,7 @@ from agent.project.checks.families import family_problems
 from agent.project.checks.python_syntax import syntax_problems
 from agent.project.checks.task_inputs import input_warnings
 from agent.project.folder import Folder, FolderJob, JobOnDisk
-from agent.project.layout import ASSETS, PROJECT_FILE
+from agent.project.layout import ASSETS
 from agent.project.plugin_folder import likely_name
 from agent.project.sent_files import Packed
 from agent.util.text import listed
@@ -150,16 +150,17 @@ def _concerns(problem: Problem, folder: Folder, below: Path) -> bool:
 
 
 def folder_problems(folder: Folder) -> list[Problem]:
-    """Return the problems of the folder's own files. One that concerns a key of optimus.yaml gets that key's place."""
+    """Return the problems of the folder's own files. One that concerns a key of the project file gets its place."""
     problems = list(folder.problems)
-    if not any(_lacks_place(problem) for problem in problems):
+    file = folder.project_file
+    if not any(_lacks_place(problem, file) for problem in problems):
         return problems
-    positions = project_positions(folder.read(folder.root / PROJECT_FILE), PROJECT_FILE)
-    return [relocate(problem, PROJECT_FILE, positions) if _lacks_place(problem) else problem for problem in problems]
+    positions = project_positions(folder.read(folder.root / file), file)
+    return [relocate(problem, file, positions) if _lacks_place(problem, file) else problem for problem in problems]
 
 
-def _lacks_place(problem: Problem) -> bool:
-    return problem.file == PROJECT_FILE and bool(problem.key) and (problem.line, problem.column) == (1, 1)
+def _lacks_place(problem: Problem, file: str) -> bool:
+    return problem.file == file and bool(problem.key) and (problem.line, problem.column) == (1, 1)
 
 
 def duplicate_names(jobs: Iterable[tuple[str, ParsedJob]]) -> Iterator[Problem]:
@@ -324,11 +325,11 @@ def resources_of_job(folder: Folder, job: FolderJob, spec: JobSpec) -> Resources
 
 
 def _is_other(folder: Folder, path: Path | None) -> bool:
-    """Return whether a path is a project file other than a job. Its problems were found when it was read."""
+    """Return whether a path is a file of presets or a plugin. Its problems were found when it was read."""
     if path is None or not path.is_file() or not folder.is_project:
         return False
     preset_path = folder.project.preset_path if folder.project is not None else ""
-    return folder.name(path) in {PROJECT_FILE, preset_path, *(name for name, _text in folder.plugin_files)}
+    return folder.name(path) in {preset_path, *(name for name, _text in folder.plugin_files)}
 
 
 def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[ParsedJob, list[Problem], Resources]:

@@ -14,10 +14,10 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.project_files import asset_path
 from agent.project.checks.package_files import script_paths
 from agent.project.checks.task_inputs import shipped_or_copied
 from agent.project.folder import Folder, FolderJob
-from agent.project.layout import ASSETS
 
 _REQUIRED: Final = re.compile(rb"""requires-python\s*=\s*["'][^"'\n0-9]*3\.([0-9]{1,3})""")
 _VERSION: Final = re.compile(r"3\.([0-9]{1,3})")
@@ -58,7 +58,7 @@ def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> tuple[str
     file = job.file
     path = posixpath.normpath(path)
     if path in file.assets:
-        name = posixpath.join(posixpath.dirname(file.path), ASSETS, path)
+        name = asset_path(file.path, path)
         return None if b"{{" in file.assets[path] else (name, file.assets[path])
     for entry, archive in folder.packer.pack(file.path, spec.files or ())[0].items():
         if path in archive.listing.files:

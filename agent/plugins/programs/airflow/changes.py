@@ -147,7 +147,7 @@ def _named(paths: Sequence[str]) -> str:
 
 
 def _cure(paths: Sequence[str]) -> str:
-    cure = "in optimus.yaml, list the folder in airflow.keep, or the file in airflow.scratch if it may vanish"
+    cure = "in the project file, list the folder in airflow.keep, or the file in airflow.scratch if it may vanish"
     if any("/" not in path for path in paths):
         return f"Airflow's home itself cannot be kept, so write into a folder such as data; {cure}"
     return cure

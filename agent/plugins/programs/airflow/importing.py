@@ -162,7 +162,7 @@ def withhold(
             facts["dags"].remove(dag)
             facts["errors"][next(iter(dag["sources"]))] = (
                 f"a name or setting of its DAG contains the secret {sought[part]}, which every viewer could read; "
-                "if that is a plain value, move it to optimus.yaml"
+                "if that is a plain value, move it to the project file"
             )
     names = [secret_name("", part) for part in sought if len(part) >= _UNIQUE]  # one can be the key of a Variable
     facts["read"] = {masked(name, names): files for name, files in facts["read"].items()}

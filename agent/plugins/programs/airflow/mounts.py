@@ -32,7 +32,7 @@ SHOWN: Final = "PRIME_SHOWN"  # from a fork server to its copies: the roots that
 MOUNT_NAMESPACE: Final = "MOUNT_NAMESPACE"  # config: with "false", a task uses the operator's links instead
 _IN_USER_NAMESPACE: Final = (
     "airflow.mounts: this task ran in a user namespace, where sudo fails and ssh can report a bad owner. "
-    f'If that is the cause, add `{MOUNT_NAMESPACE}: "false"` to airflow.env in optimus.yaml'
+    f'If that is the cause, add `{MOUNT_NAMESPACE}: "false"` to airflow.env in the project file'
 )
 _OF_A_TEST: Final = re.compile(r"\.t-[0-9a-z]{8}$")  # ends the name of a test's project
 
@@ -352,7 +352,7 @@ def view_of(layout: Layout, folder: Path, inputs: Path, secrets: SecretFiles, *,
     """Arrange the files for an import or a fork server, which get no kept folder. Raises OSError."""
     if layout["mounts"]:
         return MountedView(layout, folder, inputs, secrets, is_server=is_server)
-    cure = "add airflow.mounts to optimus.yaml, or build the path from AIRFLOW_HOME"
+    cure = "add airflow.mounts to the project file, or build the path from AIRFLOW_HOME"
     missing = {path: cure for path in IMAGE_HOMES if not os.path.exists(path)}  # noqa: PTH110  it raises nothing
     return View(layout, folder, inputs, [str(inputs)], [inputs, folder], missing)
 

@@ -109,7 +109,7 @@ def encode(record: Record, secrets: Mapping[str, str], question: TaskQuestion | 
 def refuse_secrets(what: str, value: object, secrets: Mapping[str, str]) -> None:
     """Raise Failure if a value contains a secret. what: names the value in the message."""
     if name := secret_in(value, secrets):
-        cure = "pass the name of the Variable or Connection, or move a plain setting to `variables` in optimus.yaml"
+        cure = "pass the name of the Variable or Connection, or move a plain setting to `variables` in the project file"
         raise Failure(f"{what} contains the secret {name}, and prime stores no secret there; {cure}")
 
 

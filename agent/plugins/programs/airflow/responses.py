@@ -399,7 +399,7 @@ class Responder:
         if not is_held and (due := max(at, run_after)) > now() + AHEAD_MAX:
             self._attempt.warn(
                 f"{message['dag_id']} was triggered for {due:%Y-%m-%dT%H:%M:%SZ}, but starts immediately; "
-                "to make future runs wait, set airflow.hold_future_runs to true in optimus.yaml"
+                "to make future runs wait, set airflow.hold_future_runs to true in the project file"
             )
         if self._runs.is_paused(message["dag_id"]):
             warn(f"the DAG {message['dag_id']} is paused, so its run stays queued until `prime job enable`")

@@ -34,7 +34,7 @@ class Variables:
         self._shares = not attempt.dag["mounts"]
         self._local: dict[str, str | None] = {}
         named = {secret_name(VARIABLE, key): value for key, value in attempt.variables.items()}
-        self._applied = {**named, **os.environ}  # from optimus.yaml; a secret takes precedence
+        self._applied = {**named, **os.environ}  # from the project file; a secret takes precedence
 
     def get(self, key: str) -> str | None:
         """Return the value of a Variable; None = it has none. Raises Failure."""
@@ -109,7 +109,7 @@ class Variables:
             self._local[self._local_name(key)] = value
             return
         if value is None and name in self._applied:
-            raise Failure(f"the Variable {key} is in optimus.yaml, so a task cannot delete it; remove it there")
+            raise Failure(f"the Variable {key} is in the project file, so a task cannot delete it; remove it there")
         try:
             self._send(name, key, value)
         except Failure as failure:
