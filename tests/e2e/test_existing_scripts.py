@@ -176,7 +176,7 @@ task: {{name: shell, config: {{SCRIPT: echo sent | tee -a {mails} data/rows.csv}
     (attempt,) = project.agent.run(run_id)["instances"][0]["attempts"]
     assert (attempt["state"], attempt["exit_code"], "data/rows.csv" in attempt["message"]) == ("failed", 0, True)
     plan = project.prime("repair", "mail", "--dry-run")
-    assert ("--include" in plan.out, mails.read_text()) == (True, "sent\n"), plan.out
+    assert ("mail@2024-03-01" in plan.out, mails.read_text()) == (True, "sent\n"), plan.out
 
 
 def test_functions_and_their_items_do_the_same(agent: AgentProcess, project: Project) -> None:
