@@ -42,6 +42,9 @@ def extract(run: prime.Run):
 @prime.job(after=extract)
 def report(extract): note("report", extract + 1)
 
+@prime.job(trigger={"success": [extract]})
+def announce(): note("announce", "done")
+
 @prime.job(state={"seen": 0})
 def count(state: prime.State): state["seen"] += 1
 
@@ -111,6 +114,11 @@ def test_upstream_jobs_run_once_although_their_schedule_would_catch_up(functions
     done = functions.run("report", "--upstream", "--at", "2026-03-02T00:00:00Z")
     assert done.code == 0, done.out + done.err
     assert functions.written() == {"extract": "2026-03-02T00:00:00+00:00", "report": "21"}
+
+
+def test_a_job_with_a_success_trigger_runs_without_its_upstream_job(functions: Project) -> None:
+    done = functions.run("announce")
+    assert (done.code, functions.written()) == (0, {"announce": "done"}), done.out + done.err
 
 
 def test_a_task_can_start_another_job(functions: Project) -> None:

@@ -28,6 +28,7 @@ from agent.config import offered_volumes
 from agent.jobspec.artifacts import has_artifacts
 from agent.jobspec.bundle import DEFAULT_EXECUTOR, approvals_of
 from agent.jobspec.errors import PluginError, SpecError
+from agent.jobspec.instances import Relation, named_jobs
 from agent.jobspec.volumes import volume_names
 from agent.project.environments import Environment
 from agent.project.requests import APPLY_S, job_body, project_body, send_jobs
@@ -125,11 +126,12 @@ def _jobs_to_run(index: JobIndex, spec: JobSpec, options: Mapping[str, Any]) -> 
 
 
 def _jobs_to_apply(index: JobIndex, running: Sequence[str]) -> list[str]:
-    """Return the jobs that will run, those whose schedules they follow, and those that their tasks can start."""
+    """Return the jobs that will run, those that schedule or trigger them, and those that their tasks can start."""
     found = list(running)
     for name in found:  # grows in the loop
         spec = index.job(name).spec
-        more = [followed] if (followed := spec.schedule.after.removeprefix(f"{index.project}/")) in index else []
+        followed = (named for named in named_jobs(spec) if named.relation in (Relation.AFTER, Relation.TRIGGER))
+        more = [other for named in followed if (other := named.name_in(index.project)) in index]
         if spec.api:
             more += [other for other in index.names if _is_valid(index, other)]
         found += [other for other in dict.fromkeys(more) if other not in found]
