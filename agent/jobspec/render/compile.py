@@ -24,6 +24,7 @@ from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Seve
 from agent.jobspec.file_params import with_paths
 from agent.jobspec.files.params import Value
 from agent.jobspec.instances import has_items, plugin_key, task_called, task_path
+from agent.jobspec.instances import spec_path as spec_path
 from agent.jobspec.intervals import interval_of, rule_at
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
@@ -49,6 +50,7 @@ from agent.jobspec.template_lookups import SECRET_ROOTS, Secrets, TaskOutputs, T
 from agent.jobspec.timing import window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
+from agent.jobspec.watchers import is_rejecting
 from agent.jobspec.yaml_document import nearest
 from agent.util.timestamps import milliseconds
 from prime._contract import BATCH, CALL, CALL_FILE, STATE_FILE
@@ -289,7 +291,7 @@ def render_instance(
         tuple(compiler.missing),
         tuple(compiler.param_problems),
         tuple(compiler.output_problems),
-        compiler.left_out,
+        {} if compiler.borrows_assets else compiler.left_out,
         tuple(compiler.warnings),
     )
 
@@ -297,13 +299,6 @@ def render_instance(
 def spec_file(job: JobSpec) -> str:
     """Return the file name in problems of a spec. Its path is unknown here; `job_checks.relocate` inserts it."""
     return f"{job.name}/job.yaml"
-
-
-def spec_path(job: JobSpec, spec: TaskSpec | HookSpec) -> str:
-    """Return the path of an instance in its spec."""
-    if isinstance(spec, SensorSpec):
-        return f"dependencies[{spec.position}].command"
-    return f"hooks[{job.hooks.index(spec)}]" if isinstance(spec, HookSpec) else task_path(spec)
 
 
 def _config_path(path: str, name: str, variable: Variable | None = None) -> str:
@@ -340,6 +335,8 @@ class _Compiler:
     Attributes:
         too_early: {key: reason} for config values of the task that a hook cannot read, because it comes before the
             instance whose outputs they read.
+        borrows_assets: the job is generated from another one and has its assets, as a watcher does. Assets that only
+            the other job can render, such as a query that reads the event, are left out without a problem.
         dialect, env_dialect: of the job's own config and assets, and of its `env`. A plugin's texts always have Go's.
     """
 
@@ -380,6 +377,7 @@ class _Compiler:
         self.omits = False  # whether a job-level variable was left out of any config
         task = task_called(bundle.job, name)
         self.is_task = task is not None
+        self.borrows_assets = bool(self.job.feeds) or is_rejecting(self.job)
         self.task = task or bundle.job.task  # beside steps, a hook has an empty one
         self.plugin_key = plugin_key(task_path(self.task))
         self.order = _Order(bundle, siblings)
@@ -657,6 +655,9 @@ class _Compiler:
         Args:
             missed: the key at which rendering stopped.
         """
+        if asset and self.borrows_assets:
+            self.left_out[asset] = problem
+            return ""
         if self._has_open_param(text):
             self.param_problems.append(problem)
             return ""
