@@ -352,6 +352,8 @@ def files_keys(written: object) -> object:
     """Return `trigger.files` for a pattern, which can be a path, or for a dict with a pattern."""
     if isinstance(written, Mapping):
         return {key: files_keys(value) for key, value in _in_seconds(written).items()}
+    if isinstance(written, list | tuple):
+        return [files_keys(value) for value in written]
     return str(written) if isinstance(written, PurePath) else written
 
 

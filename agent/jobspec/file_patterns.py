@@ -1,10 +1,17 @@
-"""The patterns of `trigger.files`: which ones are valid, and which packages list them."""
+"""The patterns of `trigger.files`: which ones are valid, their variables, and which packages list them."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
-from prime._file_patterns import has_wildcard, split_url
+from msgspec import UNSET
+
+from agent.jobspec.jobspec import FilesTriggerSpec
+from prime._file_patterns import VARIABLE, Pattern, has_wildcard, split_url, with_variables
+from prime._host_keys import parse_host_key
 
 # The package that fsspec needs for each protocol.
 DRIVERS: Final = {
@@ -18,6 +25,8 @@ DRIVERS: Final = {
     "sftp": "paramiko",
 }
 PATTERN_MAX: Final = 1024  # characters
+EXCLUDE_MAX: Final = 100  # patterns (P12)
+_SHELL_START: Final = re.compile(r"\$|~(?!\$)")  # `~$` begins the names of Microsoft Office's lock files
 
 
 def is_remote(pattern: str) -> bool:
@@ -31,17 +40,34 @@ def packages_for(pattern: str) -> tuple[str, ...]:
     return ("fsspec", DRIVERS[protocol]) if protocol else ()
 
 
+def variables_in(files: FilesTriggerSpec) -> tuple[str, ...]:
+    """Return the names of the project variables that a trigger uses."""
+    texts = (files.pattern, *(files.exclude or ()), *(files.host_key or ()))
+    return tuple(sorted({name for text in texts for name in VARIABLE.findall(text)}))
+
+
+def expanded(files: FilesTriggerSpec, variables: Mapping[str, str]) -> FilesTriggerSpec:
+    """Return a trigger with the values of its variables."""
+    return replace(
+        files,
+        pattern=with_variables(files.pattern, variables),
+        exclude=tuple(with_variables(text, variables) for text in files.exclude or ()) or UNSET,
+        host_key=tuple(with_variables(text, variables) for text in files.host_key or ()) or UNSET,
+    )
+
+
+def keeps_paths(old: str, new: str) -> bool:
+    """Return whether one pattern's folder contains the other's, so that a file has the same path under both."""
+    outer, inner = sorted(f"{Pattern(text).location}/" for text in (old, new))
+    return inner.startswith(outer)
+
+
 def pattern_problem(pattern: str) -> str | None:
     """Return what is wrong with a pattern, or None. The text never quotes a URL, which may contain a password."""
+    pattern = _with_placeholders(pattern)
     protocol, path = split_url(pattern)
-    if len(pattern) > PATTERN_MAX:
-        return f"has {len(pattern)} characters, but the limit is {PATTERN_MAX}"
-    if not pattern.isprintable() or pattern != pattern.strip():
-        return "contains a control character, or starts or ends with a space; remove it"
-    if "{" in pattern.replace("[{]", "") or pattern.startswith(("$", "~")):
-        return "templates, variables and `{a,b}` are not expanded; write out the path, with `*`, `?`, `[a-z]` or `**`"
-    if any("**" in part and part != "**" for part in path.split("/")):
-        return "`**` must stand alone between slashes, as in /data/**/*.csv"
+    if problem := _glob_problem(pattern):
+        return problem
     if protocol:
         return _url_problem(protocol, path)
     if not path.startswith("/"):
@@ -59,4 +85,47 @@ def _url_problem(protocol: str, path: str) -> str | None:
         return "must not contain a password; use a secret, such as AWS_SECRET_ACCESS_KEY or FSSPEC_SFTP_PASSWORD"
     if not host or has_wildcard(host):
         return f"expected a bucket or a host without wildcards after {protocol}://"
+    return None
+
+
+def exclusion_problem(text: str, pattern: str) -> str | None:
+    """Return what is wrong with an entry of `exclude` for a valid pattern, or None."""
+    if not text or text.startswith("!"):
+        return "expected a name or a path to leave out, such as archive or *_clean.csv"
+    if problem := _glob_problem(_with_placeholders(text)):
+        return problem
+    if VARIABLE.search(text) or VARIABLE.search(pattern):  # `variable_problem` checks the rest
+        return None
+    left = Pattern(pattern).exclusions([text])
+    if not left or ".." in text.split("/"):
+        return "cannot match anything below the pattern's folder; write a path relative to it, such as archive/**"
+    if left.is_complete:
+        return "matches the pattern's whole folder, so no file would get a run; name a subfolder or some of its files"
+    return None
+
+
+def host_key_problem(text: str) -> str | None:
+    """Return what is wrong with an entry of `host_key`, or None. Its variables are checked once they have values."""
+    try:
+        if not VARIABLE.search(text):
+            parse_host_key(text)
+    except ValueError as error:
+        return str(error)
+    return None
+
+
+def _with_placeholders(text: str) -> str:
+    """Return a pattern with a valid name in place of each variable. One that begins it stands for a folder."""
+    return VARIABLE.sub(lambda found: "name" if found.start() else "/folder", text)
+
+
+def _glob_problem(text: str) -> str | None:
+    if len(text) > PATTERN_MAX:
+        return f"has {len(text)} characters, but the limit is {PATTERN_MAX}"
+    if not text.isprintable() or text != text.strip():
+        return "contains a control character, or starts or ends with a space; remove it"
+    if "{" in text.replace("[{]", "") or _SHELL_START.match(text):
+        return "only `{{ .proj.NAME }}` is expanded; write out the rest of the path, with `*`, `?`, `[a-z]` or `**`"
+    if any("**" in part and part != "**" for part in text.split("/")):
+        return "`**` must stand alone between slashes, as in /data/**/*.csv"
     return None

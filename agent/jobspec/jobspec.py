@@ -641,11 +641,15 @@ class FilesTriggerSpec(WatcherSpec):
         pattern: a glob pattern or a folder, as a path or an fsspec URL.
         settle_s: how long a file must be unchanged. None = the default for its file system.
         since: files that were modified before this date or time in UTC are ignored. "" = none are.
+        exclude: patterns for the files and folders that are ignored.
+        host_key: the public keys or fingerprints of which an SFTP server must have one.
     """
 
     pattern: str
     settle_s: float | None = None
     since: str = ""
+    exclude: tuple[str, ...] | UnsetType = UNSET
+    host_key: tuple[str, ...] | UnsetType = UNSET
 
 
 class WatchArgument(StrEnum):
@@ -674,6 +678,7 @@ class FeedSpec(WatcherSpec):
         state: the keys of its state, with their initial values.
         version: changes whenever that job does, which ends the running watcher.
         of_asset: it runs the trigger of an Airflow asset, which acknowledges each event before prime gets it.
+        variables: the project variables that its source depends on. Changing one also ends the running watcher.
     """
 
     job: str
@@ -681,6 +686,7 @@ class FeedSpec(WatcherSpec):
     state: dict[str, Any] = field(default_factory=dict)
     version: str = ""
     of_asset: bool = False
+    variables: tuple[str, ...] | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace
 from typing import Any, Final
 
 import msgspec
 from msgspec import UNSET
 
-from agent.jobspec.file_patterns import is_remote, packages_for
+from agent.jobspec.editions import rules_of
+from agent.jobspec.file_patterns import is_remote, packages_for, variables_in
 from agent.jobspec.jobspec import (
     EVENT,
     HEADERS,
@@ -68,6 +69,7 @@ def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
     settings = {key.name: getattr(trigger, key.name) for key in fields(WatcherSpec)}
     source = trigger.pattern if isinstance(trigger, FilesTriggerSpec) else trigger.function
     state = trigger.state if isinstance(trigger, WatchTriggerSpec) else {}
+    settings["variables"] = (isinstance(trigger, FilesTriggerSpec) and variables_in(trigger)) or UNSET
     of_asset = is_publisher(job)
     behavior = BehaviorSpec(
         retry=_RETRY,
@@ -120,17 +122,28 @@ def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -
     described: dict[str, Any] = {"values": {}, "state": [], "watcher": []}
     secrets: dict[str, str] = {}
     if isinstance(trigger, FilesTriggerSpec):
-        values = {"pattern": trigger.pattern, "settle_s": trigger.settle_s, "since": trigger.since}
+        values = _file_settings(job, trigger)
         described |= {"function": "prime._file_events:check", "values": values, "watcher": ["watcher"]}
     else:
         secrets = secrets_of(trigger)
         described |= {"function": trigger.function, "state": [one for one in trigger.arguments if one not in secrets]}
     sources = {"prime_watch": {"value": described}, **{name: {"secret": secret} for name, secret in secrets.items()}}
-    task = _function_task(job, "watch", sources)
     if isinstance(trigger, FilesTriggerSpec):
-        return _for_listing(task, job, trigger.pattern)
+        return _for_listing(_function_task(job, "watch", sources, variables_in(trigger)), job, trigger.pattern)
+    task = _function_task(job, "watch", sources)
     rendered = {SECRET + name: f"{{{{ toJson .secret.{secret} }}}}" for name, secret in secrets.items()}
     return replace(task, config=task.config | rendered)
+
+
+def _file_settings(job: JobSpec, trigger: FilesTriggerSpec) -> dict[str, object]:
+    """Return the arguments of `file_events`. Unused ones are left out, so that older jobs keep their watchers."""
+    optional = {
+        "exclude": trigger.exclude,
+        "host_keys": trigger.host_key,
+        "ignores_temporary": rules_of(job).ignores_temporary_files,
+    }
+    used = {name: value for name, value in optional.items() if value}
+    return {"pattern": trigger.pattern, "settle_s": trigger.settle_s, "since": trigger.since, **used}
 
 
 def _trigger_task(publisher: JobSpec) -> TaskSpec:
@@ -156,14 +169,23 @@ def _for_listing(task: TaskSpec, job: JobSpec, pattern: str) -> TaskSpec:
     return replace(task, config=config)
 
 
-def _function_task(job: JobSpec, function: str, sources: Mapping[str, object]) -> TaskSpec:
-    """Return a task that calls one of prime's functions, with the packages and variables of the job's own function."""
+def _function_task(
+    job: JobSpec, function: str, sources: Mapping[str, object], variables: Sequence[str] = ()
+) -> TaskSpec:
+    """Return a task that calls one of prime's functions, with the packages and variables of the job's own function.
+
+    variables: the project variables whose values the function gets in an argument of that name.
+    """
     own = job.steps[-1] if job.steps else job.task
     task = TaskSpec(name="python", env=_for_any_run(own.env or {}) or UNSET, secrets=own.secrets, executor=own.executor)
     if has_sources(job):
         kept = {key: text for key, text in own.config.items() if key not in _OF_ONE_CALL and not key.startswith(SECRET)}
         task = replace(task, name=own.name, version=own.version, config=_for_any_run(kept))
-    call = call_text(f"{_MODULE}:{function}", "", [(_literal(name), _literal(one)) for name, one in sources.items()])
+    arguments = [(_literal(name), _literal(one)) for name, one in sources.items()]
+    if variables:
+        values = ", ".join(f'"{name}": {{{{ toJson .proj.{name} }}}}' for name in variables)
+        arguments.append((_literal("variables"), f'{{"value": {{ {values} }} }}'))
+    call = call_text(f"{_MODULE}:{function}", "", arguments)
     config = {"FILE": f"-m {TASK_MODULE}", CALL: call, VALUES: "{}", WARM_START: "false"}
     return replace(task, config=task.config | config)
 

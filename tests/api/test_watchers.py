@@ -202,3 +202,57 @@ async def test_p8_only_the_open_attempt_of_a_watcher_can_submit(tmp_path: Path) 
         assert await Loop(await running(agent, "other"), loop.begun).event("a") == "forbidden"
         await finish(agent, loop.task.run)
         assert await loop.event("a") == "forbidden"
+
+
+@in_loop
+async def test_a_watcher_learns_when_an_earlier_events_run_ended_and_shows_its_warnings(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        loop = await Loop.begin(agent)
+        run_id = (await loop.event("a ü"))["run"]
+        assert await loop.ask("run", key="a ü") == {"run": run_id, "ended_s_ago": None}
+        await finish(agent, run_id)
+        assert (await loop.ask("run", key="a ü"))["ended_s_ago"] is not None
+        assert (await loop.ask("run", key="b"))["run"] == ""
+        warnings = [{"kind": "moved", "message": "it moved", "path": "/in/a"}]
+        await loop.check(waiting=3, warnings=warnings)
+        (status,) = (await agent.ok("GET", "/api/v1/projects/p/watchers"))["watchers"]
+        assert (status["waiting"], status["warnings"], status["note"]) == (3, warnings, None)
+
+
+async def apply_files(agent: Prime, **files: object) -> list[str]:
+    """Apply a job with `trigger.files`, and return the keys of its warnings."""
+    config = {**CONFIG, "PRIME_VALUES": "{}", "INPUT": "{{ .params.event.path }}"}
+    task = {"name": "container", "executor": "mock", "config": config}
+    return [warning["key"] for warning in (await apply(agent, "ship", task=task, trigger={"files": files}))["warnings"]]
+
+
+@in_loop
+async def test_a_changed_variable_restarts_the_watcher_and_an_invalid_one_fails_it(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("PUT", "/api/v1/projects/p", {"variables": {"DATA": "/staging", "OTHER": "a"}})
+        await apply_files(agent, pattern="{{ .proj.DATA }}/*.csv")
+        loop = await Loop.begin(agent)
+        await agent.ok("PUT", "/api/v1/projects/p", {"variables": {"DATA": "/staging", "OTHER": "b"}})
+        assert not (await loop.check())["stop"]
+        await agent.ok("PUT", "/api/v1/projects/p", {"namespaces": {"n": {"variables": {"DATA": "relative"}}}})
+        assert (await loop.check())["stop"]
+        (status,) = (await agent.ok("GET", "/api/v1/projects/p/watchers"))["watchers"]
+        assert status["source"] == "relative/*.csv"
+        await finish(agent, loop.task.run)
+        await agent.until(lambda: agent.replica.table.rows.triggered["p/ship--watch"].run != loop.task.run)
+        assert (await Loop.begin(agent)).begun["fail"]
+
+
+@in_loop
+async def test_an_apply_warns_only_if_the_new_trigger_can_find_more_files(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        steps = [
+            ({"pattern": "/in/**"}, False),
+            ({"pattern": "/in/**", "exclude": "done", "since": "2026-03-01", "every": "5s"}, False),
+            ({"pattern": "/in/**", "since": "2026-03-01"}, True),
+            ({"pattern": "/in/**"}, True),
+            ({"pattern": "/mnt/in/**"}, True),
+        ]
+        for files, warns in steps:
+            assert await apply_files(agent, **files) == ["trigger.files"] * warns

@@ -8,7 +8,9 @@ import msgspec
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.delivery_checks import delivery_problems
 from agent.jobspec.checks.event_warnings import event_warnings
+from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import FeedSpec, JobSpec, ResourceSpec
@@ -16,6 +18,7 @@ from agent.jobspec.watchers import is_rejecting, reads_remote, rejecting_spec, w
 from prime._contract import CALL, DAG_ROLE, SECRET, VALUES
 
 FUNCTION = {"name": "python", "config": {VALUES: "{}"}}
+FINGERPRINT = "SHA256:" + "A" * 43
 WATCH = {"function": "jobs:orders"}
 
 
@@ -43,6 +46,8 @@ def watcher_of(trigger: object, **keys: object) -> JobSpec:
         {"watch": {**WATCH, "every": "5s", "ordered": True, "state": {"last": 0}, "arguments": {"at": "state"}}},
         {"files": "/drop/*.csv", "webhook": {"secret": "HOOK"}},
         {"files": {"pattern": "/drop", "settle": "0s", "since": "2026-01-01", "backlog": 5, "patience": "2h"}},
+        {"files": {"pattern": "{{ .proj.DATA }}/in/**", "exclude": "/data/in/done"}},
+        {"files": {"pattern": "sftp://ann@host/out/**", "exclude": ["done", "~$*"], "host_key": FINGERPRINT}},
     ],
 )
 def test_a_trigger_declares_the_event_and_survives_a_dump(trigger: object) -> None:
@@ -65,6 +70,11 @@ def test_a_trigger_declares_the_event_and_survives_a_dump(trigger: object) -> No
         ({"watch": {**WATCH, "arguments": {"at": "state"}}}, {}, "trigger.watch.state"),
         ({"files": "drop/*.csv"}, {}, "trigger.files"),
         ({"files": {"pattern": "https://drop/*.csv"}}, {}, "trigger.files.pattern"),
+        ({"files": {"pattern": "drop", "exclude": "done"}}, {}, "trigger.files.pattern"),
+        ({"files": {"pattern": "/drop/**", "exclude": ["done", "/done"]}}, {}, "trigger.files.exclude"),
+        ({"files": {"pattern": "/drop/**", "exclude": [f"a{n}" for n in range(101)]}}, {}, "trigger.files.exclude"),
+        ({"files": {"pattern": "/drop", "host_key": FINGERPRINT}}, {}, "trigger.files.host_key"),
+        ({"files": {"pattern": "sftp://host/out", "host_key": "~/.ssh/known_hosts"}}, {}, "trigger.files.host_key"),
         ({"watch": {**WATCH, "arguments": {"at": "param"}}}, {}, "trigger.watch.arguments.at"),
         ({"watch": WATCH}, {"task": {"name": "shell"}}, "trigger.watch"),
         ({"watch": WATCH}, {"schedule": {"interval": "@daily", "start_date": "2026-01-01"}}, "trigger.watch"),
@@ -164,3 +174,50 @@ def test_the_watcher_of_an_asset_runs_the_trigger_and_waits_for_its_dags() -> No
     assert (watcher.task.name, watcher.task.config[DAG_ROLE]) == ("airflow", "watch")
     assert watcher.feeds.of_asset
     assert watcher.behavior.starts_disabled
+
+
+@pytest.mark.parametrize(
+    ("keys", "job_keys", "more"),
+    [
+        ({}, {}, {}),
+        ({}, {"edition": 2027}, {"ignores_temporary": True}),
+        ({"exclude": "done", "host_key": FINGERPRINT}, {}, {"exclude": ["done"], "host_keys": [FINGERPRINT]}),
+    ],
+)
+def test_a_files_watcher_gets_only_the_settings_that_its_job_uses(keys: dict, job_keys: dict, more: dict) -> None:
+    call = watcher_of({"files": {"pattern": "sftp://host/**", **keys}}, **job_keys).task.config[CALL]
+    values = json.loads(call)["sources"]["prime_watch"]["value"]["values"]
+    assert values == {"pattern": "sftp://host/**", "settle_s": None, "since": "", **more}
+
+
+def test_a_files_watcher_reads_the_variables_of_all_its_keys() -> None:
+    files = {"pattern": "sftp://{{ .proj.HOST }}/**", "exclude": "{{.proj.DONE}}", "host_key": "{{ .proj.KEY }}"}
+    watcher = watcher_of({"files": files})
+    assert watcher.feeds.variables == ("DONE", "HOST", "KEY")
+    assert "{{ toJson .proj.HOST }}" in watcher.task.config[CALL]
+
+
+SFTP = {"pattern": "sftp://host/{{ .proj.IN }}/**", "exclude": "{{ .proj.DONE }}", "host_key": "{{ .proj.KEY }}"}
+VARIABLES = {"IN": "in", "DONE": "done", "KEY": FINGERPRINT, "DATA": "/data"}
+
+
+@pytest.mark.parametrize(
+    ("files", "variables", "severities"),
+    [
+        (SFTP, {}, []),
+        (SFTP, {"IN": ""}, [Severity.ERROR]),
+        (SFTP, {"DONE": "/done"}, [Severity.ERROR]),
+        (SFTP, {"KEY": "secret"}, [Severity.ERROR]),
+        ("{{ .proj.DATA }}/*.csv", {}, []),
+        ("{{ .proj.DATA }}/*.csv", {"DATA": "data"}, [Severity.ERROR]),
+        ("{{ .proj.DATA }}/*.csv", {"DATA": "s3://drop"}, [Severity.ERROR]),
+        ("s3://{{ .proj.BUCKET }}/*.csv", {}, [Severity.ERROR]),
+        ("sftp://host/out", {}, [Severity.WARNING]),
+        ("abfs://drop/*.csv", {}, [Severity.WARNING]),
+        ({"pattern": "az://drop/*.csv", "settle": "0s"}, {}, []),
+        ("s3://drop/*.csv", {}, []),
+    ],
+)
+def test_variables_must_give_a_valid_trigger_and_risky_stores_get_a_warning(files, variables, severities) -> None:
+    problems = delivery_problems(job_of({"files": files}), VARIABLES | variables)
+    assert [problem.severity for problem in problems] == severities

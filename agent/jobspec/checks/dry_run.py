@@ -16,6 +16,7 @@ from msgspec import UNSET
 from agent.jobspec import bundle as bundles
 from agent.jobspec.artifacts import artifact_problems
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
+from agent.jobspec.checks.delivery_checks import delivery_problems
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.checks.workdir_checks import workdir_problems
@@ -89,7 +90,8 @@ def try_bundle(
     problems += misread_files(bundle.job, assets)
     missing: list[Problem] = []
     warnings: list[Problem] = []
-    for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at), *artifact_problems(bundle)):
+    deliveries = delivery_problems(bundle.job, bundle.variables)
+    for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at), *artifact_problems(bundle), *deliveries):
         (problems if problem.severity is Severity.ERROR else warnings).append(problem)
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Any, Final
 
-from agent.jobspec.file_patterns import pattern_problem
+from msgspec import UNSET, UnsetType
+
+from agent.jobspec.file_patterns import EXCLUDE_MAX, exclusion_problem, host_key_problem, pattern_problem
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.files.schedule_dates import read_date
 from agent.jobspec.files.state import read_state
@@ -29,12 +32,19 @@ def read_files_trigger(trigger: Reader) -> FilesTriggerSpec:
     if isinstance(trigger.find("files"), Scalar):
         return FilesTriggerSpec(pattern=_pattern(trigger, "files"))
     reader = trigger.child("files")
+    pattern = _pattern(reader, "pattern")
     files = FilesTriggerSpec(
-        pattern=_pattern(reader, "pattern"),
+        pattern=pattern,
         settle_s=reader.duration("settle", None, allow_zero=True),
         since=read_date(reader, "since", "UTC"),
+        exclude=_valid_texts(reader, "exclude", lambda text: exclusion_problem(text, pattern) if pattern else None),
+        host_key=_valid_texts(reader, "host_key", host_key_problem),
         **_shared_keys(reader),
     )
+    if len(files.exclude or ()) > EXCLUDE_MAX:
+        reader.problem("exclude", f"expected at most {EXCLUDE_MAX} patterns; combine them with wildcards")
+    if files.host_key and pattern and not pattern.startswith("sftp://"):
+        reader.problem("host_key", "only applies to an sftp:// pattern; remove it")
     reader.close()
     return files
 
@@ -45,6 +55,17 @@ def _pattern(reader: Reader, key: str) -> str:
         reader.problem(key, problem)
         return ""
     return pattern
+
+
+def _valid_texts(reader: Reader, key: str, problem_of: Callable[[str], str | None]) -> tuple[str, ...] | UnsetType:
+    """Read a text or a list of texts, and report each one that has a problem."""
+    written = reader.texts(key)
+    texts = (written,) if isinstance(written, str) and reader.has(key) else tuple(written)
+    problems = {text: problem_of(text) for text in texts}
+    for number, text in enumerate(texts, start=1):
+        if problem := problems[text]:
+            reader.problem(key, f"entry {number}: {problem}" if len(texts) > 1 else problem)
+    return tuple(text for text, problem in problems.items() if not problem) or UNSET
 
 
 def read_watch_trigger(trigger: Reader) -> WatchTriggerSpec:

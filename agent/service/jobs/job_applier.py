@@ -49,6 +49,7 @@ from agent.service.jobs.notes.deployment import Deployment, Replaced
 from agent.service.jobs.notes.followed_jobs import follower_notes
 from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
+from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes
@@ -127,7 +128,10 @@ class JobApplier:
         unused = await self._unused_state(project, [rows.blobs[name].job for name in changed])
         codes, code_notes, grouped = await self._changes_of_code(project, rows, Reach.of(caller.rights))
         models = ModelChanges(context, self._catalog, project, Reach.of(caller.rights))
-        warnings += await models.before_apply({name: rows.blobs[name] for name in changed})
+        warnings += (
+            *await models.before_apply({name: rows.blobs[name] for name in changed}),
+            *await reload_warnings(self._catalog, project, namespace, blobs, self._catalog.project(project)),
+        )
         batch_readers = BatchReaders(context, project, rows.blobs, partial(self._catalog.applied_spec, project))
         closed = await batch_readers.closed_ticks()
         names += kept

@@ -57,7 +57,8 @@ from agent.service.jobs.models.changes import ChangedModelView, ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.service.jobs.notes.moved_windows import MovedWindowView, moved_window
-from agent.service.jobs.notes.warning_plans import preview_of
+from agent.service.jobs.notes.pattern_changes import reload_warnings
+from agent.service.jobs.notes.warning_plans import preview_of, with_warnings
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
 from agent.service.schedules.status import TickFinder
@@ -208,8 +209,16 @@ class JobPlans:
                     texts |= await self._model_lines(project, comparison, old, blob, files)
                     effect = Effect.CHANGED if changes or edges else effect
                 next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
+                reloads = await reload_warnings(self._catalog, project, namespace, [blob], settings)
                 plan = PlannedJobView(
-                    blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges, preview=preview
+                    blob.job.name,
+                    effect,
+                    changes,
+                    texts,
+                    next_tick,
+                    draft,
+                    dependencies=edges,
+                    preview=with_warnings(preview, reloads) if reloads else preview,
                 )
                 edit, commands = await code.of_planned(before, old, blob, namespace, settings)
                 if edit.difference is None:

@@ -14,6 +14,7 @@ from functools import cache
 
 import msgspec
 
+from agent.jobspec.file_patterns import variables_in
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
@@ -59,6 +60,8 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
+    if blob.job.trigger and blob.job.trigger.files and variables_in(blob.job.trigger.files):
+        yield "a variable in trigger.files"
     texts = (msgspec.json.encode(blob.job), *assets)
     for field in (".event.event_file", ".event.event_key"):
         if field.encode() in texts[0]:

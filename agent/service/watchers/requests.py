@@ -11,6 +11,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec import state
+from agent.jobspec.checks.delivery_checks import variable_problem
 from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
 from agent.jobspec.watchers import EPOCH, rejecting_spec
@@ -22,6 +23,7 @@ from agent.service import event_room, slots
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest, SuppressRefusal, new_id
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.code.changes import variables_in
 from agent.service.queries import Queries
 from agent.service.submit.runs import Runs
 from agent.service.watcher_reports import Reported
@@ -81,6 +83,8 @@ class Watchers:
         recovering = recovery_s is not None
         if caller.feeds is None or caller.stop:
             return WatchBeginAnswer(stop=caller.stop, recovering=recovering)
+        if caller.feeds.variables and (problem := await self._variable_problem(caller.run, caller.feeds)):
+            return WatchBeginAnswer(fail=f"trigger.files: {problem}", recovering=recovering)
         with SuppressRefusal("too_many_waiting"), SuppressRefusal("draining"):  # it keeps its slot then
             await slots.lend(self._context, key, deferred=True)
         row = self._state(caller)
@@ -164,7 +168,9 @@ class Watchers:
         caller = await self._caller(key, sent.epoch)
         if caller.feeds is None:
             return WatchStateAnswer(stop=caller.stop)
-        declared = (await self._own_feeds(caller.run)).state
+        own = (await self._own_bundle(caller.run)).job.feeds
+        assert own
+        declared = own.state
         if missing := sorted(declared.keys() - sent.value.keys()):
             return WatchStateAnswer(fail=f"the function has deleted state[{missing[0]!r}]; set it to None instead")
         try:
@@ -201,7 +207,7 @@ class Watchers:
     async def _caller(self, key: AttemptKey, epoch: str | None = None) -> _Caller:
         """Return the attempt of a request, and compare it with the applied watcher and the current epoch."""
         run, _attempt = slots.open_attempt(self._context, key)
-        own = await self._own_feeds(run)
+        own = await self._own_bundle(run)
         row = self._catalog.applied(run.project, run.job)
         is_applied = row is not None and row.namespace == run.namespace
         feeds = (await self._catalog.job_blob(row)).job.feeds if row is not None and is_applied else None
@@ -216,16 +222,28 @@ class Watchers:
             return caller._replace(feeds=feeds if feeds.of_asset else None, stop=_STATE_WAS_SET)  # it has no cursor
         if switch.off is not None:
             return caller._replace(stop="the job was disabled")
-        if feeds != own:
+        if feeds != own.job.feeds:
             return caller._replace(stop="the job was changed")
+        for name in feeds.variables or ():
+            if self._variables(run).get(name) != own.variables.get(name):
+                return caller._replace(stop=f"the variable {name} was changed")
         return caller._replace(stop="its agent is being drained" if rows.agents[attempt.agent].draining else "")
 
-    async def _own_feeds(self, run: Run) -> FeedSpec:
-        """Return the settings with which a watcher's run was created. Raises Refusal for any other run."""
-        feeds = bundles.decode(await self._context.load(run.bundle)).job.feeds
-        if not feeds:
+    async def _own_bundle(self, run: Run) -> bundles.Bundle:
+        """Return what a watcher's run was created with. Raises Refusal for any other run."""
+        bundle = bundles.decode(await self._context.load(run.bundle))
+        if not bundle.job.feeds:
             raise Refusal("forbidden", f"the job {run.job} is not a watcher", 403)
-        return feeds
+        return bundle
+
+    def _variables(self, run: Run) -> dict[str, str]:
+        return variables_in(self._catalog.project(run.project), run.namespace)
+
+    async def _variable_problem(self, own: Run, feeds: FeedSpec) -> str | None:
+        """Return why a pattern is invalid now. Its variables can change after the apply that checked it."""
+        job = await self._catalog.applied_spec(own.project, feeds.job)
+        files = job and job.trigger and job.trigger.files
+        return variable_problem(files, self._variables(own)) if files else None
 
     def _recovery_s(self, caller: _Caller) -> float | None:
         """Return how long an attempt must be healthy to make up for a failure, or None if there was none."""

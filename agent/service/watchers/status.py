@@ -15,10 +15,12 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.code.changes import variables_in
 from agent.service.queries import Queries
 from agent.service.watcher_reports import Reported, WatcherWarning
 from agent.store.history.history import RunFilter
 from agent.util.timestamps import moment
+from prime._file_patterns import with_variables
 
 
 class WatcherState(StrEnum):
@@ -34,7 +36,7 @@ class WatcherState(StrEnum):
 class WatcherView(msgspec.Struct, frozen=True, kw_only=True):
     """The watcher of a job with `trigger.watch` or `trigger.files`.
 
-    - `watcher`: the name of its generated job. `source`: the function or pattern.
+    - `watcher`: the name of its generated job. `source`: the function, or the pattern with its variables' values.
     - `state`: `failing` if its last run or attempt has failed, and it has not read its source since.
     - `run`: its unfinished run, or else its last one.
     - `last_check_at`: when it last read its source successfully. It can be null for a while after the leader changes.
@@ -98,6 +100,7 @@ class WatcherStatus:
 
     async def _view(self, project: str, name: str, namespace: str, row: Triggered, report: Reported) -> WatcherView:
         spec = await self._catalog.applied_spec(project, name)
+        source = spec.feeds.source if spec is not None and spec.feeds else ""
         events = RunFilter(
             project=project,
             namespace=namespace,
@@ -112,7 +115,7 @@ class WatcherStatus:
             job=row.starts.target,
             watcher=name,
             namespace=namespace,
-            source=spec.feeds.source if spec is not None and spec.feeds else "",
+            source=with_variables(source, variables_in(self._catalog.project(project), namespace)),
             state=_state(row, run, current),
             run=run.id if run is not None else row.run or None,
             last_check_at=None if report.checked_ms is None else moment(report.checked_ms),

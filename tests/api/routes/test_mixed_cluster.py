@@ -51,6 +51,16 @@ async def test_an_edition_waits_for_the_last_upgrade(tmp_path: Path, keys: str) 
         assert await agent.refused("POST", JOBS, sent) == REFUSED
 
 
+@pytest.mark.parametrize("files", ["{pattern: /in/**, exclude: done}", "'/{{ .proj.INBOX }}/*.csv'"])
+@in_loop
+async def test_exclusions_and_variables_in_patterns_wait_for_the_last_upgrade(tmp_path: Path, files: str) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("PUT", "/api/v1/projects/p", {"variables": {"INBOX": "in"}})
+        agent.replica.table.rows.level = levels.PREVIOUS
+        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", f"trigger: {{files: {files}}}\n")}]}
+        assert await agent.refused("POST", JOBS, sent) == REFUSED
+
+
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:
     assert newer_keys.released_keys() <= job_keys(), "a renamed type or field must be renamed in the record too"
 

@@ -76,6 +76,12 @@ def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
     return msgspec.msgpack.encode(Preview(namespace, spec_only, checked.resources, warnings))
 
 
+def with_warnings(preview: bytes, warnings: Sequence[Problem]) -> bytes:
+    """Add warnings to an encoded preview."""
+    decoded = _previews.decode(preview)
+    return msgspec.msgpack.encode(msgspec.structs.replace(decoded, warnings=[*decoded.warnings, *warnings]))
+
+
 class WarningPlan:
     """One request for warnings. It stores nothing, and skips jobs that the caller may not see."""
 
