@@ -35,6 +35,7 @@ REPORT = Job("report", "report", 4, ("build",))
 MAIL = Job("mail", "mail", 2, ("load",), after=True)
 DAILY = Job("report", "report", 4, ("load",))
 SIBLINGS = (LOAD, Job("other", "load", 2), Job("report", "report", 4, ("load", "other")))
+FOLLOWERS = (LOAD, Job("report", "report", 2, ("load",), after=True), Job("mail", "mail", 2, ("report",), after=True))
 CONDITIONAL = Job("other", "load", 2, shape="steps", conditional=True)
 
 OF_MUTANTS = {
@@ -425,6 +426,14 @@ FOUND = {
         nights=2,
         alerts=True,
     ),
+    "a dismissal outlasts a failed repair two jobs upstream": Story(
+        FOLLOWERS,
+        (Action(60, "fail", "load", hours=32), Action(61, "dismiss", "mail"), Action(87, "repair_job", "load")),
+    ),
+    "a dismissal outlasts a lookback that loads the day two jobs upstream": Story(
+        (Job("load", "load", 2, lookback=2), *FOLLOWERS[1:]),
+        (Action(60, "fail", "load", hours=8), Action(61, "dismiss", "mail")),
+    ),
     "a repair with nothing to do prints no incomplete command": GapStory(
         "three days", "daily", (Event(67, "timetable", "mornings", revises=True),), repairs_all=True
     ),
@@ -452,8 +461,6 @@ def test_a_user_who_acts_only_on_notifications_ends_with_correct_data(seed):
 @pytest.mark.parametrize("seed", range(effort(short=3, long=100)))
 def test_conditional_steps_leave_correct_data_p13(seed):
     outcome = outcome_of(1000 + seed, "when")
-    if (seed, outcome.check) == (42, FALSE_ALARM):
-        pytest.xfail("a known failure, which search/README.md explains")
     assert not outcome.check, outcome
 
 

@@ -22,7 +22,12 @@ def is_repeat(table: Table, run: Run) -> bool:
         return False
     tick_ms = run.scheduled_at_ms
     has_succeeded = record.states.at(tick_ms) is TickState.SUCCESS or tick_ms in record.repeated
-    return has_succeeded and run.origin is not Origin.EXTERNAL and not _is_marked(run)
+    return has_succeeded and not is_declared(run)
+
+
+def is_declared(run: Run) -> bool:
+    """Return whether a run's result comes from a mark or an import, and not from its own work."""
+    return run.origin is Origin.EXTERNAL or _is_marked(run)
 
 
 def _is_marked(run: Run) -> bool:

@@ -29,7 +29,6 @@ class Alarms:
         self._has_failed: set[str] = set()  # a repair that keeps work has no hash, so the next reload is a change
         self._dismissed: set[tuple[str, float]] = set()
         self._troubles: list[tuple[float, float]] = []
-        self._superseded: set[tuple[str, float]] = set()  # the ticks of rebuilds that have a later success
         self._failed_reloads: set[tuple[str, float]] = set()
         self._failed_retries: dict[tuple[str, int], set[float]] = {}  # by load and night
         self._unlimited_until = 0.0  # up to this time, all failed reloads may get a try
@@ -54,7 +53,7 @@ class Alarms:
         """Note that the user has marked a tick as failed. Like any new result, that overrides its dismissal."""
         self._dismissed.discard((job.name, tick))
 
-    def started(self, job: Job, tick: float, now: float) -> None:
+    def started(self, job: Job, tick: float) -> None:
         """Note that a task starts. Raises Broken if it sends a mail that the user does not want."""
         if job.kind == "mail" and job.name not in self.named:
             if tick in self._warehouse.succeeded[job.name]:
@@ -62,7 +61,6 @@ class Alarms:
             if (job.name, tick) in self._dismissed:
                 raise Broken(FALSE_ALARM, f"{_named(job, tick)} is sent, although it was dismissed")
         self._dismissed.discard((job.name, tick))
-        self.decided_anew(job, {tick} - self._warehouse.succeeded[job.name], now)
 
     def failed(self, job: Job, tick: float, now: float) -> None:
         """Note a failure. Raises Broken if one night has tried several old reloads, although none succeeds."""
@@ -79,19 +77,13 @@ class Alarms:
         self._failed_reloads.add((job.name, tick))
 
     def succeeded(self, job: Job, tick: float, now: float) -> None:
-        """Note a success, before the warehouse does. Only the first one ends the dismissals of the jobs after it."""
+        """Note a success."""
         if (job.name, tick) in self._failed_reloads:
             self._failed_reloads.remove((job.name, tick))
             self._unlimited_until = max(self._unlimited_until, now + DAY)
-        ticks = {tick}
-        if job.kind == "build":  # its success stands for all earlier ticks
-            earlier = {day * DAY + job.at for day in range(int(tick // DAY))}
-            ticks |= {one for one in earlier if (job.name, one) not in self._superseded}
-            self._superseded |= {(job.name, one) for one in earlier}
-        self.decided_anew(job, ticks - self._warehouse.succeeded[job.name], now)
 
     def decided_anew(self, job: Job, ticks: Iterable[float], now: float) -> None:
-        """Note a mark, or a run before the first success. It ends the dismissals of the jobs after these ticks."""
+        """Note a mark. It ends the dismissals of the jobs after these ticks."""
         followers = [one.name for one in self._warehouse.jobs.values() if one.after and one.above[0] == job.name]
         reopened = self._dismissed & set(product(followers, ticks))
         if reopened:  # they are missing again

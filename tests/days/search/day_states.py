@@ -215,8 +215,6 @@ class DayStates:
             if state.errors.pop(role, None) != LOST:  # the retry of a lost attempt may continue its work
                 state.read_at[role] = self.now
             self._running.add(day)
-            if not state.has_succeeded:
-                self._reopen_followers(day)
 
     def _is_called_for(self, day: Day) -> bool:
         state = self[day]
@@ -288,16 +286,12 @@ class DayStates:
             self.promised.discard(day)
 
     def _complete(self, day: Day) -> None:
-        if not self[day].has_succeeded:
-            self._reopen_followers(day)
         self[day].has_succeeded = True
         self.missing.pop(day, None)
         self.closed.discard(day)
         if self.jobs[day.job].kind in ("build", "cursor"):  # its success stands for all earlier ticks
             for earlier in [one for one in (*self.missing, *self.closed) if one.job == day.job and one < day]:
-                if earlier in self.missing:
-                    self._close(earlier)
-                    self._reopen_followers(earlier)
+                self._close(earlier)
                 for reader in self.downstream(earlier):
                     if self.jobs[reader.job].kind == "batch":  # the later batch contains its rows
                         self._close(reader)

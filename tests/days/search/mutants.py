@@ -129,7 +129,7 @@ MUTANTS: Final = {
     "a repeated success ends a dismissal": Mutant(
         [
             (followers, "_is_settled", _returning(value=False)),
-            (tick_record, "_undismissed", lambda _record, span: [span]),
+            (tick_record, "undismissed", lambda _record, span: [span]),
         ]
     ),
     "a rebuild that runs again opens old failures": Mutant(

@@ -63,7 +63,7 @@ class Tasks:
         subject = f"{name} {date_of(int(tick // DAY) - 1)}{'' if role == 'task' else ' ' + role}"
         self.simulation.note(f"{subject} starts")
         self.simulation.record("started", name, tick, role)
-        self._judge(lambda: self._alarms.started(job, tick, self.simulation.now))
+        self._judge(lambda: self._alarms.started(job, tick))
         if takes > MINUTE:  # it can overlap any reload
             self._alarms.changed |= set(self._warehouse.jobs)
         elif self._changes_rows(job, _item(role), rows) and role != "fetch":

@@ -1,4 +1,4 @@
-"""A tick that had succeeded and runs again: the dismissals of the ticks after it hold."""
+"""A tick that runs again: the dismissals of the ticks after it hold."""
 
 import pytest
 from msgspec.structs import replace
@@ -8,7 +8,7 @@ from agent.runtable.rows.audit import By
 from agent.runtable.rows.model import InstanceState, Reason, RunState
 from agent.runtable.rows.schedule_rows import OnStale, Timetable
 from agent.runtable.rows.tick_rows import Span, TickState
-from agent.runtable.ticks import tick_record
+from agent.runtable.ticks import followers, tick_record
 from tests.runtable.hourly import Hourly, at, hours
 
 TICK = 11
@@ -66,6 +66,29 @@ def test_the_first_success_of_the_tick_before_ends_a_dismissal(d):
     dismiss(d, "mail")
     run_again(d, run_id)
     assert (hours(d.record("mail").dismissed), d.state("mail", TICK)) == ([], TickState.DUE)
+
+
+def test_a_dismissal_outlasts_another_failure_of_the_tick_before(d):
+    run_id = d.failed("load", TICK)
+    dismiss(d, "mail")
+    dismiss(d, "archive")
+    run_again(d, run_id, Reason.EXIT_CODE)
+    assert (is_closed(d), is_closed(d, "archive")) == (True, True)
+
+
+def test_a_dismissal_outlasts_the_failure_of_a_first_run_two_jobs_upstream(d):
+    run_id = d.failed("load", TICK)
+    dismiss(d, "archive")
+    run_again(d, run_id, Reason.EXIT_CODE)
+    assert (is_closed(d), is_closed(d, "archive")) == (False, True)
+
+
+def test_a_dismissal_outlasts_a_first_success_that_gives_the_tick_no_run(d, monkeypatch):
+    monkeypatch.setattr(followers, "PENDING_MAX", 0)
+    run_id = d.failed("load", TICK)
+    dismiss(d, "mail")
+    run_again(d, run_id)
+    assert is_closed(d)
 
 
 def test_a_mark_as_failed_ends_a_dismissal(d):
