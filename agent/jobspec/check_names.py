@@ -27,6 +27,7 @@ class Check(StrEnum):
     IGNORED_EVENT = "ignored_event"
     REMOVED_VARIABLE = "removed_variable"
     LOCKED_PARAMS = "locked_params"
+    BATCH_WINDOW = "batch_window"
 
     # Checked during a run
     EDITED_FILES = "edited_files"

@@ -19,6 +19,10 @@ RUN = {"run": {"run": True}}
 
 
 def warned_keys(task, files, keys):
+    return [problem.key for problem in warnings_about(task, files, keys)]
+
+
+def warnings_about(task, files, keys):
     schedule = {"start_date": "2026-01-01", "interval": "0 2 * * *"}
     task = {"window": {"size": "1d"}} | task
     spec = job(json.dumps({"version": 3, "name": "load", "owner": "me", "schedule": schedule, "task": task} | keys))
@@ -26,7 +30,7 @@ def warned_keys(task, files, keys):
     archive, _listing = pack({path: text.encode() for path, text in files.items()})
     problems = code_problems(bundle, {}, "job.yaml", [archive])
     assert all(problem.severity == "warning" for problem in problems)
-    return [problem.key for problem in problems]
+    return problems
 
 
 def function(sources, **config):
@@ -107,3 +111,34 @@ def test_a_partitioned_function_gets_a_warning_if_it_cannot_know_its_key(task, s
 def test_an_upstream_value_can_stand_for_the_key():
     keys = PARTITIONED | {"dependencies": [{"job": "orders"}], "inputs": ["orders"]}
     assert warned_keys(function({"orders": {"job": "orders"}}), {"shop_jobs.py": "def load(orders): pass"}, keys) == []
+
+
+WINDOW_IN_ENV = BATCHED | {"env": {"FROM": "{{ .START_DATE }}", "TO": "{{ .END_DATE }}"}}
+
+
+@pytest.mark.parametrize(
+    ("script", "files", "warns"),
+    [
+        ("load {{ .START_DATE }}", {}, True),
+        ("load $FROM --into TOTALS  # not $TO", {}, True),
+        ("load $FROM  # prime: ignore batch_size", {}, False),
+        ("load $FROM ${TO}", {}, False),
+        ("load {{ .START_DATE }} $TO", {}, False),
+        ("python a.py $FROM", {"a.py": "import os; os.environ['TO']"}, False),
+        ("opaque-program", {}, False),
+    ],
+)
+def test_the_env_of_a_batched_job_counts_only_for_code_that_names_its_variables(script, files, warns):
+    found = warnings_about({"name": "shell", "config": {"SCRIPT": script}}, files, WINDOW_IN_ENV)
+    assert [(problem.check, problem.advisory) for problem in found] == [("batch_window", True)] * warns
+
+
+@pytest.mark.parametrize(("source", "warns"), [("replace(run.start)", True), ("get('FROM'), get('TO')", False)])
+def test_the_env_of_a_batched_job_counts_only_for_functions_that_name_its_variables(source, warns):
+    found = warnings_about(function(RUN), {"shop_jobs.py": f"def load(run): {source}"}, WINDOW_IN_ENV)
+    assert [problem.check for problem in found] == ["batch_window"] * warns
+
+
+def test_a_warning_that_does_not_depend_on_the_env_is_given_once_and_unchanged():
+    task = {"name": "shell", "config": {"SCRIPT": "load $SCHEDULED_AT"}}
+    assert warnings_about(task, {}, WINDOW_IN_ENV) == warnings_about(task, {}, BATCHED)

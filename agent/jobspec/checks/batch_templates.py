@@ -6,15 +6,16 @@ A job that an earlier release accepted must still apply, so `errors` may never f
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, time, timedelta
 from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
+from agent.jobspec.check_names import Check
 from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE, BatchJudge
-from agent.jobspec.checks.code_reads import Reads, reads_of
+from agent.jobspec.checks.code_reads import Reads, reads_of, unread_variables
 from agent.jobspec.checks.rendered_code import (
     END,
     OTHER_END,
@@ -26,6 +27,7 @@ from agent.jobspec.checks.rendered_code import (
     working_instances,
 )
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
+from agent.jobspec.instances import TemplateSource, templates_of
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.render.declared_tables import declared_tables
@@ -94,9 +96,20 @@ class BatchTrial:
 
     def warnings(self, scripts: Mapping[str, str]) -> list[Problem]:
         """Return the other signs that a batch would write wrong data. `scripts` has those in the job's `files`."""
+        instances = self._with_distinct_times()
+        found = self._of_code(instances, scripts)
+        # The job's `env` reaches every step, so a variable that is meant for one step can hide another one's mistake.
+        programs = [instance for instance in instances if not instance.code.is_sql]
+        narrowed = [self._without_unread_variables(instance, scripts) for instance in programs]
+        if narrowed != programs:
+            hidden = [problem for problem in self._of_code(narrowed, scripts) if problem not in found]
+            found += map(_about_unread_env, hidden)
+        return found
+
+    def _of_code(self, instances: Sequence[_Instance], scripts: Mapping[str, str]) -> list[Problem]:
         found: list[Problem] = []
         of_tasks = []
-        for instance in self._with_distinct_times():
+        for instance in instances:
             found += list(self._of_statements(instance))[:_WARNINGS_MAX]
             if instance.code.is_sql:
                 continue
@@ -110,6 +123,19 @@ class BatchTrial:
             message = "the function never reads its window, so one call would mark all days of a batch as loaded"
             found.append(self._warning(message, "add a `run` argument, and use run.start and run.end, or run.days"))
         return list(dict.fromkeys(found))
+
+    def _without_unread_variables(self, instance: _Instance, scripts: Mapping[str, str]) -> _Instance:
+        """Return an instance without those entries of the job's `env` that its own code never names."""
+        job = self._bundle.job
+        spec = spec_of(job, instance.planned.name)
+        of_job = {template.name for template in templates_of(job, spec) if template.source is TemplateSource.JOB}
+        unread = unread_variables(spec, instance.code, of_job, scripts)
+
+        def narrowed(code: Code) -> Code:
+            return code._replace(work={name: text for name, text in code.work.items() if name not in unread})
+
+        variants = {mark: narrowed(variant) for mark, variant in instance.variants.items()}
+        return instance._replace(code=narrowed(instance.code), variants=variants)
 
     def _with_distinct_times(self) -> list[_Instance]:
         """Return the instances, rendered so that the scheduled date cannot be mistaken for the window's end."""
@@ -147,6 +173,11 @@ class BatchTrial:
                 place = statement_place(self._bundle, instance.planned, query, statement.line)
                 hint = or_ignore(finding[1], BATCH_SIZE)
                 yield replace(place, key=place.key or KEY, message=f"this statement {finding[0]}", hint=hint)
+
+
+def _about_unread_env(problem: Problem) -> Problem:
+    message = f"ignoring the job's `env` variables that it never reads, {problem.message}"
+    return replace(problem, message=message, check=Check.BATCH_WINDOW, advisory=True)
 
 
 def _renderings(bundle: Bundle, assets: Mapping[str, bytes], at: datetime) -> tuple[Rendering, dict[Mark, Rendering]]:

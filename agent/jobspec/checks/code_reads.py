@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import NamedTuple
+import re
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -14,6 +15,8 @@ from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark
 from prime._contract import CALL_FILE
+
+_WORD: Final = re.compile(r"\w+")
 
 
 class Reads(NamedTuple):
@@ -46,6 +49,18 @@ def reads_of(spec: TaskSpec | HookSpec, code: Code, variants: Mapping[Mark, Code
     else:
         marks |= of_environment
     return Reads(frozenset(marks), (takes_run and function.passes_run) or not module, function.ignored)
+
+
+def unread_variables(
+    spec: TaskSpec | HookSpec, code: Code, variables: Collection[str], scripts: Mapping[str, str]
+) -> set[str]:
+    """Return those of some environment variables that an instance's config, assets and scripts never name."""
+    texts = {name: text for name, text in code.work.items() if name not in variables}
+    if isinstance(spec, TaskSpec):
+        texts |= {path: scripts[path] for path in module_files(spec) if path in scripts}
+    texts |= script_reads.reached(texts, scripts)
+    words = {word for name, text in texts.items() for word in _WORD.findall(script_reads.without_comments(name, text))}
+    return set(variables) - words
 
 
 def _code_only(code: Code) -> list[str]:
