@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
-from dataclasses import fields
+import re
+from dataclasses import fields, is_dataclass, replace
 
 import pytest
 
-from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
+from agent.jobspec.checks.dry_run import try_bundle
+from agent.jobspec.instances import templates_of
+from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, Role, declared_role
+from agent.jobspec.template_lookups import Masked
+from agent.schema.keys import keys_of
 from agent.service.jobs.code.versions import Version
 from agent.service.jobs.code.work import has_same_hook
-from tests.jobspec.key_roles import RECORD, SAMPLES, bundle, describe_edits, fields_without_sample, observed_edits
+from prime._specs import _KEYS
+from tests.jobspec.key_roles import (
+    RECORD,
+    SAMPLES,
+    WITH_STEPS,
+    bundle,
+    describe_edits,
+    fields_without_sample,
+    observed_edits,
+)
+from tests.jobspec.specs import AT
 
+BROKEN_TEMPLATE = "{{ .undefined }}"
+NAMES = {"name", "instance", "after", "secrets"}  # of plugins, steps and secrets
 EFFECTS = {Edit.CODE: {"code", "rerun"}, Edit.WORK: {"rerun"}, Edit.NONE: set()}
 
 
@@ -69,3 +86,33 @@ def test_the_quick_comparison_of_versions_notices_every_change_of_code():
         if "code" in edit.effects:
             old, new = (Version(job, {}, {}, {}, {}) for job in (edit.old, edit.new))
             assert old.as_written != new.as_written, edit.label
+
+
+def with_template(value):
+    """Return a sample value in which every text is a template that cannot be rendered."""
+    if type(value) is str:
+        return BROKEN_TEMPLATE
+    if isinstance(value, tuple):
+        return tuple(map(with_template, value))
+    if isinstance(value, dict):
+        return {name: with_template(part) for name, part in value.items()}
+    if is_dataclass(value):
+        return replace(value, **{field.name: with_template(getattr(value, field.name)) for field in fields(value)})
+    return value
+
+
+def test_every_field_of_a_step_that_is_rendered_is_listed_as_a_template():
+    rendered = set()
+    for name in SAMPLES[StepSpec].keys() - NAMES:
+        step = replace(WITH_STEPS.steps[1], **{name: with_template(SAMPLES[StepSpec][name])})
+        job = replace(WITH_STEPS, steps=(WITH_STEPS.steps[0], step))
+        trial = try_bundle(bundle(job), at=AT, secrets=Masked(), assets={}, executor=None)
+        if any('"undefined"' in problem.message for problem in trial.problems):
+            rendered.add(name)
+            assert BROKEN_TEMPLATE in [template.text for template in templates_of(job, step)], name
+    assert rendered >= {"config", "env", "for_each", "when", "approval"}
+
+
+def test_python_jobs_accept_every_top_level_key():
+    top_level = {re.split(r"[.\[]", path)[0] for path in keys_of("job")}
+    assert top_level - {"asset", "notify", "window"} == _KEYS  # Python has its own forms of these three

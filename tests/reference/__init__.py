@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from tests.reference import api, cli, databases, keys, monitoring, python_api, settings
+from tests.reference import api, cli, databases, key_roles, keys, monitoring, python_api, settings
 
 ROOT: Final = Path(__file__).parents[2]
 
@@ -30,6 +30,7 @@ DOCUMENTS: Final[Mapping[str, Mapping[str, Part]]] = {
         "project": keys.table("project"),
         "presets": keys.table("presets"),
     },
+    "docs/reference/tasks.md": {"reruns": key_roles.reruns},
     "docs/reference/plugin.md": {"keys": keys.table("plugin")},
     "docs/reference/test.md": {"keys": keys.table("test"), "environments": keys.table("environments")},
 }
