@@ -8,7 +8,7 @@ from tests.chaos.mutants import patched
 from tests.days.search.aged.mutants import AGED_PATCHES
 from tests.days.search.aged.stories import AgedStory, Bounds
 from tests.days.search.seeds import ERROR, outcome_of, played
-from tests.days.search.stories import ADVICE, RESOLUTION, SILENCE, Action, Job
+from tests.days.search.stories import RESOLUTION, SILENCE, Action, Job
 from tests.framework.effort import effort
 
 pytestmark = pytest.mark.system
@@ -27,6 +27,7 @@ def first_day_fails(job, *others, **story):
 
 STORIES = {
     "a full record forgets its oldest failures": first_day_fails(SKIPPING, on_call=True, bounds=Bounds(tick_ranges=4)),
+    "a full record forgets recent successes": AgedStory((SKIPPING,), (), begin=7, bounds=Bounds(tick_ranges=4)),
     "too many failures are forgotten silently": first_day_fails(SKIPPING, bounds=Bounds(tick_ranges=4, older_ranges=1)),
     "a repair never reloads an expired run": first_day_fails(LOAD, VALUES, bounds=Bounds(history_hours=1)),
     "a repair never reloads a forgotten input": AgedStory(
@@ -92,12 +93,24 @@ def test_a_dismissed_failure_keeps_its_alert_when_the_runs_that_it_blocks_expire
     assert sum("  alert " in line for line in outcome.transcript) == 1, str(outcome)
 
 
-KNOWN_FAILURES = {18: RESOLUTION, 30: SILENCE, 31: ADVICE}  # explained in search/README.md
+@pytest.mark.parametrize(
+    ("repairs_all", "advice"), [(False, "--stale shop/mail"), (True, "--all --include shop/mail@")]
+)
+def test_the_forgotten_days_of_an_email_are_sent_by_following_the_plan(repairs_all, advice):
+    jobs = (LOAD, Job("report", "report", 2, ("load",), after=True), Job("mail", "mail", 2, ("report",), after=True))
+    bounds = Bounds(tick_ranges=4, older_ranges=2)
+    outcome = played(AgedStory(jobs, (), begin=8, spares_mail=True, repairs_all=repairs_all, bounds=bounds))
+    assert not outcome.check, str(outcome)
+    assert any(advice in line for line in outcome.transcript), str(outcome)
+
+
+KNOWN_FAILURES = {18: RESOLUTION, 30: SILENCE}  # explained in search/README.md
 
 
 @pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
 def test_forgetting_never_hides_a_missing_day_p13(seed):
+    """A known failure must still fail, and in the same way, so that the list cannot outlive a fix."""
     outcome = outcome_of(seed, "aged")
-    if outcome.check == KNOWN_FAILURES.get(seed):
+    assert outcome.check == KNOWN_FAILURES.get(seed, ""), str(outcome)
+    if outcome.check:
         pytest.xfail(outcome.check)
-    assert not outcome.check, str(outcome)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from math import inf
 from typing import Final, NamedTuple
 
 from tests.days.data import DAY
 from tests.days.search.history import Fact, time_of
-from tests.days.search.stories import ITEMS, MINUTE, NEEDLESS_WORK, Broken, Job, date_of
+from tests.days.search.stories import FORGETFUL, ITEMS, MINUTE, NEEDLESS_WORK, Broken, Job, date_of
 
 ABSENT, LOST, MARKED = "absent", "lost", "marked"  # the causes of missing days, apart from exit codes
 NO_VALUE: Final = "no value"
@@ -334,8 +335,15 @@ class DayStates:
 
     # Retention
 
-    def forgot(self, name: str, tick: float) -> None:
-        """A tick record forgets a result. A day that is wrong by then must stay reported, but others may go wrong."""
+    def forgot(self, name: str, tick: float, kept_ranges: int | None) -> None:
+        """A tick record forgets a result. A day that is wrong by then must stay reported, but others may go wrong.
+
+        Raises Broken if the result is among the newest `kept_ranges`. None is a limit that no story reaches.
+        """
+        later_ranges = self._most_ranges_after(name, tick)
+        if kept_ranges is None or later_ranges < kept_ranges:
+            day = self._days(name, tick)[0]
+            raise Broken(FORGETFUL, f"{day} is forgotten at {time_of(self.now)}, but only {later_ranges} ranges follow")
         for day in self._days(name, tick):
             self[day].is_requested = True  # a downstream day can only be repaired once this one has a result again
             changed_at = min(self.changes.get(day, {}).values(), default=-inf)
@@ -343,6 +351,20 @@ class DayStates:
             if not (self.is_wrong(day) and is_noticed):
                 self[day].is_excused = True
                 self.forgotten.add(day)
+
+    def _most_ranges_after(self, name: str, tick: float) -> int:
+        """Return how many ranges can follow that of a tick. Neighbours certainly share one only if both succeeded."""
+        job = self.jobs[name]
+        ticks = sorted({job.tick_of(number) for number in job.due_days(self.now)})
+        succeeded = [all(map(self._rests_on_success, self._days(name, later))) for later in ticks if later >= tick]
+        return sum(not (first and second) for first, second in pairwise(succeeded))
+
+    def _rests_on_success(self, day: Day) -> bool:
+        """Return whether prime has had the time to record a day's success, and has no reason to run it again."""
+        state = self[day]
+        if not state.has_succeeded or state.ran_at > self.now - MINUTE:
+            return False
+        return day not in self.promised and not self._is_called_for(day)
 
     def expired(self) -> None:
         """Runs are deleted with their values, so a repair of their readers may rerun them."""

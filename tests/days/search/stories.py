@@ -15,6 +15,7 @@ from tests.days.data import DAY
 MINUTE: Final = 1 / 60
 FALSE_GREEN, FALSE_ALARM, ADVICE = "false green", "false alarm", "useless advice"
 NO_NEWS, SILENCE, RESOLUTION, NEEDLESS_WORK = "no news", "silence", "wrong resolution", "needless work"
+FORGETFUL: Final = "forgets too much"
 NOON: Final = 12
 ITEMS: Final = ("de", "fr")
 HOOKS: Final = ("setup", "teardown")

@@ -13,16 +13,23 @@ from agent.runtable.notify import notification_delivery
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import Span, TickState
 from agent.runtable.ticks import record_limits
-from tests.chaos.mutants import Patch
+from tests.chaos.mutants import Patch, patched
 
 _RECORDED_LINES: Final = endings._recorded_lines
+_TRIMMED: Final = record_limits.trimmed
 
 
 def _without_oldest_ranges(record):
     states = record.states
     if len(states.ends) <= record_limits.RANGES_MAX:
         return record
-    return replace(record, states=states.put(Span(NEVER, states.ends[-record_limits.RANGES_MAX], TickState.FORGOTTEN)))
+    oldest = Span(NEVER, states.ends[-record_limits.RANGES_MAX - 1], TickState.FORGOTTEN)
+    return replace(record, states=states.put(oldest))
+
+
+def _keeping_one_range(record):
+    with patched([(record_limits, "RANGES_MAX", 1)]):
+        return _TRIMMED(record)
 
 
 async def _gone_only_with_a_run(context, tick, namespace, *, for_function):
@@ -36,6 +43,7 @@ async def _find_nothing(_producers, _plan):
 
 AGED_PATCHES: Final[dict[str, list[Patch]]] = {
     "a full record forgets its oldest failures": [(record_limits, "trimmed", _without_oldest_ranges)],
+    "a full record forgets recent successes": [(record_limits, "trimmed", _keeping_one_range)],
     "too many failures are forgotten silently": [(record_limits, "_noting_missing", lambda record, _spans: record)],
     "a repair never reloads an expired run": [(producers, "gone_tick", _gone_only_with_a_run)],
     "a repair never reloads a forgotten input": [(producers.Producers, "_find_forgotten", _find_nothing)],

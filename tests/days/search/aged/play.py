@@ -49,6 +49,7 @@ class AgedPlayer(Player):
             request_keep_ms=(story.bounds.request_hours or 24) * HOUR,
         )
         self.simulation.notifies_runs = story.bounds.events is not None
+        self.simulation.agrees_to_name = self._agrees_to_name
 
     def play(self) -> None:
         """See `Player`."""
@@ -72,6 +73,13 @@ class AgedPlayer(Player):
         simulation.cluster.restore()
         self._note_lost_runs()
         simulation.until(simulation.now + RESTORE_TAKES)
+
+    def _agrees_to_name(self, job: str) -> bool:
+        """Accept that an email may be sent twice, but only if nothing is known of some of its days."""
+        has_forgotten_days = any(name == job for name, _tick in self._forgotten)
+        if has_forgotten_days:
+            self._alarms.named.add(job)
+        return has_forgotten_days
 
     def _expire_history(self) -> None:
         cluster = self.simulation.cluster
@@ -138,7 +146,7 @@ class AgedPlayer(Player):
         self._ended_ticks.add(tick)
 
     def _note_forgotten_ticks(self) -> None:
-        """Tell the oracle which results prime says that it no longer knows."""
+        """Report each result that prime forgets. The oracle decides from the story alone whether it may."""
         records = self.simulation.cluster.table.rows.records
         for job in self._story.jobs:
             record = records.get(f"shop/{job.name}")
@@ -148,7 +156,7 @@ class AgedPlayer(Player):
                 is_forgotten = record.states.at(round(FIRST_MS + tick * HOUR)) is TickState.FORGOTTEN
                 if is_forgotten and (job.name, tick) not in self._forgotten:
                     self._forgotten.add((job.name, tick))
-                    self.simulation.record("forgot", job.name, tick)
+                    self.simulation.record("forgot", job.name, tick, self._bounds.tick_ranges)
                 elif not is_forgotten:
                     self._forgotten.discard((job.name, tick))
 
