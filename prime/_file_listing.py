@@ -104,6 +104,11 @@ class _Disk:
                         yield from self._walk(entry.path, inside)
 
 
+def local_file(path: str) -> File | None:
+    """Return the current version of a file on this host, or None if it is no regular file. Raises OSError."""
+    return next(iter(_local_file(path, os.stat(path))), None)  # noqa: PTH116
+
+
 def _local_file(path: str, stat: os.stat_result) -> list[File]:
     if not S_ISREG(stat.st_mode):
         return []

@@ -422,6 +422,7 @@ class AttemptRunner:
         await self._deliver_uploads(attempt, run, AttemptFolder(prepared[0].directory))
         if (bundle := await self._preparer.bundle_with_artifacts(run)) is not None:
             await self._artifacts.note_files(attempt, run, bundle)
+        await self._preparer.check_event_file(attempt, run)
         return await self._kept.give(attempt, run, prepared[0]), prepared[1]
 
     async def _deliver_uploads(self, attempt: LocalAttempt, run: Run, folder: AttemptFolder) -> None:
