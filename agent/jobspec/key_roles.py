@@ -61,7 +61,6 @@ def watcher_fields(spec_type: type) -> tuple[str, ...]:
     return tuple(spec_field.name for spec_field in fields(spec_type) if declared_role(spec_field).watcher)
 
 
-@cache
 def defaults_of(spec_type: type, edit: Edit) -> Mapping[str, Any]:
     """Return the default values of a type's fields that have this effect when edited."""
     return {
