@@ -18,6 +18,7 @@ from enum import Enum
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
+from uuid import UUID
 
 import prime
 from prime import _typed
@@ -106,6 +107,19 @@ def key_warning(function: Callable[..., Any]) -> str:
     example = f", as in {name}(partition)" if isinstance(hint, type) else ""
     return (
         f"`partition` is annotated as {name}, but keys are always strings; annotate it as str and convert it{example}"
+    )
+
+
+def item_warning(function: Callable[..., Any]) -> str:
+    """Return a warning if the argument `item` is annotated with a type that an item from JSON never has, or else ""."""
+    hint, _is_optional = _typed.unwrapped(_named(function)["item"][1])
+    is_class = isinstance(hint, type) and typing.get_origin(hint) is None
+    if not (is_class and issubclass(hint, Enum | date | UUID | Path)):
+        return ""
+    convert = f"{hint.__name__}.fromisoformat" if issubclass(hint, date) else hint.__name__
+    return (
+        f"`item` is annotated as {hint.__name__}, but receives a plain string or number; "
+        f"remove the annotation and convert it with {convert}(item)"
     )
 
 

@@ -17,6 +17,7 @@ from prime._arguments import (
     check_keys,
     escaped,
     is_json,
+    item_warning,
     key_warning,
     params_of,
     sources_of,
@@ -98,6 +99,7 @@ class Calls:
         tick_inputs: the upstream jobs that a function reads with `prime.Ticks`.
         has_run: whether a function takes the argument `run`.
         warnings: about constants and annotations.
+        item_warnings: about items that are not converted to their annotated type. `allow` can silence these.
         side_steps: the steps whose skip reaches the job's function only because that runs last.
     """
 
@@ -113,6 +115,7 @@ class Calls:
         self._steps: dict[str, Spec] = {}
         self._inputs: list[str] = []
         self.warnings: list[str] = []
+        self.item_warnings: list[str] = []
         *before, last = self._functions
         for name in before:
             try:
@@ -200,6 +203,8 @@ class Calls:
             raise ValueError("prime.PartitionSecret requires the `partitions` keyword; add it, or use prime.Secret")
         if sources.get("partition") is _PARTITION and (warning := key_warning(function)):
             self.warnings.append(warning)
+        if sources.get("item") == {"item": "plain"} and (warning := item_warning(function)):
+            self.item_warnings.append(f"{name}: {warning}")
         if sources.get("partition") == {"partition": ANNOTATED} and not isinstance(self._keys["partitions"], str):
             check_keys(function, self._keys["partitions"])
         merge(step, self._task(function, sources, reads))

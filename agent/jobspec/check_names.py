@@ -26,6 +26,13 @@ class Check(StrEnum):
     COMPARISON = "comparison"
     IGNORED_EVENT = "ignored_event"
     REMOVED_VARIABLE = "removed_variable"
+    REPLACED_DEFAULT = "replaced_default"
+    PRINTED_LIST = "printed_list"
+    TIME_COMPARISON = "time_comparison"
+    IGNORED_FAILURE = "ignored_failure"
+    MISSING_WORKDIR = "missing_workdir"
+    UNSEEN_ARTIFACTS = "unseen_artifacts"
+    UNCONVERTED_ITEM = "unconverted_item"
     LOCKED_PARAMS = "locked_params"
     BATCH_WINDOW = "batch_window"
 

@@ -23,6 +23,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
@@ -434,6 +436,7 @@ class Folder(Reader):
         jobs = self._followed(found.jobs, parents)
         texts = [self.followers.text_of(job) if self.inherits_windows else (job.text, None) for job in found.jobs]
         problems = [*found.problems, *found.warnings, *(problem for _text, problem in texts if problem is not None)]
+        problems += (warning for file, job in jobs for warning in _item_warnings(name, file, job))
         self._add_of_definitions(name, problems)
         if has_errors(problems):
             return
@@ -643,3 +646,11 @@ def _load_presets(folder: Folder) -> None:
     presets, problems = parse_presets(text, folder.name(path))
     folder.presets = presets or {}
     folder.problems += problems
+
+
+def _item_warnings(jobs_file: str, file: JobOnDisk, job: jobs_files.Defined) -> list[Problem]:
+    """Return the warnings about a Python job's items, unless the job or a `this.yaml` above it allows them."""
+    if not job.item_warnings or file.parsed.job is None:
+        return []
+    warnings = (advisory(Check.UNCONVERTED_ITEM, "", text) for text in job.item_warnings)
+    return review(file.parsed.job, [replace(warning, file=jobs_file, line=job.line) for warning in warnings])

@@ -55,6 +55,7 @@ class Defined:
         timezone: its keyword of that name.
         has_run: whether its tasks may read their window.
         skips_after_steps: whether it has steps, and its own function can raise `prime.Skip`.
+        item_warnings: about the annotations of its functions' `item` arguments.
     """
 
     path: str
@@ -69,6 +70,7 @@ class Defined:
     timezone: str = ""
     has_run: bool = True
     skips_after_steps: bool = False
+    item_warnings: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
@@ -483,4 +485,5 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
         timezone=job["timezone"],
         has_run=job["has_run"],
         skips_after_steps=job["skips_after_steps"],
+        item_warnings=tuple(job["item_warnings"]),
     )

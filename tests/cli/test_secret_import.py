@@ -46,6 +46,23 @@ def test_a_value_in_the_name_is_neither_sent_nor_shown(more: tuple[str, ...], co
 
 
 @pytest.mark.slow
+def test_values_that_a_shell_would_expand_get_a_warning(ask: Prime) -> None:
+    expanded = {
+        "BUCKET": "sesame-$STAGE",
+        "LOGS": '"$HOME/sesame"',
+        "DAY": "$(sesame)",
+        "HOST": "`sesame`",
+        "OUT": "~/a",
+    }
+    literal = {"STAGE": "sesame # not $HOME", "QUOTED": "'$STAGE'", "PASSWORD": "pa$word", "TILDE": '"~/a"'}
+    text = "".join(f"export {name}={value}\r\n" for name, value in (expanded | literal).items())
+    done = ask("secret", "import", "-", stdin=text)
+    warnings = [line for line in done.err.splitlines() if line.startswith("warning")]
+    assert (done.code, "sesame" in done.err) == (0, False)
+    assert [line.partition(";")[0].split()[-1] for line in warnings] == list(expanded)
+
+
+@pytest.mark.slow
 def test_empty_values_are_skipped_on_request_and_references_get_a_warning(ask: Prime) -> None:
     text = "GONE=x\nGONE=\nLATER=''\nLATER=sesame\nURL=db://${DB_HOST}/sesame\nPRICE=$5\n"
     refused = ask("secret", "import", "-", stdin=text)

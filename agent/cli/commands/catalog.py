@@ -370,6 +370,7 @@ def _read_env(text: str, file: str, *, skip_empty: bool) -> dict[str, str]:
     values: dict[str, str] = {}
     problems: list[str] = []
     empty: list[str] = []
+    written: dict[str, str] = {}  # the values as the file has them, with their quotes
     for binding in parse_stream(StringIO(text)):
         name = binding.key
         value = binding.value
@@ -389,6 +390,7 @@ def _read_env(text: str, file: str, *, skip_empty: bool) -> dict[str, str]:
             problem = f"{name}: expected at most {SECRET_BYTES_MAX} bytes, without a NUL character"
         else:
             values[name] = value
+            written[name] = binding.original.string.partition("=")[2].strip()
             continue
         line = binding.original.line + len(binding.original.string) - len(binding.original.string.lstrip("\r\n"))
         problems.append(f"{file}:{line}: {problem}")
@@ -402,7 +404,19 @@ def _read_env(text: str, file: str, *, skip_empty: bool) -> dict[str, str]:
         fail(f"{file} has no secrets: expected lines such as NAME=VALUE", USAGE)
     if literal := [name for name, value in values.items() if re.search(r"\$\{[A-Za-z_][^}]*\}", value)]:
         formatting.note(f"warning: {file}: ${{NAME}} is not expanded in {listed(literal)}; write out the full value")
+    _warn_of_shell_syntax(file, {name: written[name] for name in values if name not in literal}, {*values, *empty})
     return values
+
+
+def _warn_of_shell_syntax(file: str, written: dict[str, str], defined: Collection[str]) -> None:
+    """Warn about the values that a shell would expand when it sources the file, which a crontab line often does."""
+    from agent.jobspec.checks.mistakes.shell_parts import shell_code
+    from agent.jobspec.files.unexpanded import shell_syntax
+
+    for name, text in written.items():
+        expanded = shell_code(f"={text}").removeprefix("=")
+        if found := shell_syntax(expanded, defined) or ("`...`" if re.search(r"`.+`", expanded) else ""):
+            formatting.note(f"warning: {file}: {found} is not expanded in {name}; write out the full value")
 
 
 def _text(data: bytes) -> str:

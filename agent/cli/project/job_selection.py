@@ -16,7 +16,7 @@ from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import ClientError, Refused
-from agent.jobspec.errors import Severity, has_errors
+from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import PRIME_FILE
 from agent.project.job_digests import text_digest
 from agent.project.requests import APPLY_S, JOBS_MAX, digest_of
@@ -213,6 +213,15 @@ def _unchanged(
             yield from ((by_digest[job["digest"]], job) for job in found["jobs"])
 
 
+def _promoted_input_warnings(folder: Folder, job: FolderJob) -> list[Problem]:
+    """Return the problems that an edition may reject, but that an agent cannot find without the project's folder."""
+    from agent.jobspec.checks.review import review
+    from agent.project.checks.task_inputs import input_warnings
+
+    spec = job.file.parsed.job
+    return review(spec, input_warnings(folder, job, job.file.parsed)) if spec is not None and spec.edition else []
+
+
 def _refuse_errors(selection: Selection, where: Path) -> None:
     from agent.project.checks.offline_checks import duplicate_names, files_problems, folder_problems, with_models
 
@@ -225,6 +234,7 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
                 *job.file.parsed.problems,
                 *files_problems(folder, job, job.file.parsed),
                 *with_models(job)[1],
+                *_promoted_input_warnings(folder, job),
             )
     problems += duplicate_names((job.file.path, job.file.parsed) for job in selection.suspects())
     if has_errors(problems):

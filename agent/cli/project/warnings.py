@@ -63,12 +63,15 @@ def recheck_across_requests(client: api.Client, selection: Selection, responses:
 
 def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
     """Yield the warnings about missing files. Only the CLI can find these, because agents cannot see the folder."""
+    from agent.jobspec.checks.review import review
     from agent.project.checks.task_inputs import has_loose_checks, input_warnings
 
     for job in selection.jobs:
         unchanged = selection.unchanged.get(job.file.path)
-        if unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job):
-            yield from map(problem_view, input_warnings(selection.folder, job, job.file.parsed))
+        may_warn = unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job)
+        if may_warn and (spec := job.file.parsed.job) is not None:
+            warnings = input_warnings(selection.folder, job, job.file.parsed)
+            yield from map(problem_view, review(spec, warnings, promote=False))
 
 
 def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView:

@@ -78,7 +78,7 @@ def _decoded(data: bytes) -> str:
 @lru_cache(maxsize=64)
 def without_comments(name: str, text: str) -> str:
     """Return a script without its comments and docstrings."""
-    tree = _parsed(text) if name.endswith(".py") else None
+    tree = parsed_python(text) if name.endswith(".py") else None
     if tree is None:
         return _COMMENT.sub("", text)
     for node in ast.walk(tree):
@@ -123,7 +123,7 @@ def _module_name(path: str) -> str:
 
 def function_in(source: str, name: str) -> Function:
     """Read a top-level function. Nothing is known about one that the module does not define with `def`."""
-    tree = _parsed(source)
+    tree = parsed_python(source)
     definitions = (
         one for one in (tree.body if tree else ()) if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef)
     )
@@ -146,7 +146,8 @@ def _run_attributes(definition: ast.AST) -> Iterator[str]:
     return (node.attr for node in ast.walk(definition) if isinstance(node, ast.Attribute) and _is_run(node.value))
 
 
-def _parsed(source: str) -> ast.Module | None:
+def parsed_python(source: str) -> ast.Module | None:
+    """Return the tree of a Python file, or None if it cannot be parsed."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # such as about "\d"; the task's log shows them
         try:

@@ -387,8 +387,11 @@ class _Frame:
             raise self._error(f"can't evaluate field {name} in type {found}", key=name)
         if has_arguments:
             raise self._error(f"{name} is not a method but has arguments", key=name)
-        if self._run.dialect.reads_omitted and is_omitted(receiver, name):
-            return Omitted(name)
+        if is_omitted(receiver, name):
+            if self._run.dialect.reads_omitted:
+                return Omitted(name)
+            cure = f"the param is optional, so read it with (index .params {go_quote(name)}), or give it a default"
+            raise self._error(f"map has no entry for key {go_quote(name)}; {cure}", key=name)
         if name not in receiver:
             # Other mappings, such as secrets, must not be asked for their keys.
             known = receiver if type(receiver) in (dict, Params) else ()

@@ -28,6 +28,7 @@ from agent.jobspec.checks.job_checks import (
     without_schedule,
 )
 from agent.jobspec.checks.lookback_checks import lookback_problems
+from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
 from agent.jobspec.checks.partition_sql import partition_sql_warnings
 from agent.jobspec.checks.review import review
 from agent.jobspec.checks.trigger_checks import Links, conflicts
@@ -455,9 +456,10 @@ def _try(
     windows = window_warnings(bundle, datetime.now(UTC), file.path) + lookback_problems(bundle, file.path)
     archives = [one.data for one in folder.packer.pack(file.path, spec.files or ())[0].values()]
     windows += compare_problems(bundle, file.path) + code_problems(bundle, file.assets, file.path, archives)
+    mistakes = likely_mistakes(bundle, file.assets, archives) if launch and not trial.problems else []
     found = (
         relocate(problem, file.path, positions, tuple(file.assets))
-        for problem in (*trial.problems, *trial.warnings, *resources.problems, *windows)
+        for problem in (*trial.problems, *trial.warnings, *resources.problems, *windows, *mistakes)
     )
     return list(dict.fromkeys(found)), resources
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -19,6 +19,7 @@ from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, unrelated, without_reported
 from agent.jobspec.checks.job_checks import check_job, encoding_problems, relocate
 from agent.jobspec.checks.lookback_checks import lookback_problems
+from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
 from agent.jobspec.checks.review import review
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
@@ -196,7 +197,7 @@ class JobChecker:
             problems = [*parsed.problems, *unrelated(spec_problems, parsed.problems)]
             if scope is not None and can_be_tried([*parsed.problems, *spec_problems]):
                 launch = not has_errors(problems)
-                archives = _archives(file, sent, self._context.blobs.get)
+                archives = list(_archives(file, sent, self._context.blobs.get))
                 trial_problems, resources = _trial(scope, file, parsed, archives, now, check_secret, launch=launch)
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
@@ -230,7 +231,7 @@ def _trial(
     scope: Scope,
     file: JobFile,
     parsed: ParsedJob,
-    archives: Iterable[bytes],
+    archives: Sequence[bytes],
     now: datetime,
     check_secret: SecretCheck,
     *,
@@ -255,6 +256,7 @@ def _trial(
     found = job_resources(bundle, trial.tasks, at, scope.secrets, file.assets)
     warnings += (*found.problems, *lookback_problems(bundle, file.path), *compare_problems(bundle, file.path))
     warnings += code_problems(bundle, file.assets, file.path, archives)
+    warnings += likely_mistakes(bundle, file.assets, archives) if launch and not trial.problems else ()
     resources = resource_row(found)
     warnings += (*policy_problems(scope, parsed.draft, trial.planned), *claim_warnings(scope, resources))
     warnings += _watcher_problems(scope, blob)

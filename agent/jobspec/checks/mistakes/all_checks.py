@@ -1,0 +1,38 @@
+"""Runs the checks of this package on a job that can be rendered."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from typing import Final
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.mistakes.events import ignored_event, silent_problem_alerts
+from agent.jobspec.checks.mistakes.job_code import JobCode
+from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
+from agent.jobspec.checks.mistakes.shell_scripts import ignored_failures, missing_workdir, unseen_artifacts
+from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
+from agent.jobspec.checks.mistakes.variables import misread_variables
+from agent.jobspec.errors import Problem
+from agent.jobspec.python_calls import step_kind
+
+_PROBLEMS_MAX: Final = 10  # of each check
+_CHECKS: Final = (
+    misprinted_params,
+    misleading_comparisons,
+    literal_shell_syntax,
+    misread_variables,
+    ignored_event,
+    silent_problem_alerts,
+    ignored_failures,
+    missing_workdir,
+    unseen_artifacts,
+)
+
+
+def likely_mistakes(bundle: Bundle, assets: Mapping[str, bytes], archives: Iterable[bytes]) -> list[Problem]:
+    """Return what the checks find. `relocate` places the problems. archives: those of the job's `files`."""
+    if any(step_kind(step.config).of_dag for step in bundle.job.steps or ()):
+        return []
+    code = JobCode(bundle, assets, archives)
+    return [problem for check in _CHECKS for problem in islice(dict.fromkeys(check(code)), _PROBLEMS_MAX)]

@@ -1,0 +1,192 @@
+"""The checks of params in templates: values that have no text form, and comparisons that mislead."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.mistakes.job_code import JobCode, Text, at_use
+from agent.jobspec.editions import rules_of
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.files import params
+from agent.jobspec.instances import TemplateKind
+from agent.jobspec.jobspec import EVENT, JobSpec, ParamSpec, ParamType
+from agent.jobspec.template import nodes
+from agent.jobspec.template.known_values import Call, Use
+from agent.jobspec.yaml_document import nearest, shorten
+from agent.util.text import listed
+
+_PRINTERS: Final = frozenset({"print", "printf", "println", "html", "js", "urlquery"})
+_TESTS: Final = frozenset({"and", "or", "not"})
+_EQUALITIES: Final = frozenset({"eq", "ne"})
+_COMPARISONS: Final = _EQUALITIES | {"lt", "le", "gt", "ge"}
+_RUN_TIMES: Final = (("DSTART",), ("DEND",), ("SCHEDULE_TIME",))
+_TIME_WITH_OFFSET: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[+-]\d\d:\d\d)")
+_SQL_FILTER: Final = re.compile(r"\b(where|and|or|on)\s+\S+\s*([<>=!]+|like|in\s*\()\s*\{\{-?\s*$", re.IGNORECASE)
+_HANDLES_NULL: Final = re.compile(r"\bis\s+null\b", re.IGNORECASE)
+
+
+def misprinted_params(code: JobCode) -> Iterator[Problem]:
+    """Yield a problem for each list, map or omitted param that a template prints. Rule 3 makes these errors."""
+    job = code.job
+    is_strict = rules_of(job).strict_templates
+    texts = code.templates if job.params else ()
+    for text in (text for text in texts if text.kind in (TemplateKind.CONFIG, TemplateKind.ENV)):
+        for use in code.uses(text):
+            for problem in (*_printed_collections(job, text, use), *_printed_nils(job, text, use)):
+                placed = at_use(problem, use)
+                yield replace(placed, severity=Severity.ERROR, check="", advisory=False) if is_strict else placed
+
+
+def _printed(use: Use) -> Iterator[tuple[str, nodes.Operand]]:
+    """Yield each operand that becomes text as it is, after the function that converts it, or "" for the action."""
+    if use.prints:
+        yield "", use.pipeline
+    for call in use.calls():
+        if call.function in (*_PRINTERS, "shellQuote", "sqlQuote"):
+            yield from ((call.function, argument) for argument in call.arguments)
+
+
+def _printed_collections(job: JobSpec, text: Text, use: Use) -> Iterator[Problem]:
+    for function, operand in _printed(use):
+        name = _param_name(job, use, operand)
+        if not name or function not in ("", *_PRINTERS):
+            continue
+        value = _as_argument(operand)
+        if job.params[name].multiple:
+            message = f"the {name} param is a list, which has no plain text form such as a script or query expects"
+            yield advisory(Check.PRINTED_LIST, text.key, message, _list_advice(text, value))
+        elif _holds_collection(job, name):
+            message = f"the {name} param is a JSON list or object, which a template does not print as JSON"
+            hint = f"write {{{{ toJson {value} }}}}, or print one of its fields"
+            yield advisory(Check.PRINTED_LIST, text.key, message, hint)
+
+
+def _holds_collection(job: JobSpec, name: str) -> bool:
+    if name == EVENT and job.trigger and job.trigger.files:
+        return True
+    return job.params[name].type is ParamType.JSON and (job.params[name].default or "").startswith(("[", "{"))
+
+
+def _list_advice(text: Text, value: str) -> str:
+    if text.kind is TemplateKind.CONFIG and (text.name == "QUERY" or text.name.lower().endswith(".sql")):
+        return f"write {{{{ sqlQuote {value} }}}} for a list of SQL values, without quotes around it"
+    if text.kind is TemplateKind.CONFIG and (text.name in ("SCRIPT", "COMMAND", "ARGS") or text.name.endswith(".sh")):
+        return f"write {{{{ shellQuote {value} }}}} for one word per value, without quotes around it"
+    return f'write {{{{ join " " {value} }}}} to separate the values with spaces, or {{{{ toJson {value} }}}}'
+
+
+def _printed_nils(job: JobSpec, text: Text, use: Use) -> Iterator[Problem]:
+    """Yield the optional params that every run prints. Any condition may be what guards one, so it counts as such."""
+    if text.is_conditional or use.is_conditional or any(call.function in _TESTS for call in use.calls()):
+        return
+    for function, operand in _printed(use):
+        name = _param_name(job, use, operand)
+        if name and _may_be_nil(job.params[name]) and _misprints_nil(job, text, use, function):
+            message = f"the {name} param is optional, so {{{{ {use.pipeline} }}}} has no value when a run omits it"
+            yield advisory(Check.MISSING_VALUE, text.key, message, _nil_advice(name, job.params[name]))
+
+
+def _misprints_nil(job: JobSpec, text: Text, use: Use, function: str) -> bool:
+    if function == "sqlQuote":  # without an edition it gives NULL, which is only wrong in a filter
+        before = use.source.text[max(use.pipeline.position - 200, 0) : use.pipeline.position]
+        is_filter = bool(_SQL_FILTER.search(before)) and not _HANDLES_NULL.search(use.source.text)
+        return rules_of(job).strict_templates or is_filter
+    return bool(function) or text.kind is not TemplateKind.ENV
+
+
+def _nil_advice(name: str, param: ParamSpec) -> str:
+    value = f'index .params "{name}"'
+    if param.type in (ParamType.INTEGER, ParamType.NUMBER, ParamType.BOOLEAN, ParamType.JSON):  # `with` skips 0
+        guard = f"{{{{ if ne ({value}) nil }}}}...{{{{ end }}}}"
+    else:
+        guard = f"{{{{ with {value} }}}}...{{{{ end }}}}, where . is the value"
+    return f"give the param a default, or put the text that needs it inside {guard}"
+
+
+def misleading_comparisons(code: JobCode) -> Iterator[Problem]:
+    """Yield a warning for each comparison of a param that does not test what it appears to."""
+    job = code.job
+    for text in code.templates if job.params else ():
+        tested = {name for use in code.uses(text) for name in _tested_params(job, use)}
+        for use in code.uses(text):
+            for call in use.calls():
+                if call.function in _EQUALITIES:
+                    yield from (at_use(problem, use) for problem in _equality_problems(job, text, use, call, tested))
+                if call.function in _COMPARISONS and _compares_times(job, use, call):
+                    yield at_use(_time_warning(text, call), use)
+
+
+def _tested_params(job: JobSpec, use: Use) -> Iterator[str]:
+    """Yield the params whose absence a pipeline handles: by a comparison with nil, or by testing their truth."""
+    operands: list[nodes.Operand] = [] if use.prints or use.pipeline.declares else [use.pipeline]
+    for call in use.calls():
+        if call.function in _TESTS or any(isinstance(argument, nodes.Nil) for argument in call.arguments):
+            operands += call.arguments
+    return (_param_name(job, use, operand) for operand in operands)
+
+
+def _equality_problems(job: JobSpec, text: Text, use: Use, call: Call, tested: set[str]) -> Iterator[Problem]:
+    first = call.arguments[:1]
+    pairs = [pair for left in first for right in call.arguments[1:] for pair in ((left, right), (right, left))]
+    for operand, other in pairs:
+        name = _param_name(job, use, operand)
+        if not name or job.params[name].multiple:
+            continue
+        param = job.params[name]
+        if isinstance(other, nodes.String) and not other.value and _may_be_nil(param):
+            if name not in tested:
+                message = f'the {name} param is nil when a run omits it, and nil is not equal to ""'
+                hint = f"to test whether it is set, write `{call.function} {_as_argument(operand)} nil`"
+                yield advisory(Check.COMPARISON, text.key, message, hint)
+        elif _is_outside_choices(param, other):
+            choices = param.choices or ()
+            close = nearest(other.value, choices) if isinstance(other, nodes.String) else ""
+            message = f"the {name} param is never {other}, because its choices are {listed([*map(shorten, choices)])}"
+            yield advisory(Check.COMPARISON, text.key, message + close)
+
+
+def _is_outside_choices(param: ParamSpec, operand: nodes.Operand) -> bool:
+    if not param.choices:
+        return False
+    texts = (*param.choices, param.default, param.template_default)
+    values = [params.read(param.type, text) for text in texts if isinstance(text, str)]
+    if isinstance(operand, nodes.NumberLiteral) and param.type is ParamType.INTEGER:
+        return operand.value.integer not in values
+    return isinstance(operand, nodes.String) and param.type is ParamType.STRING and operand.value not in values
+
+
+def _compares_times(job: JobSpec, use: Use, call: Call) -> bool:
+    """Return whether a call compares a `datetime` param with another time, which may have a different offset."""
+    names = [_param_name(job, use, argument) for argument in call.arguments]
+    time_params = sum(job.params[name].type is ParamType.DATETIME for name in names if name)
+    other_times = sum(_is_fixed_time(argument) or use.path(argument) in _RUN_TIMES for argument in call.arguments)
+    return time_params > 0 and time_params + other_times == len(call.arguments) == 2
+
+
+def _is_fixed_time(operand: nodes.Operand) -> bool:
+    return isinstance(operand, nodes.String) and bool(_TIME_WITH_OFFSET.fullmatch(operand.value))
+
+
+def _time_warning(text: Text, call: Call) -> Problem:
+    instants = (f'(toDate "2006-01-02T15:04:05Z07:00" {_as_argument(time)}).Unix' for time in call.arguments)
+    message = f"`{call.function}` compares times as text, which is wrong if their UTC offsets differ"
+    return advisory(Check.TIME_COMPARISON, text.key, message, f"write `{call.function} {' '.join(instants)}`")
+
+
+def _param_name(job: JobSpec, use: Use, operand: nodes.Operand) -> str:
+    """Return the declared param that an operand is, or ""."""
+    path = use.path(operand) or ()
+    return path[1] if len(path) == 2 and path[0] == "params" and path[1] in job.params else ""
+
+
+def _may_be_nil(param: ParamSpec) -> bool:
+    has_default = param.default is not None or isinstance(param.template_default, str)
+    return param.required is False and not has_default
+
+
+def _as_argument(operand: nodes.Operand) -> str:
+    return f"({operand})" if isinstance(operand, nodes.Pipeline) and " " in str(operand) else str(operand)

@@ -1,0 +1,65 @@
+"""Follows a script to the scripts that it runs, and the functions that it calls."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from typing import Final
+
+from agent.jobspec.checks.mistakes.python_parts import python_parts
+from agent.jobspec.checks.mistakes.script_parts import Part
+from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, makefile_part, other_part, shell_part
+from agent.jobspec.checks.script_reads import parsed_python
+
+_PYTHON_SHEBANG: Final = re.compile(r"#![^\n]*\b(python|uv run)")
+
+
+class ScriptFiles:
+    """The scripts that a job deploys, by path."""
+
+    def __init__(self, texts: Mapping[str, str]) -> None:
+        self.texts = texts
+        self._by_name: dict[str, list[str]] = {}
+        for path in texts:
+            self._by_name.setdefault(posixpath.basename(path), []).append(path)
+
+    def reached(self, start: Iterable[Part]) -> list[Part]:
+        """Return some parts, and those that they run, import or call, directly or through others."""
+        found: list[Part] = []
+        waiting = list(start)
+        names = {""}
+        opened: set[str] = set()
+        while called := [part for part in waiting if part.definition in names]:
+            waiting = [part for part in waiting if part.definition not in names]
+            found += called
+            for part in called:
+                names |= part.names
+                paths = {self.find(word, part.file) for word in part.words} | part.imports
+                for path in sorted(paths & self.texts.keys() - opened):
+                    opened.add(path)
+                    waiting += parts_of(path, self.texts[path])
+        return found
+
+    def find(self, word: str, caller: str) -> str:
+        """Return the script that a word in the file `caller` names, or "" if there is none or several."""
+        tail = re.sub(r"^(\.{0,2}/)+", "", word)
+        namesakes = self._by_name.get(posixpath.basename(tail), ())
+        matches = [path for path in namesakes if f"/{path}".endswith(f"/{tail}") or tail.endswith(f"/{path}")]
+        if len(matches) > 1:
+            beside = posixpath.normpath(posixpath.join(posixpath.dirname(caller), word.lstrip("/")))
+            matches = [path for path in matches if path in (beside, tail.removeprefix("in/"))]
+        return matches[0] if len(matches) == 1 else ""
+
+
+@lru_cache(maxsize=256)  # many jobs and steps share their files
+def parts_of(file: str, text: str, *, is_entry: bool = False) -> tuple[Part, ...]:
+    """Return the parts of a script. is_entry: a shell runs it, unless it starts with `#!`."""
+    if (file.endswith(".py") or _PYTHON_SHEBANG.match(text)) and (tree := parsed_python(text)):
+        return python_parts(file, tree)
+    if is_shell_script(text) and (is_entry or text.startswith("#!") or file.endswith((".sh", ".bash"))):
+        return (shell_part(file, text),)
+    if posixpath.basename(file) == "Makefile":
+        return (makefile_part(file, text),)
+    return (other_part(file, text),)

@@ -1,0 +1,107 @@
+"""The checks of a task's own shell script: ignored failures, paths that need `workdir`, and others' artifacts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from agent.jobspec.bundle import Place, executor_of, place_of
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.mistakes.job_code import JobCode
+from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, shell_code
+from agent.jobspec.editions import rules_of
+from agent.jobspec.errors import Problem
+from agent.jobspec.files.plugin import SHELL
+from agent.jobspec.instances import written_instances
+from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
+from agent.jobspec.workdir import starts_in_workdir, supports_workdir
+
+_HANDLES_FAILURES: Final = re.compile(r"\bset\s+([-+]\w*\s+)*[-+]\w*e|errexit|\$\{?\?|\btrap\b.*\bERR\b")
+# A whole unindented line that runs a program which does a job's real work. With a pipe or a list, `set -e` is no cure.
+_WORK: Final = re.compile(
+    r"(?:\w+=\S* +)*(?P<program>(?:python[\d.]*|bash|sh|node|ruby|perl|php|Rscript|java|uv|poetry|make|dbt|psql|mysql"
+    r"|sqlite3|duckdb|pg_dump|mysqldump|bq|curl|wget|aws|gsutil|gcloud|rclone|rsync|scp|sftp|spark-submit"
+    r"|[\w./-]+\.(?:sh|py))(?!\S))(?:[^|&;]|>&)*"
+)
+_CONTINUATION: Final = re.compile(r"(?:(?<=&&)|(?<=\|))[ \t]*\n")
+_ENDING: Final = re.compile(r"\s*(fi|done|esac|else|[})]|exit)?\s*")
+_FINDS_FILES: Final = re.compile(r"\b(cd|pushd|JOB_DIR|WORKSPACE)\b")
+_WRITES_NOTHING: Final = re.compile(r"(\s*(true|:|echo|printf|ls|cat|exit)\b[^;\n|&>`(]*[;\n]?|\s*:[;\n]?)*+\s*")
+
+
+def ignored_failures(code: JobCode) -> Iterator[Problem]:
+    """Yield a warning for each script that goes on after one of its programs fails, and may then succeed."""
+    for path, spec, name, text in _shell_scripts(code):
+        if text.startswith("#!") or _stops_at_failures(code, spec) or _HANDLES_FAILURES.search(text):
+            continue
+        lines = _CONTINUATION.sub(" ", shell_code(text.replace("\\\n", " "), keep_text=False)).splitlines()
+        commands = [line for line in lines if not _ENDING.fullmatch(line)]
+        if work := next(filter(None, map(_WORK.fullmatch, commands[:-1])), None):
+            message = f"if `{work['program']}` fails, {name} continues and the task can still succeed"
+            hint = "start the script with `set -e`"
+            yield advisory(Check.IGNORED_FAILURE, _script_key(path, spec, name), message, hint)
+
+
+def _stops_at_failures(code: JobCode, spec: TaskSpec | HookSpec) -> bool:
+    return rules_of(code.job).strict_shell and code.bundle.plugins[spec.name].script_key == SHELL.script_key
+
+
+def missing_workdir(code: JobCode) -> Iterator[Problem]:
+    """Yield a warning for each shell task that names one of the job's `files` relative to the wrong folder."""
+    bundle = code.bundle
+    if not code.job.files or rules_of(code.job).starts_beside_files:
+        return
+    for path, spec, name, text in _shell_scripts(code):
+        script = shell_code(text)
+        if executor_of(bundle, spec) != "process" or starts_in_workdir(bundle, spec) or _FINDS_FILES.search(script):
+            continue
+        commands = re.sub(r">\s*\S+|\b(echo|printf)\b[^;|&\n]*", "", script)
+        words = (
+            word.removeprefix("./") for word in re.findall(r"[^\s;|&<()\"=]+", commands) if re.search("[./]", word)
+        )
+        if file := next((word for word in words if word in code.file_paths), ""):
+            message = f"{name} will not find {file}, because a shell task starts in $JOB_DIR and its files are in in/"
+            hint = f'set `workdir: shared`, or write "$JOB_DIR/in/{file}"'
+            yield advisory(Check.MISSING_WORKDIR, _script_key(path, spec, name), message, hint)
+
+
+def unseen_artifacts(code: JobCode) -> Iterator[Problem]:
+    """Yield a warning for each step or hook whose `artifacts` name files that an earlier instance writes."""
+    for path, spec in written_instances(code.job):
+        if not (spec.artifacts and _follows_others(code, spec) and supports_workdir(code.bundle.plugins[spec.name])):
+            continue
+        script = code.own_script(spec)[1]
+        writes_nothing = bool(script) and bool(_WRITES_NOTHING.fullmatch(re.sub(r"(?m)^\s*#.*", "", script)))
+        others = "\n".join(_source_of(code, other) for _path, other in written_instances(code.job) if other is not spec)
+        for pattern in spec.artifacts:
+            literal = max(re.split(r"\[.*?\]|[*?/]", pattern), key=len)
+            if writes_nothing or (literal in others and literal not in _source_of(code, spec)):
+                message = f"{pattern} will match nothing, because a step or hook keeps only the files that it writes"
+                hint = "move the pattern to the job's own `artifacts`, which are also kept after a failure"
+                yield advisory(Check.UNSEEN_ARTIFACTS, f"{path}.artifacts", message, hint)
+
+
+def _follows_others(code: JobCode, spec: TaskSpec | HookSpec) -> bool:
+    if isinstance(spec, HookSpec):
+        return place_of(spec, code.bundle.plugins[spec.name]) not in (Place.SETUP, Place.PRE)
+    return isinstance(spec, StepSpec) and bool(spec.after)
+
+
+def _source_of(code: JobCode, spec: TaskSpec | HookSpec) -> str:
+    """Return all text that may name the files which an instance writes."""
+    files = dict.fromkeys(part.file for part in code.parts_run_by(spec))
+    texts = (code.scripts.texts.get(file, "") for file in files)
+    return "\n".join((*spec.config.values(), *(spec.env or {}).values(), *texts))
+
+
+def _shell_scripts(code: JobCode) -> Iterator[tuple[str, TaskSpec | HookSpec, str, str]]:
+    """Yield each instance that has a shell script: its path, its spec, and the script's name and text."""
+    for path, spec in written_instances(code.job):
+        name, text = code.own_script(spec)
+        if text and is_shell_script(text):
+            yield path, spec, name, text
+
+
+def _script_key(path: str, spec: TaskSpec | HookSpec, name: str) -> str:
+    return f"{path}.config.{name}" if name in spec.config else path

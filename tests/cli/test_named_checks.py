@@ -1,0 +1,48 @@
+"""How the commands report named checks: new warnings stay off stdout, and an edition's errors stop an apply."""
+
+import json
+
+import pytest
+
+pytestmark = [pytest.mark.e2e, pytest.mark.system]
+
+HOME_IN_ENV = {"env": {"OUT": "~/exports"}, "task": {"name": "shell", "config": {"SCRIPT": "true"}}}
+IDLE_CHECK = {"files": ["sql"], "task": {"name": "sql", "config": {"FILE": "sql/query.sql"}}}
+
+
+def write_job(folder, **keys):
+    path = folder / "jobs" / "export" / "job.yaml"
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(json.dumps({"version": 3, "name": "export", "owner": "tests", **keys}))
+    return "jobs/export"
+
+
+def test_without_an_edition_a_new_warning_changes_nothing_that_a_script_reads(ask, folder):
+    path = write_job(folder, **HOME_IN_ENV)
+    text = ask("job", "validate", path)
+    assert (text.code, text.out) == (0, "1 job, 0 errors, 0 warnings\n")
+    assert "[allow: not_expanded]" in text.err
+    for command in ("validate", "plan"):
+        done = ask("job", command, path, "-o", "json")
+        assert done.json()["warnings"] == []
+        assert [warning["check"] for warning in done.json()["advisories"]] == ["not_expanded"]
+        assert "[allow: not_expanded]" in done.err
+    for _changed_then_unchanged in range(2):
+        applied = ask("job", "apply", path)
+        assert (applied.code, "[allow: not_expanded]" in applied.err) == (0, True)
+
+
+@pytest.mark.parametrize(("keys", "check"), [(HOME_IN_ENV, "not_expanded"), (IDLE_CHECK, "ignored_setting")])
+def test_an_edition_rejects_a_job_until_it_allows_the_check(ask, folder, keys, check):
+    (folder / "sql" / "checks").mkdir(parents=True)
+    for name in ("query.sql", "checks/rows.sql"):
+        (folder / "sql" / name).write_text("select 1")
+    path = write_job(folder, edition=2027, **keys)
+    for command in ("validate", "plan", "apply"):
+        done = ask("job", command, path)
+        assert done.code not in (0, 5)
+        assert any("error: " in line and f"[allow: {check}]" in line for line in done.err.splitlines()), done.err
+
+    write_job(folder, edition=2027, allow=[check], **keys)
+    applied = ask("job", "apply", path)
+    assert (applied.code, "warning" in applied.err) == (0, False), applied.err

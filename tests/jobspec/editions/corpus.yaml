@@ -1,0 +1,292 @@
+# Jobs that the named checks accept and reject. An edition is frozen when it is released, so add entries freely, but
+# never change what edition 2027 rejects.
+#
+# job: its keys, or `run` alone for a shell script. files: the project's other files, which it deploys.
+# errors: the checks that reject it in edition 2027. "rule 3" is an error without a name.
+# warnings: the checks that warn without an edition. By default, they are the same as `errors`.
+# edition_warnings: the checks that only warn in the edition.
+
+# not_expanded
+braces in env: {job: {env: {A: "${HOME}/a"}}, errors: [not_expanded]}
+another variable of the job: {job: {env: {REGION: eu, TARGET: /data/$REGION}}, errors: [not_expanded]}
+a secret in env: {job: {secrets: [TOKEN], env: {AUTH: Bearer $TOKEN}}, errors: [not_expanded]}
+a date of the run in env: {job: {env: {FILE_NAME: $SCHEDULE_DATE.csv}}, errors: [not_expanded]}
+a command in env: {job: {env: {DAY: "$(date +%F)"}}, errors: [not_expanded]}
+the home folder in env: {job: {env: {OUT: ~/exports}}, errors: [not_expanded]}
+the home folder in arguments:
+  job: {task: {name: python, config: {FILE: a.py, ARGS: --out ~/exports}}}
+  files: {a.py: ""}
+  errors: [not_expanded]
+a password with a dollar sign: {job: {env: {A: pa$word, B: "$$HOME", C: '\$HOME', D: $5, E: "^a$", F: a~/b}}}
+a variable of make: {job: {env: {FLAGS: $(CFLAGS)}}}
+a variable of a template: {job: {env: {A: '{{ $HOME := "a" }}{{ $HOME }}'}}}
+shell syntax in a script: {run: "echo $HOME $(date) ~/a"}
+shell syntax in a query:
+  job: {env: {day: "1"}, task: {name: sql, config: {QUERY: "select $day", DATABASE: ~/shop.duckdb}}}
+
+# unquoted, ignored_setting, silent_alert, dropped_events, lost_ticks, shared_items
+an unquoted event:
+  job: {trigger: {files: /in/*.csv}}
+  run: wc -l {{ .params.event.path }}
+  errors: [unquoted]
+an unquoted param in a query:
+  job: {params: {who: {default: a}}, task: {name: sql, config: {QUERY: "select '{{ .params.who }}'"}}}
+  errors: [unquoted]
+a config name in lower case:
+  job: {task: {name: sql, config: {QUERY: select 1, table: a}}}
+  errors: [ignored_setting]
+a reserved config name: {job: {task: {name: shell, config: {SCRIPT: "true", JOB_DIR: a}}}, errors: [ignored_setting]}
+a check that never runs:
+  job: {task: {name: sql}}
+  assets: {query.sql: select 1, check_rows.sql: select 1}
+  errors: [ignored_setting]
+a check in files that never runs:
+  job: {task: {name: sql, config: {FILE: sql/query.sql}}}
+  files: {sql/query.sql: select 1, sql/checks/rows.sql: select 1}
+  errors: [ignored_setting]
+an alert without channels: {job: {behavior: {notify: [{"on": failure}]}}, errors: [silent_alert]}
+problem alerts on demand:
+  job: {behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}]}}
+  warnings: [silent_alert]
+problem alerts for a webhook:
+  job:
+    trigger: {webhook: {secret: HOOK}}
+    behavior: {webhook: [{"on": problem, endpoints: [{url: "https://example.com"}]}]}
+  warnings: [silent_alert]
+problem and stale alerts for a webhook:
+  job:
+    trigger: {webhook: {secret: HOOK}}
+    behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}, {"on": stale, channels: ["mail://a@example.com"]}]}
+problem and failure alerts on demand:
+  job:
+    behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}, {"on": failure, channels: ["mail://a@example.com"]}]}
+problem alerts on a schedule:
+  job:
+    schedule: {start_date: "2026-01-01", interval: "@daily"}
+    behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}]}
+a webhook that skips events: {job: {trigger: {webhook: {secret: HOOK}}, behavior: {overlap: skip}}, errors: [dropped_events]}
+only the latest incremental tick:
+  job:
+    schedule: {start_date: "2026-01-01", interval: "@daily"}
+    behavior: {needs_ticks: latest}
+    task: {name: shell, config: {SCRIPT: "true"}, window: {preset: incremental}}
+  errors: [lost_ticks]
+concurrent items in a workdir:
+  job: {workdir: shared, task: {name: shell, config: {SCRIPT: "true"}, for_each: {values: [a, b]}}}
+  errors: [shared_items]
+
+# comparison, time_comparison
+an optional param against an empty string:
+  job: {params: &optional {who: {required: false, pattern: '\w+'}}}
+  when: '{{ ne .params.who "" }}'
+  errors: [comparison]
+an empty string against an optional param:
+  job: {params: *optional}
+  run: '{{ if eq "" (index .params "who") }}true{{ end }}'
+  errors: [comparison]
+an optional param against nil too: {job: {params: *optional}, when: '{{ and (ne .params.who nil) (ne .params.who "") }}'}
+an optional param inside its own test:
+  job: {params: *optional}
+  run: 'echo {{ with index .params "who" }}{{ if ne . "" }}a{{ end }}{{ end }}'
+a default against an empty string: {job: {params: {who: {default: ""}}}, when: '{{ ne .params.who "" }}'}
+a misspelled choice:
+  job: {params: &mode {mode: {choices: [full, delta], default: full}}}
+  when: '{{ eq .params.mode "delta" "Full" }}'
+  errors: [comparison]
+a piped choice in an asset:
+  job: {params: *mode}
+  assets: {note.txt: '{{ if .params.mode | eq "all" }}a{{ end }}'}
+  errors: [comparison]
+a number outside its choices:
+  job: {params: {size: {type: integer, choices: [1, 2], default: 1}}}
+  when: "{{ eq .params.size 3 }}"
+  errors: [comparison]
+a valid choice: {job: {params: *mode}, when: '{{ or (eq .params.mode "full") (lt .params.mode "a") }}'}
+an element of a list against a choice:
+  job: {params: &regions {regions: {multiple: true, choices: [eu, us]}}}
+  run: 'echo {{ range .params.regions }}{{ if eq . "eu" }}a{{ end }}{{ end }}'
+two times:
+  job: {params: &times {since: {type: datetime}, until: {type: datetime}}}
+  when: "{{ lt .params.since .params.until }}"
+  warnings: [time_comparison]
+  edition_warnings: [time_comparison]
+a time and a constant time:
+  job: {params: *times}
+  when: '{{ ge .params.since "2026-03-01T00:00:00Z" }}'
+  warnings: [time_comparison]
+  edition_warnings: [time_comparison]
+a time and a day: {job: {params: *times}, when: '{{ ge .params.since "2026-03-01" }}'}
+two instants:
+  job: {params: *times}
+  when: '{{ lt (toDate "2006-01-02T15:04:05Z07:00" .params.since).Unix (toDate "2006-01-02T15:04:05Z07:00" .params.until).Unix }}'
+
+# printed_list, missing_value
+a list in env: {job: {params: *regions, env: {A: "{{ .params.regions }}"}}, errors: [rule 3], warnings: [printed_list]}
+a list in a script: {job: {params: *regions}, run: 'echo {{ printf "%s" $.params.regions }}', errors: [rule 3], warnings: [printed_list]}
+a list in an included query:
+  job: {params: *regions, task: {name: sql}}
+  assets: {query.sql: '{{ template "filter.tpl" .params }}', filter.tpl: "select {{ $all := .regions }}{{ $all }}"}
+  errors: [rule 3]
+  warnings: [printed_list]
+a JSON object:
+  job: {params: {who: {pattern: a}, options: {type: json, default: {a: 1}}}, env: {A: "{{ .params.who }}{{ .params.options }}"}}
+  errors: [rule 3]
+  warnings: [printed_list]
+the whole event of a file:
+  job: {trigger: {files: /in/*.csv}, env: {EVENT: "{{ .params.event }}"}}
+  errors: [rule 3]
+  warnings: [printed_list]
+a list that is joined, quoted or iterated:
+  job: {params: *regions, env: {A: '{{ join " " .params.regions }}', B: "{{ .params.regions | toJson }}"}}
+  run: |
+    echo {{ shellQuote .params.regions }} {{ len .params.regions }} {{ index .params.regions 0 }}
+    echo {{ range $region := .params.regions }}{{ $region }}{{ . }}{{ else }}none{{ end }} {{ (.params).regions | len }}
+a list as items:
+  job: {params: *regions, task: {name: shell, config: {SCRIPT: "echo {{ .item }}"}, for_each: {values: "{{ .params.regions }}"}}}
+an optional param in a script:
+  job: {params: &mixed {day: {type: date}, who: {required: false, pattern: '\w+'}, limit: {type: integer, required: false}}}
+  run: 'export {{ .params.day }} {{ index .params "who" }}'
+  errors: [rule 3]
+  warnings: [missing_value]
+an optional number through print in env:
+  job: {params: *mixed, env: {A: '{{ .params.day }}{{ print (index .params "limit") }}'}}
+  errors: [rule 3]
+  warnings: [missing_value]
+an optional param in a filter:
+  job: {params: *mixed, task: {name: sql, config: {QUERY: 'select {{ sqlQuote .params.day }} where who = {{ sqlQuote (index .params "who") }}'}}}
+  errors: [rule 3]
+  warnings: [missing_value]
+an optional param as NULL:
+  job: {params: *mixed, task: {name: sql, config: {QUERY: 'select {{ sqlQuote .params.day }}, {{ sqlQuote (index .params "who") }}'}}}
+  errors: [rule 3]
+  warnings: []
+an optional param in env: {job: {params: *mixed, env: {WHO: '{{ index .params "who" }}'}}}
+an optional param with a fallback:
+  job: {params: *mixed}
+  run: |
+    echo {{ or (index .params "who") "all" }} {{ with index .params "who" }}--who {{ . }}{{ end }}
+    echo {{ if ne (index .params "limit") nil }}{{ index .params "limit" }}{{ end }}
+    echo {{ $who := index .params "who" }}{{ if not $who }}{{ $who = "all" }}{{ end }}{{ $who }}
+an optional param behind a condition: {job: {params: *optional}, when: "{{ ne .params.who nil }}", run: "echo {{ .params.who }}"}
+
+# ignored_event
+a script that loads the whole folder: {job: {trigger: &inbox {files: /in/*.csv}}, errors: [ignored_event]}
+the event only in the run's name: {job: {trigger: *inbox, run_name: "{{ .params.event.path }}"}, errors: [ignored_event]}
+one run at a time: {job: {trigger: *inbox, behavior: {max_active_runs: 1}}}
+overlap on purpose: {job: {trigger: *inbox, behavior: {overlap: allow}}}
+ordered files: {job: {trigger: {files: {pattern: /in/*.csv, ordered: true}}}}
+the event in a script: {job: {trigger: *inbox}, run: "wc -l {{ shellQuote .params.event.path }}"}
+the event through index: {job: {trigger: *inbox, env: {FILE_PATH: '{{ index .params "event" "path" }}'}}}
+all params as JSON: {job: {trigger: *inbox, env: {PARAMS: "{{ toJson .params }}"}}}
+
+# removed_variable, replaced_default
+a path with the project: {run: "rm -r /data/$PROJECT/", errors: [removed_variable], warnings: []}
+a required variable: {run: 'echo "${NAMESPACE:?}"', errors: [removed_variable], warnings: []}
+a variable that is compared: {run: '[ "$PROJECT" = shop ]', errors: [removed_variable], warnings: []}
+a variable in a here-document: {run: "cat <<END\nit's $JOB_NAME\nEND", errors: [removed_variable], warnings: []}
+both dates without a window: {run: "load $START_DATE $END_DATE", errors: [removed_variable], warnings: [replaced_default]}
+both dates with a window:
+  job: {task: {name: shell, config: {SCRIPT: "load ${START_DATE:-2020-01-01} $END_DATE"}, window: {size: 1d}}}
+a script that a script runs:
+  run: cd bin && ./all.sh
+  files: {bin/all.sh: '. venv/bin/activate; . "$(dirname "$0")/lib.sh"', bin/lib.sh: "echo ${PROJECT}", old/lib.sh: PROJECT=a}
+  errors: [removed_variable]
+  warnings: []
+a script that two steps run:
+  job: {steps: {one: &reader {task: shell, config: {SCRIPT: echo $PROJECT}}, two: *reader}}
+  errors: [removed_variable]
+  warnings: []
+a script asset: {job: {task: {name: shell}}, assets: {run.sh: "\ufeffecho $PROJECT\r\n"}, errors: [removed_variable], warnings: []}
+a script that is not run: {job: {workdir: shared}, run: "bin/a.sh  # not bin/b.sh", files: {bin/a.sh: "true", bin/b.sh: echo $PROJECT}}
+a script with the same name elsewhere: {run: /opt/tools/load.sh, files: {bin/load.sh: echo $PROJECT}}
+text that is not expanded: {run: "echo '$PROJECT' \\$PROJECT \"\\$PROJECT\" $PROJECT_ID $MY_PROJECT # $PROJECT\ncat <<'END'\n$PROJECT\nEND"}
+variables that the script sets:
+  run: |
+    PROJECT=$1; [ -z "$PROJECT" ] && exit 2
+    for NAMESPACE in a b; do echo $NAMESPACE; done
+    read -r START_DATE END_DATE < dates; echo $START_DATE $END_DATE
+a variable in the config: {job: {task: {name: shell, config: {SCRIPT: "echo $PROJECT ${PROJECT:-a}", PROJECT: shop}}}}
+a variable from a deployed file: {job: {workdir: shared}, run: ". etc/settings; echo $PROJECT", files: {etc/settings: export PROJECT=a}}
+a variable from a file on the host: {run: ". /etc/default/shop; echo $PROJECT"}
+a variable from a command: {run: 'eval "$(settings)"; echo $PROJECT'}
+a variable of another language:
+  job: {workdir: shared}
+  run: perl bin/a.pl; docker build -f bin/Dockerfile .
+  files: {bin/a.pl: "print $PROJECT", bin/Dockerfile: "RUN echo $PROJECT"}
+a variable in a query: {job: {task: {name: sql, config: {QUERY: "select '$PROJECT'"}}}}
+a default in a shell: {run: "PROJECT=${PROJECT:-shop}; echo $PROJECT", warnings: [replaced_default]}
+a test in a shell: {run: 'if [ -z "$START_DATE" ]; then START_DATE=2020-01-01; fi', warnings: [replaced_default]}
+a comparison with an empty string: {run: '[ "$END_DATE" == "" ] && END_DATE=today', warnings: [replaced_default]}
+a default in a Makefile: {job: {workdir: shared}, run: make, files: {Makefile: "NAMESPACE ?= prod\nall:\n\techo $(NAMESPACE)"}, warnings: [replaced_default]}
+a default in JavaScript: {job: {workdir: shared}, run: node a.js, files: {a.js: "process.env.PROJECT ?? 'a'"}, warnings: [replaced_default]}
+a default in Python:
+  job: &python {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: 'import os; print(os.getenv("START_DATE", "2020-01-01"))'}
+  warnings: [replaced_default]
+an optional variable in Python:
+  job: *python
+  files: {a.py: "import os\nstart = os.environ.get('START_DATE')\nquery = f'since {start}' if start else ''"}
+  warnings: [replaced_default]
+a tested variable in Python:
+  job: *python
+  files: {a.py: "import os\nif 'PROJECT' in os.environ: print(os.environ['PROJECT'])"}
+  warnings: [replaced_default]
+an option of a command in Python:
+  job: *python
+  files: {a.py: "@app.command()\ndef main(project=Option('a', envvar='PROJECT')): ...\napp()"}
+  warnings: [replaced_default]
+a required variable in a module:
+  job: {task: {name: python, config: {FILE: -m etl}}}
+  files:
+    etl/__main__.py: "from . import paths\nfrom .paths import Store as Target\nTarget()"
+    etl/paths.py: "import os\nclass Store:\n    root = os.environ['PROJECT']"
+  errors: [removed_variable]
+  warnings: []
+a formatted variable in Python:
+  job: {workdir: shared}
+  run: bin/clean
+  files: {bin/clean: "#!/usr/bin/env python3\nimport os\nname = os.getenv('PROJECT')\nprint(f'/data/{name}', '/' + os.getenv('JOB_NAME'))"}
+  errors: [removed_variable]
+  warnings: []
+a function that is never called:
+  job: *python
+  files: {a.py: "import os\ndef other(): return os.environ['PROJECT']\nprint('PROJECT', row['PROJECT'])"}
+a variable that Python passes on:
+  job: *python
+  files: {a.py: "run(['sh', 'b.sh'], env=dict(PROJECT='a', **{'NAMESPACE': 'b'}))", b.sh: echo $PROJECT $NAMESPACE}
+
+# ignored_failure
+a failure in the middle: {run: "curl -fo a.csv https://example.com\nwc -l a.csv", warnings: [ignored_failure]}
+a failure in a container:
+  job: {task: {name: container, config: {IMAGE: python, COMMAND: "python load.py \\\n  --full 2>&1\necho done"}}}
+  warnings: [ignored_failure]
+  edition_warnings: [ignored_failure]
+a script that stops: {run: "set -eu\npsql -f a.sql\necho done"}
+a script that reads the exit code: {run: "psql -f a.sql\nstatus=$?\nexit $status"}
+a script that chains its commands: {run: "psql -f a.sql &&\npsql -f b.sql\ncurl example.com || true\necho done"}
+a script with its own interpreter: {run: "#!/bin/bash\npsql -f a.sql\necho done"}
+work only in the last command: {run: "echo starting\nmkdir -p out\npsql -c 'select 1;\npsql'\n# done"}
+
+# missing_workdir
+a deployed script without a workdir: {run: ./bin/backup.sh, files: {bin/backup.sh: "true"}, warnings: [missing_workdir]}
+a deployed script by its full path: {run: '"$JOB_DIR/in/bin/backup.sh"', files: {bin/backup.sh: "true"}}
+a deployed file that is only mentioned: {run: "echo see a.txt > a.txt", files: {a.txt: ""}}
+
+# unseen_artifacts
+a hook that only collects:
+  job: {hooks: [{name: shell, instance: keep, hooktype: fail, config: {SCRIPT: "true"}, artifacts: ["logs/**"]}]}
+  warnings: [unseen_artifacts]
+  edition_warnings: [unseen_artifacts]
+a step that names the files of another:
+  job:
+    workdir: shared
+    steps:
+      test: {task: shell, config: {SCRIPT: pytest --junitxml report.xml}}
+      tell: {task: shell, after: [test], config: {SCRIPT: notify}, artifacts: [report.xml]}
+  warnings: [unseen_artifacts]
+  edition_warnings: [unseen_artifacts]
+a hook that writes its own files:
+  job:
+    hooks:
+      - {name: shell, instance: keep, hooktype: fail, config: {SCRIPT: dmesg > host.log}, artifacts: ["*.log"]}
+      - {name: shell, instance: first, hooktype: pre, config: {SCRIPT: "true"}, artifacts: ["*.log"]}
