@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 from agent.jobspec import lookback
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.editions import rules_of
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.python_calls import has_sources, is_dag
 from agent.jobspec.ticks import latest_tick, schedule_of
@@ -47,6 +48,20 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
         return rule.spec.parsed(rule.version).interval(scheduled_at)
     found = _since_previous_tick(bundle, scheduled_at, scheduled_at)
     return _on_clock(found, load_location(bundle.job.schedule.location)) if has_sources(bundle.job) else found
+
+
+def default_time(bundle: Bundle, now: datetime) -> datetime:
+    """Return the scheduled time of a manual run that names none.
+
+    That is usually now. But at 02:05, the incremental window of a job that runs daily at 02:00 is the coming day, which
+    has almost no data yet. With an edition, the result is then 02:00.
+    """
+    if not rules_of(bundle.job).manual_run_at_latest_tick:
+        return now
+    if bundle.interval is not None or not rule_of(bundle).is_incremental:
+        return now
+    tick_ms = bundle.timeline.regular.latest_ms(milliseconds(now))
+    return now if tick_ms is None else moment(tick_ms)
 
 
 def rule_of(bundle: Bundle) -> WindowRule:

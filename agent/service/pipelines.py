@@ -117,14 +117,15 @@ class Pipelines:
         table = self._context.replica.table
         members = families.members(table.rows, project, job) if table.is_test(project) else []  # a test runs all keys
         requested = [(project, name) for name in members or [job]]
-        blob = await self._catalog.job_blob(self._catalog.job(*requested[0]))
+        row = self._catalog.job(*requested[0])
+        blob = await self._catalog.job_blob(row)
         request, on_reuse = await with_earlier_params(self._context, self._queries, project, blob, request, caller)
         check_request(request)
         if request.check_dependencies:
             text = "check_dependencies is not available for pipelines, whose runs wait for each other"
             raise Refusal("invalid", text, 422)
         context = self._context
-        at = request.scheduled_at or this_second(self._context)
+        at = await self._runs.scheduled_time(project, row.namespace, blob, request)
         keys = self.scope_of(requested[0], scope, depth, caller.rights)
         if members:
             of_all = dict.fromkeys(key for one in requested for key in self.scope_of(one, scope, depth, caller.rights))

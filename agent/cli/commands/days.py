@@ -110,12 +110,13 @@ def applied_time(client: api.Client, project: str, job: str, at: Time | None, da
 
 
 def local_time(bundle: Bundle, at: Time | None, day: Day | None) -> datetime:
-    """Return the time that --at or --day gives for a job of the folder. Default: now."""
+    """Return the time that --at or --day gives for a job of the folder. Default: `default_time`."""
     from agent.jobspec.data_windows import DataWindows
+    from agent.jobspec.intervals import default_time
     from agent.util import timestamps
 
     if day is None:
-        return read_moment(at or now())
+        return read_moment(at) if at else default_time(bundle, read_moment(now()))
     refuse_with_day(at or bundle.interval)
     with exit_on(ValueError, OverflowError):
         return timestamps.moment(DataWindows.of(bundle).one_tick(resolved(day, lambda: local_zones(bundle))))

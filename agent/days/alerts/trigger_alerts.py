@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import Place, Subscriptions, announced, announcement_key
+from agent.days.alerts.event_jobs import EventJobs
 from agent.days.alerts.reconciler import Reconciler, retried_later
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, Draft, Finding, Source
 from agent.days.alerts.waits import Waits
@@ -30,7 +31,6 @@ from agent.runtable.rows.notification_rows import (
     ProblemFacts,
     Told,
 )
-from agent.runtable.ticks import triggered
 from agent.service.auth.caller import ANONYMOUS
 from agent.service.jobs.catalog import Catalog
 from agent.service.submit.tick_alerts import TickAlerts
@@ -118,15 +118,17 @@ class TriggerAlerts:
         self._endings = sources.problems.endings
         self._alerts = alerts
         self._subscriptions = Subscriptions(catalog, EventKind.PROBLEM)
+        self._event_jobs = EventJobs(catalog)
         self._run_changes = Follower()
         self._events: list[FailedEvent] = []
         self._read_at: tuple[int, int] | None = None  # the `job_changes` and the period of REREAD_MS
 
     async def look(self, waits: Waits) -> None:
         """Compare the failures of triggered jobs with their announcements."""
+        has_webhooks = bool(await self._event_jobs.with_webhooks())
         table = self._context.replica.table
         open_alerts = [row for rows in announced(table, EventKind.PROBLEM).values() for row in rows]
-        if not table.rows.triggered and not any(row.facts.kind in _OF_SEVERAL for row in open_alerts):
+        if not (table.rows.triggered or has_webhooks) and not any(row.facts.kind in _OF_SEVERAL for row in open_alerts):
             return
         undecided: dict[str, list[int]] = {}
         for run in table.rows.runs.values():  # before the failed events are read, so that no retry is missed
@@ -201,9 +203,10 @@ class TriggerAlerts:
         if read_at != self._read_at or changed is None or self._concern_events(changed):
             self._read_at = None  # in case reading fails
             events, _index = await self._sources.failed_events.of([ALL_JOBS], ANONYMOUS, table.rows.index)
-            self._events = [one for one in events if triggered.has_events(table.rows, one.project, one.job)][::-1]
+            self._events = events[::-1]
             self._read_at = read_at
-        return self._events
+        problems, _others = await self._event_jobs.split(self._events)
+        return problems
 
     def _concern_events(self, run_ids: set[str]) -> bool:
         finished = self._context.replica.table.rows.finished

@@ -13,8 +13,10 @@ from agent.days.problems import failing_jobs
 from agent.runtable import commands as c
 from agent.runtable.rows.model import RunState
 from tests.api.harness import Prime, in_loop
+from tests.api.webhooks import SECRET, send
 from tests.cli import terminal
 from tests.days.problems.alerting import DOWN, Alerted, alerted
+from tests.leader.receivers import secret
 
 pytestmark = pytest.mark.system
 
@@ -103,3 +105,44 @@ async def test_failed_events_alert_once_and_are_retried_oldest_first(tmp_path: P
         succeeded = [run_id for run_id, row in rows.items() if (row.job, row.state) == ("report", RunState.SUCCESS)]
         assert [(await agent.ended(run_id))["repeats"] or run_id for run_id in succeeded] == failed[::-1]
         assert [one["state"] for one in await told.news()] == ["gone"]
+
+
+@pytest.mark.parametrize(
+    ("edition", "events", "expected"),
+    [
+        ("none", ["problem", "stale"], "stale"),
+        (2027, ["problem", "stale"], "problem"),
+        (2027, ["stale"], "stale"),
+    ],
+)
+@in_loop
+async def test_a_burst_of_failed_webhooks_sends_one_alert_until_they_are_retried(
+    tmp_path: Path, edition: object, events: list[str], expected: str
+) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        told.house.down = {"order"}
+        order = tickless(told, "order", edition=edition, trigger={"webhook": {"secret": "HOOK"}})
+        order["behavior"] = {"webhook": [order["behavior"]["webhook"][0] | {"on": on} for on in events]}
+        await secret(agent, "HOOK", SECRET)
+        await told.house.apply(order)
+        for body in (b"1", b"2", b"3"):
+            await send(agent, body)
+        await finished(agent, "order", RunState.FAILED, 3)
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(expected, "open")]
+
+        told.house.down = set()
+        assert (await typed(agent, "run", "retry", "p/order", "--events")).code == 0
+        await finished(agent, "order", RunState.SUCCESS, 3)
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(expected, "gone")]
+
+
+@in_loop
+async def test_an_edition_reports_the_failure_of_an_on_demand_job_to_its_problem_endpoints(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        told.house.down = {"export"}
+        await told.house.apply(tickless(told, "export_old"), tickless(told, "export_new", edition=2027))
+        for name in ("export_old", "export_new"):
+            await agent.ended((await agent.submit(name))["id"])
+        assert [(alert["event"], alert["job"]) for alert in await told.news()] == [("failure", "export_new")]
