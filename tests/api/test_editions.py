@@ -7,7 +7,7 @@ import json
 from tests.api.harness import in_loop, prime
 
 JOBS = "/api/v1/projects/p/namespaces/n/jobs"
-LAST_TICK = "2024-01-31T02:00:00Z"
+LAST_TICK = "2024-02-01T02:00:00Z"
 ENDED = {"interval": "0 2 * * *", "start_date": "2024-01-01", "end_date": "2024-02-01"}
 
 
@@ -32,6 +32,19 @@ async def test_a_manual_run_of_an_incremental_job_is_for_its_latest_tick(tmp_pat
         assert await time_of("new", window={"start": "2024-01-01T00:00:00Z", "end": LAST_TICK}) > LAST_TICK
 
         started = await agent.ok("POST", "/api/v1/projects/p/jobs/new/pipelines", {"scope": "downstream"})
-        assert started["pipeline"]["scheduled_at"][:19] + "Z" == LAST_TICK
+        assert [run["scheduled_at"][:19] + "Z" for run in started["pipeline"]["runs"]] == [LAST_TICK] * 2
         from_file = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/runs", {"spec": spec("draft", 2027)})
         assert from_file["run"]["scheduled_at"][:19] + "Z" == LAST_TICK
+
+
+@in_loop
+async def test_a_plan_names_the_rules_that_a_job_gains(tmp_path):
+    async with prime(tmp_path) as agent:
+        await agent.ok("POST", JOBS, {"specs": [spec("moved", "none"), spec("kept", 2027)]})
+        specs = [spec(name, 2027, description="edited") for name in ("moved", "kept", "added")]
+        planned = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/plan", {"specs": specs})
+        assert [[(rule["name"], rule["applies"]) for rule in job["rules"]] for job in planned["jobs"]] == [
+            [("frees_variable_names", True), ("manual_run_at_latest_tick", True)],
+            [],
+            [],
+        ]

@@ -59,7 +59,7 @@ NOT_GIVEN: Final = "`job exec` runs one instance; pass earlier instances' output
 @click.argument("name", shell_complete=folder_jobs)
 @click.argument("command", nargs=-1, metavar="[-- COMMAND]")
 @member_option("name")
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME_OR_EMPTY)
+@click.option("--at", help="Scheduled time (RFC 3339). Default: as in `job run`.", type=TIME_OR_EMPTY)
 @day_option
 @click.option(
     "--from-run",

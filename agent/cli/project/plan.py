@@ -191,6 +191,7 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "keeps_code": True,
             "old_models": None,
             "warnings": [],
+            "rules": [],
         }
 
 
@@ -353,6 +354,8 @@ def _details(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) 
     if "code" in job:  # the code says what new files mean for the job, and their hashes would not
         values = [one for one in values if not _is_of_files(one)]
     yield from _values(values)
+    for rule in job.get("rules", ()):  # an older agent sends none
+        yield f"    {'now' if rule['applies'] else 'no longer'}: {plain(rule['text'])} ({plain(rule['name'])})"
     if moved := job.get("window"):
         yield f"    the window changes: tick {moved['tick']} will cover {moved['after']} instead of {moved['before']}"
     if job.get("renamed_to"):

@@ -12,12 +12,14 @@ from typing import Any, Final
 
 import msgspec
 
+from agent.jobspec.bundle import preset_of
 from agent.jobspec.data_windows import DataDays, data_of
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.rule_changes import changed_rules
 from agent.jobspec.tables import dbt_models
 from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.indexes import families
@@ -103,6 +105,14 @@ class NextTickChangeView(msgspec.Struct, frozen=True):
     after_data: DataDays | None = None
 
 
+class ChangedRuleView(msgspec.Struct, frozen=True):
+    """A rule of an edition that matters to a job. `applies` is false if the job would stop following it."""
+
+    name: str
+    applies: bool
+    text: str
+
+
 class PlannedJobView(msgspec.Struct, frozen=True):
     """What an apply would change about a job.
 
@@ -122,6 +132,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `preview`: opaque input for `planWarnings`.
     - `code`: how its code changes, also through a variable; null if the job is new or keeps its code.
     - `keeps_code`: it is applied, and its code stays the same.
+    - `rules`: the run-time rules that a change of its `edition` turns on or off.
     """
 
     name: str
@@ -142,6 +153,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     old_models: OldModelsView | None = None
     warnings: list[str] = []
     preview: bytes = b""
+    rules: list[ChangedRuleView] = []
 
 
 class JobPlans:
@@ -241,7 +253,8 @@ class JobPlans:
                     now_ms = self._context.now_ms()
                     window = await moved_window(self._catalog, project, old.job, blob.job, scope.presets, now_ms)
                     unused = unused_state.of_change(self._catalog.table, project, old.job, blob.job)
-                    plan = msgspec.structs.replace(plan, window=window, unused_state=unused)
+                    rules = _changed_rules(scope, old.job, blob.job, file.assets)
+                    plan = msgspec.structs.replace(plan, window=window, unused_state=unused, rules=rules)
                 plans.append(plan)
         table = self._context.replica.table
         changed = await schedule_changes(self._catalog, project, jobs, scope.presets, self._context.now_ms())
@@ -388,6 +401,14 @@ def _with_change(plan: PlannedJobView, change: ScheduleChangeView | None) -> Pla
     if change is not None and tick is not None and tick.after == change.first_new_tick:
         tick = msgspec.structs.replace(tick, after_data=change.first_new_data)
     return msgspec.structs.replace(plan, schedule=change, next_tick=tick)
+
+
+def _changed_rules(
+    scope: Scope, applied: JobSpec, planned: JobSpec, assets: Mapping[str, bytes]
+) -> list[ChangedRuleView]:
+    preset = preset_of(planned, scope.presets)
+    rules = changed_rules(applied, planned, plugins=scope.plugins, preset=preset, assets=assets)
+    return [ChangedRuleView(*rule) for rule in rules]
 
 
 def _asset_diff(path: str, applied: str, planned: str) -> str:

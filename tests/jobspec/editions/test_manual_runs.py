@@ -22,7 +22,7 @@ INCREMENTAL = {"preset": "incremental"}
     [
         (2027, DAILY, INCREMENTAL, TICK),
         (2027, DAILY | {"location": "Asia/Tokyo"}, INCREMENTAL, datetime(2024, 3, 5, 17, tzinfo=UTC)),
-        (2027, DAILY | {"end_date": "2024-02-01"}, INCREMENTAL, datetime(2024, 1, 31, 2, tzinfo=UTC)),
+        (2027, DAILY | {"end_date": "2024-02-01"}, INCREMENTAL, datetime(2024, 2, 1, 2, tzinfo=UTC)),
         (None, DAILY, INCREMENTAL, NOW),
         (2027, DAILY, {"size": "1d"}, NOW),
         (2027, DAILY, None, NOW),

@@ -94,3 +94,10 @@ def test_a_shared_workdir_overrides_that(tmp_path):
     of = bundle(2027, workdir="shared", task=shell("touch written; false; touch later"))
     assert run(tmp_path / "job", of, WORKSPACE=str(tmp_path / "shared")).returncode == 1
     assert [path.name for path in (tmp_path / "shared").iterdir()] == ["written"]
+
+
+@EDITIONS
+def test_primes_env_and_secret_files_are_not_among_a_scripts_files(tmp_path, edition):
+    of = bundle(edition, task=shell('ls -A "$JOB_DIR/in"; test -n "$KEY"'), secrets=["KEY"])
+    done = run(tmp_path, of)
+    assert (done.returncode, done.stdout.split()) == (0, [] if edition else [".env", ".secret"])
