@@ -11,6 +11,7 @@ from msgspec import UNSET
 
 from agent.jobspec.editions import rules_of
 from agent.jobspec.file_patterns import is_remote, packages_for, variables_in
+from agent.jobspec.files.channels import EVENTS
 from agent.jobspec.jobspec import (
     EVENT,
     HEADERS,
@@ -30,7 +31,6 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.key_roles import watcher_fields
 from agent.jobspec.python_calls import Kind, has_sources, is_publisher
-from agent.jobspec.render.notifications import EVENTS
 from agent.jobspec.template.reads import fields_read, paths_read
 from prime._contract import (
     CALL,

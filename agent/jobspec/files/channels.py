@@ -1,4 +1,4 @@
-"""The channels of `behavior.notify`. Each has a file of its name in `agent/leader/notify`."""
+"""The events and channels of `behavior.notify`. Each channel has a file of its name in `agent/leader/notify`."""
 
 from __future__ import annotations
 
@@ -22,3 +22,20 @@ CHANNELS: Final = {
     MAIL: Channel("mail://ADDRESS", "NOTIFY_MAIL"),
 }
 EXPECTED: Final = f"expected {' or '.join(channel.form for channel in CHANNELS.values())}"
+
+EVENTS: Final = {
+    "failure": "failure",
+    "job_failure": "failure",
+    "success": "success",
+    "job_success": "success",
+    "retry": "retry",
+    "task_retry": "retry",
+    "sla_miss": "sla_miss",
+    "replay": "replay",
+    "missed": "missed",
+    "problem": "problem",
+    "approval": "approval",
+    "doubtful": "doubtful",
+    "stale": "stale",
+}
+"""The valid values of `on`, and their events."""

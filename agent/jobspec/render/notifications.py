@@ -18,7 +18,7 @@ from msgspec import UNSET
 
 from agent.jobspec.bundle import Bundle, instance_name
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.files.channels import CHANNELS, EXPECTED, MAIL, PAGERDUTY, SLACK
+from agent.jobspec.files.channels import CHANNELS, EVENTS, EXPECTED, MAIL, PAGERDUTY, SLACK
 from agent.jobspec.instances import task_path, tasks_of
 from agent.jobspec.jobspec import EndpointSpec, JobSpec, NotifySpec, SlaMissAlert
 from agent.jobspec.render import webhook_body
@@ -28,22 +28,6 @@ from agent.jobspec.template_lookups import Masked
 from agent.jobspec.timing.duration import parse as parse_duration
 from agent.jobspec.yaml_document import nearest
 
-EVENTS: Final = {
-    "failure": "failure",
-    "job_failure": "failure",
-    "success": "success",
-    "job_success": "success",
-    "retry": "retry",
-    "task_retry": "retry",
-    "sla_miss": "sla_miss",
-    "replay": "replay",
-    "missed": "missed",
-    "problem": "problem",
-    "approval": "approval",
-    "doubtful": "doubtful",
-    "stale": "stale",
-}
-"""The valid values of `on`, and their events."""
 SLA_MISS: Final = "sla_miss"
 DEADLINES: Final = ("after_tick", "by")  # keys of `config`
 MAIL_ADDRESS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]{1,64}@[A-Za-z0-9.-]{1,253}")
