@@ -66,11 +66,15 @@ class _Upload:
 
     def __iter__(self) -> Iterator[bytes]:
         self._file.seek(0)
+        modified_ns = os.fstat(self._file.fileno()).st_mtime_ns
         for _offset in range(0, self.size, _PIECE_BYTES):
             piece = self._file.read(_PIECE_BYTES)
             if os.fstat(self._file.fileno()).st_size != self.size:  # before the last piece, so that no agent keeps it
                 raise RequestFailed(f"{self._file.name} changed during the upload; try again when it is complete")
             yield piece
+        if os.fstat(self._file.fileno()).st_mtime_ns != modified_ns:  # not an error, because a touch changes no data
+            risk = "so the run may get a mix of old and new data; upload a copy"
+            sys.stderr.write(f"warning: {self._file.name} was modified during the upload, {risk}\n")
 
 
 class Client:
