@@ -8,9 +8,9 @@ from agent.jobspec.check_names import Check, advisory
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.editions import rules_of
 from agent.jobspec.errors import Problem
+from agent.jobspec.files.channels import EVENTS
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import EVENT, JobSpec
-from agent.jobspec.render.notifications import EVENTS
 from agent.jobspec.template.reads import paths_read
 from prime._contract import CALL
 
