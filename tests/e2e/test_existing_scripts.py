@@ -198,6 +198,16 @@ def test_a_rerun_gets_the_fixed_code_and_keeps_the_edits_of_earlier_steps(
     assert fixed["instances"][0]["attempts"] == []
 
 
+@pytest.mark.parametrize(("allow", "is_warned"), [("", True), ("allow: [old_files]\n", False)])
+def test_a_changed_step_that_reruns_over_its_old_files_is_named(project: Project, allow: str, is_warned: bool) -> None:
+    job = FILES["jobs/orders/job.yaml"] + allow
+    project.apply({"scripts/words.py": "TITLE = missing\n", "jobs/orders/job.yaml": job})
+    failed = project.run("job", "run", "orders")
+    project.apply({"scripts/words.py": FILES["scripts/words.py"]})
+    cleared = project.prime("run", "clear", failed["id"], "--instance", "report", "--latest")
+    assert ("old_files" in cleared.err, "old_files" in cleared.out) == (is_warned, False)
+
+
 def test_a_new_version_of_a_file_that_a_step_edited_needs_a_fresh_start(agent: AgentProcess, project: Project) -> None:
     project.apply({"scripts/words.py": "TITLE = missing\n"})
     failed = project.run("job", "run", "orders")

@@ -99,7 +99,10 @@ class Retries:
         assert done.run is not None
         kept = {instance.plan.name for instance in done.run.instances if instance.kept is not None}
         repeated = {instance.plan.name for instance in run.instances} - kept
-        risks = risks_of_keeping(run, repeated, [instance.plan for instance in done.run.instances])
+        risks = list(risks_of_keeping(run, repeated, [instance.plan for instance in done.run.instances]))
+        if kept:
+            earlier = EarlierRuns(self._context, self._catalog)
+            risks += await earlier.risks_of_old_files(run, await earlier.bundle(done.run.bundle), repeated)
         warnings = [rerun_warning(done.run.id, risk) for risk in risks]
         return replace(done, notes=(_note_on_kept_tasks(done.run), *warnings, *done.notes))
 

@@ -383,6 +383,8 @@ class TickPlanner:
             changed = await self._earlier.changed_hooks(case.run, bundle) if case.tick.job_changed else []
             if hooks := [name for name in changed if name in finished]:
                 risks.append(f"keeps the output of the hook {listed(hooks)}, which has changed since it ran")
+            if case.tick.job_changed:
+                risks += await self._earlier.risks_of_old_files(case.run, bundle, repeated)
             case.tick.risks_of_keeping = tuple(risks)
 
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:

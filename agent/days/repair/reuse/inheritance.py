@@ -20,6 +20,7 @@ from agent.days.repair.reuse.kept_work import (
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.instances import tasks_of, templates_of, written_instances
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
@@ -49,6 +50,7 @@ from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.store.run_records import run_of
 from agent.util.recent import Recent
+from agent.util.text import listed
 from prime._contract import CALL
 
 COMPARED_MAX: Final = 100  # pairs of bundles whose differences are remembered (P12)
@@ -134,6 +136,24 @@ class EarlierRuns:
             return []
         changed = changed_steps(run, old, bundle, edits)
         return [name for name in succeeded if name in changed]
+
+    async def risks_of_old_files(self, run: Run, bundle: Bundle, repeated: Collection[str]) -> list[str]:
+        """Return the risk of changed steps that rerun in the folder which their earlier version has written to.
+
+        The risk is worded like those of `risks_of_keeping`. repeated: the instances of the run that run again.
+        """
+        if run.workspace is None or is_allowed(bundle.job, Check.OLD_FILES):
+            return []
+        begun = [task for task in tasks_in(run) if task.plan.name in repeated and (task.attempts or task.kept)]
+        try:
+            recoded = await self._recoded_steps(run, bundle) if begun else frozenset()
+        except BlobError:  # then `kept` keeps nothing, and no step can be named
+            return []
+        steps = list(dict.fromkeys(task.plan.in_job for task in begun if task.plan.in_job in recoded))
+        if not steps:
+            return []
+        harmless = "set `allow: [old_files]` if the new code replaces them"
+        return [f"keeps the files that the old code of {listed(steps)} left in its workspace ({harmless})"]
 
     async def kept_by_clear(
         self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan], cleared: Collection[str]
