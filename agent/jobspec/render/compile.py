@@ -41,7 +41,15 @@ from agent.jobspec.render.launch import (
 from agent.jobspec.render.template_context import fixed_context, params_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
-from agent.jobspec.template.dialects import ENVIRONMENT, GO, STRICT, STRICT_ENVIRONMENT, Dialect
+from agent.jobspec.template.dialects import (
+    ENVIRONMENT,
+    GO,
+    NIL_TEXTS,
+    STRICT,
+    STRICT_ENVIRONMENT,
+    Dialect,
+    refusing_nil,
+)
 from agent.jobspec.template.errors import PRINTS_NIL
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
@@ -97,6 +105,7 @@ class Compiled:
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
         archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
         omitted: {name: reason} for the job's environment variables that a fail or teardown hook runs without.
+        printed_nil: {config key or asset: line} for the texts in which a missing value became `<no value>` or `<nil>`.
         beside_files: whether it is a shell script that starts in `in/`.
     """
 
@@ -115,6 +124,7 @@ class Compiled:
     archives: dict[str, str] = field(default_factory=dict)
     omitted: dict[str, str] = field(default_factory=dict)
     beside_files: bool = False
+    printed_nil: dict[str, int] = field(default_factory=dict)
 
 
 def compile_instance(
@@ -365,6 +375,7 @@ class _Compiler:
         self.scheduled_at = scheduled_at.astimezone(UTC)
         self.started_at = started_at.astimezone(UTC)
         self.problems: list[Problem] = []
+        self.printed_nil: dict[str, int] = {}
         self.missing: list[Problem] = []
         self.secrets = Secrets(secrets)
         self.open_params = bundle.open_params
@@ -451,6 +462,7 @@ class _Compiler:
             executable=frozenset(self.bundle.executable) & files.keys(),
             archives=self.bundle.files or {},
             omitted=self.omitted,
+            printed_nil=self.printed_nil,
             beside_files=starts_beside_files(self.bundle, spec),
             script=script_file(self.bundle.plugins[spec.name], given),
         )
@@ -606,7 +618,7 @@ class _Compiler:
                 template = parse(text, name or file or key, self.budget)
                 if not asset:
                     self._warn_of_constants(template, "", key)
-                return template.render(self.context, self.partials, self.budget, dialect)
+                rendered = template.render(self.context, self.partials, self.budget, dialect)
             except TemplateError as error:
                 problem = self._placed(error, file, key)
                 secret = self.secrets.missed()
@@ -615,6 +627,19 @@ class _Compiler:
                 place = replace(problem, key=f"secret.{secret}" if file else key)
                 self.missing.append(missing_secret(place, secret, self.bundle.namespace))
                 self.secrets.assumed.add(secret)  # to find the other problems of the text too
+            else:
+                if any(mark in rendered for mark in NIL_TEXTS):
+                    self._note_printed_nil(template, file or key, dialect)
+                return rendered
+
+    def _note_printed_nil(self, template: Template, place: str, dialect: Dialect) -> None:
+        """Record the first action of a text that prints nil. The same words can also be plain text, or in a value."""
+        if place.startswith("task.") and not self.is_task:  # the task reports its own config
+            return
+        try:
+            template.render(self.context, self.partials, Budget(STEPS_MAX), refusing_nil(dialect))
+        except TemplateError as error:
+            self.printed_nil[place] = error.line
 
     def _is_secret_at(self, error: TemplateError, secret: str) -> bool:
         """Return whether rendering stopped at this secret, under `.secret` or `.partition_secret`."""

@@ -10,6 +10,9 @@ from agent.jobspec.template.errors import PRINTS_NIL, STRING_AS_TRUTH, ValueRefu
 from agent.jobspec.template.functions import FUNCTIONS, Function
 from agent.jobspec.template.values import Omitted, Value, is_nil, is_omitted, truth
 
+NIL_TEXTS: Final = ("<no value>", "<nil>")  # as an action prints nil, and as `print` and `printf` do
+_PRINTING: Final = ("print", "printf", "println", "html", "js", "urlquery")
+
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Dialect:
@@ -98,15 +101,29 @@ def _omitted_as_nil(value: Value) -> Value:
 def _strict_function(name: str) -> Function:
     """Return a function that prints only single values, and that takes an omitted param only to test or encode it."""
     function = FUNCTIONS[name]
-    if name in ("print", "printf", "println", "html", "js", "urlquery"):
-        convert = _single
-    elif name in ("eq", "ne", "not", "toJson"):
-        convert = _omitted_as_nil
-    else:
-        convert = _given
+    if name in _PRINTING:
+        return _converting(function, _single)
+    return _converting(function, _omitted_as_nil if name in ("eq", "ne", "not", "toJson") else _given)
+
+
+def _converting(function: Function, convert: Callable[[Value], Value]) -> Function:
+    """Return a function that passes each of its arguments through `convert` first."""
     if function.pays:
         return replace(function, call=lambda spend, *values: function.call(spend, *map(convert, values)))
     return replace(function, call=lambda *values: function.call(*map(convert, values)))
+
+
+def _not_nil(value: Value) -> Value:
+    if value is None:
+        raise ValueRefused(PRINTS_NIL)
+    return value
+
+
+def refusing_nil(dialect: Dialect) -> Dialect:
+    """Return a dialect that fails wherever this one prints nil as one of NIL_TEXTS."""
+    printing = {name: _converting(dialect.functions[name], _not_nil) for name in _PRINTING}
+    printed = _not_nil if dialect is GO else dialect.printed
+    return replace(dialect, functions={**dialect.functions, **printing}, printed=printed)
 
 
 def _strict_index(item: Value, *indexes: Value) -> Value:
