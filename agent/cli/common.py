@@ -18,6 +18,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.suggestions import REPEATED
 from agent.client.errors import Refused, Unreachable
+from agent.jobspec.project_files import is_inline
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -518,7 +519,10 @@ def placed(problems: Iterable[Problem | api.ProblemView], folder: Folder | None)
     for number, problem in enumerate(problems):
         view = problem if isinstance(problem, dict) else problem_view(problem)
         shown = _placed(view, folder) if folder and view["file"] else view
-        found.setdefault((shown["file"], shown["message"]) if _keyword_of(view) else number, shown)
+        if is_inline(view["file"]):
+            found.setdefault((shown["key"], shown["message"]), shown)
+        else:
+            found.setdefault((shown["file"], shown["message"]) if _keyword_of(view) else number, shown)
     return list(found.values())
 
 

@@ -245,6 +245,11 @@ class Folder(Reader):
         written, _defined = self.read_inline()[job]
         return written.asset_origin(asset, line) if asset else written.origin(key)
 
+    def at_origin(self, problem: Problem) -> Problem:
+        """Return a problem with an inline job at its place in prime.yaml, and any other problem unchanged."""
+        origin = self.origin(problem.file, problem.key, problem.line)
+        return problem if origin is None else replace(problem, key=origin.key, **origin.position._asdict())
+
     def paths_of(self, namespace: NamespaceConfig) -> list[str]:
         """Return the files and folders that define the jobs of a namespace, without a default folder that is absent."""
         absent = namespace.has_default_path and not (self.root / namespace.job_path).exists()

@@ -1,4 +1,4 @@
-"""What a job in Python takes from the job in its keyword `after`: the window, the zone, and which ticks it needs.
+"""What a Python or inline job takes from the job in `after`: the window, the zone, and which ticks it needs.
 
 Any file of the project can define that job. The result is written into the follower's spec, so a plan shows it.
 """
@@ -11,6 +11,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.project_files import is_inline
 from agent.project.job_digests import JobTexts
 from agent.project.jobs_files import Defined, as_yaml, file_of
 
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 CHAIN_MAX: Final = 200  # of jobs with `after` that are resolved in one call (P12)
 _CURE: Final = 'pass the `window` argument, such as window="1d", or window=None if it needs none'
+_INLINE_CURE: Final = "set its own, such as `window: 1d`, or write `window: null` if it needs none"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,8 @@ class Followers:
                 spec = {**spec, "behavior": {"needs_ticks": "all", **spec.get("behavior", {})}}
             self._depth -= 1
             problem = Problem(file_of(job.path), job.line, 1, "", f"job {job.spec['name']}: {message}", severity)
+            if is_inline(job.path):
+                problem = Problem(job.path, 1, 1, "schedule.after", message, severity)
             self._texts[job.path] = as_yaml(spec), problem if message else None
         return self._texts[job.path]
 
@@ -92,14 +96,16 @@ class Followers:
 
         spec = job.spec
         name = job.spec["schedule"]["after"]
+        cure = _INLINE_CURE if is_inline(job.path) else _CURE
         if self._depth > CHAIN_MAX:
-            return spec, f"more than {CHAIN_MAX} chained jobs inherit their window; {_CURE}", Severity.ERROR
+            return spec, f"more than {CHAIN_MAX} chained jobs inherit their window; {cure}", Severity.ERROR
         upstream = self._job(name)
         if upstream is None:
             if unread := self._project().unread:
                 return spec, f"the window of {name} is unknown, because {unread[0]} has errors", Severity.ERROR
             lacks = f"{name} is not in this project's folder, so its {' and '.join(job.lacks)} cannot be inherited"
-            cure = _CURE if "window" in job.lacks else "pass the `timezone` argument"
+            if "window" not in job.lacks:
+                cure = "set its `timezone`" if is_inline(job.path) else "pass the `timezone` argument"
             return spec, f"{lacks}; {cure}" if job.has_run else "", Severity.WARNING
         window = upstream.task.window
         zone = self._zone(upstream)
@@ -108,7 +114,7 @@ class Followers:
             if upstream.version != spec["version"] and not window.preset:
                 return (
                     spec,
-                    f"the window of {name} uses version {upstream.version} rules; {_CURE}",
+                    f"the window of {name} uses version {upstream.version} rules; {cure}",
                     Severity.WARNING,
                 )
             keys = {key: value for key, value in asdict(window).items() if value}

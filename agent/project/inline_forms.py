@@ -5,6 +5,8 @@ Only what the lowering itself reads is checked here. The reader of job.yaml chec
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
@@ -19,6 +21,7 @@ from agent.jobspec.yaml_document import (
     closest,
     is_null,
     kind_of,
+    misleading,
     shorten,
 )
 from prime._habits import equivalent
@@ -27,6 +30,9 @@ from prime._specs import CONTAINER_HINT, ONLY_IN_BEHAVIOR, SPEC_KEYWORDS
 KEYWORDS: Final = SPEC_KEYWORDS - {"name"}  # an inline job's name is its key
 _CONCURRENT: Final = "steps run concurrently, so order them with `after`: `send: {run: make send, after: build}`"
 _MANUAL: Final = "see `prime help reference/project`"
+_LITERAL: Final = re.compile(r"true|false|-?(0|[1-9][0-9]{0,17})(\.[0-9]{1,17})?")
+_LOOKS_TYPED: Final = re.compile(r"True|TRUE|False|FALSE|-?(0|[1-9][0-9]{0,17})\.[0-9]{1,17}")
+_IN_JSON: Final = re.compile(r"(state|params\.\w+\.default|behavior\.webhook.*\.body)[.\[]")  # where types matter
 
 
 class _Mistake(NamedTuple):
@@ -46,6 +52,27 @@ class _Form(NamedTuple):
     hint: str = ""
 
 
+def literal(node: Scalar) -> str | float | bool:
+    """Return a scalar as a number or a boolean if that prints back identically, unlike `010`, `1.10` and `yes`."""
+    if node.plain and _LITERAL.fullmatch(node.text):
+        value: float | bool = json.loads(node.text)
+        if json.dumps(value) == node.text:
+            return value
+    return node.text
+
+
+def scalar_warning(path: str, node: Scalar) -> str:
+    """Return a warning about how a value is written, or "". The job's reader sees only the lowered value."""
+    if "${{" in node.text:
+        return "the `$` before {{ stays in the text, because prime's templates are written {{ ... }}; remove it"
+    if not node.plain or misleading(node.text, plain=False):  # the reader reports invisible characters
+        return ""
+    if _IN_JSON.match(path) and _LOOKS_TYPED.fullmatch(node.text) and isinstance(literal(node), str):
+        typed = json.dumps(json.loads(node.text.lower()))
+        return f'{node.text} is the string "{node.text}" here; write {typed}, or quote it to keep the string'
+    return misleading(node.text, plain=True)
+
+
 def _is_text(node: Node) -> bool:
     return isinstance(node, Scalar) and not is_null(node)
 
@@ -63,11 +90,11 @@ def _is_assets(node: Node) -> bool:
 
 
 def _is_size(node: Node) -> bool:
-    return isinstance(node, Scalar) and not node.text.replace(".", "").lstrip("-").isdecimal()
+    return isinstance(node, Scalar) and isinstance(literal(node), str)
 
 
 def _is_items(node: Node) -> bool:
-    return isinstance(node, Sequence) or (isinstance(node, Scalar) and (not node.plain or "," in node.text))
+    return isinstance(node, Sequence) or (isinstance(node, Scalar) and isinstance(literal(node), str))
 
 
 _JOBS: Final = _Form(_is_texts, "a job name or a list of job names")
@@ -82,6 +109,8 @@ _FORMS: Final[Mapping[str, _Form]] = {
     "schedule": _Form(_is_mapping, "a mapping", 'for a cron expression, write `cron: "30 2 * * *"`'),
     "task": _Form(_is_mapping, "a mapping such as {name: sql}", "for a shell command, write `run: COMMAND`"),
     "steps": _Form(_is_mapping, "a mapping of step names to steps", _CONCURRENT),
+    "owner": _Form(_is_text, "a string"),
+    "edition": _Form(_is_text, "a year, or `none`"),
     "behavior": _Form(_is_mapping, "a mapping"),
     "metadata": _Form(_is_mapping, "a mapping"),
     "dependencies": _Form(lambda node: isinstance(node, Sequence), "a list", "to name jobs, use `after` or `needs`"),

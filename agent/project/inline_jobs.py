@@ -6,7 +6,6 @@ text back to the line that the user wrote.
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -15,12 +14,11 @@ from typing import Any, Final, NamedTuple
 
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.project_files import inline_path
-from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, Sequence, is_null, misleading
-from agent.project.inline_forms import check_job
+from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, Sequence, is_null
+from agent.project.inline_forms import check_job, literal, scalar_warning
 from agent.project.jobs_files import Defined, as_yaml
 from prime._specs import KeywordError, keyword_warnings, lacking, spec_of_keywords
 
-_LITERAL: Final = re.compile(r"true|false|-?(0|[1-9][0-9]{0,17})(\.[0-9]{1,17})?")
 _ALWAYS_TEXT: Final = ("after", "needs", "assets")  # the lowering reads these, and `after: 2024` names a job
 _MARKER: Final = "prime_marks_this_value"
 _PROBES_MAX: Final = 2000  # each lowers the job again, and `times` can list many more values
@@ -61,7 +59,7 @@ class InlineJob:
         for keyword, message in keyword_warnings(self.keywords):
             problems.add(*self._written(keyword), message, Severity.WARNING)
         for path, entry in self._entries.items():
-            if message := _curly_quotes(entry.value):
+            if isinstance(entry.value, Scalar) and (message := scalar_warning(path, entry.value)):
                 problems.add(*self._written(path), message, Severity.WARNING)
         return Defined(
             path=inline_path(self.name),
@@ -139,24 +137,14 @@ def lowered_paths(keywords: Mapping[str, Any], path: str) -> list[str]:
 
 
 def _value(node: Node, *, as_text: bool) -> Any:
-    """Return a node as JSON. A scalar keeps its text unless its value prints back identically, as `1.10` does not."""
+    """Return a node as JSON. as_text: numbers and booleans stay strings."""
     if isinstance(node, MappingNode):
         return {key: _value(entry.value, as_text=as_text) for key, entry in node.entries.items()}
     if isinstance(node, Sequence):
         return [_value(item, as_text=as_text) for item in node.items]
     if is_null(node):
         return None
-    if node.plain and not as_text and _LITERAL.fullmatch(node.text):
-        value = json.loads(node.text)
-        return value if json.dumps(value) == node.text else node.text
-    return node.text
-
-
-def _curly_quotes(node: Node) -> str:
-    """Return the warning about curly quotes. The job's reader cannot give it, because lowering quotes every text."""
-    if not isinstance(node, Scalar) or misleading(node.text, plain=False):
-        return ""
-    return misleading(node.text, plain=node.plain)
+    return node.text if as_text else literal(node)
 
 
 def _entries_in(node: Node, above: str = "") -> Iterator[tuple[str, Entry]]:

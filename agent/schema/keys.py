@@ -190,7 +190,7 @@ def _plugin(found: dict[str, Key]) -> None:
 def _test(found: dict[str, Key]) -> None:
     case_reader.read_version(_Asked(found))
     reader = case_reader.CaseReader(_Asked(found, "tests[]."), "", (), "", Reading())
-    reader.case("")
+    reader.case("", lambda _job: True)
     reader.result(_Asked(found, f"tests[].given.{NAME}."))
     for path in ("with.secrets", f"given.{NAME}"):
         _Asked(found, "tests[].").find(path)

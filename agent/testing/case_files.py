@@ -76,7 +76,7 @@ def read_tests(
         own_job = suite.index.of_folder(name)
         why = "" if own_job else suite.index.why_no_job(name)
         no_job = f"fix this folder's job first: {why}" if why else NO_JOB
-        cases, problems = parse_cases(folder.read(path), name, suite.index, own_job, no_job)
+        cases, problems = parse_cases(folder.read(path), name, suite.index, own_job, no_job, suite.index.needs_time)
         if not has_errors(problems):
             problems += [problem for case in cases for problem in checks.problems(case)]
         suite.cases += [for_members(suite.index, case) for case in cases]

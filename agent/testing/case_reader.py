@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from typing import Final
@@ -50,12 +50,18 @@ from prime._contract import BATCH_SIZE_MAX
 VERSION: Final = 1
 _KEYS: Final = ("job", "scope", "at", "with", "given", "expect", "skip", "timeout")  # of a test; also defaults for all
 _MERGED: Final = {"with": 2, "given": 1, "expect": 1}  # mappings of defaults: how many levels are merged name by name
+DEFAULT_AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # fixed, so that a test gives the same result on any day
 NO_JOB: Final = "there is no job.yaml in this folder, so a test must name its job"
 _CONSTANTS: Final = {"true": True, "false": False, "null": None, "~": None, "": None}
 
 
 def parse_cases(
-    text: str, file: str, jobs: Collection[str], own_job: str = "", no_job: str = NO_JOB
+    text: str,
+    file: str,
+    jobs: Collection[str],
+    own_job: str = "",
+    no_job: str = NO_JOB,
+    needs_time: Callable[[str], bool] = lambda _job: True,
 ) -> tuple[list[Case], list[Problem]]:
     """Return the tests of a file and its problems. Raises nothing.
 
@@ -67,6 +73,7 @@ def parse_cases(
         jobs: the names of all jobs of the project.
         own_job: the job in the folder of the file, "" if there is none.
         no_job: why there is none, for tests that name no job.
+        needs_time: returns whether the tests of a job must set `at`.
     """
     problems = Problems()
     reading = Reading(problems)
@@ -87,7 +94,7 @@ def parse_cases(
             continue
         whole = MappingNode(_with_defaults(defaults, node.entries), node.position)
         case = CaseReader(Reader(whole, node.position, reading, key, "tests[]"), file, jobs, own_job, reading).case(
-            no_job
+            no_job, needs_time
         )
         case = _with_own(case, node.entries)
         if case.name in cases:
@@ -185,8 +192,8 @@ class CaseReader:
         self._job = reader.string("job", own_job, pattern=JOB_NAME, expected="the name of a job") or ""
         self._scope = reader.choice("scope", Scope, Scope.JOB)
 
-    def case(self, no_job: str) -> Case:
-        """Return the test. Parts with errors are left out. no_job: the message for a test without a job."""
+    def case(self, no_job: str, needs_time: Callable[[str], bool]) -> Case:
+        """Return the test. Parts with errors are left out. For the arguments, see `parse_cases`."""
         reader = self._reader
         if not self._job:
             reader.missing("job", no_job)
@@ -198,7 +205,7 @@ class CaseReader:
             position=reader.position(),
             job=self._job,
             scope=self._scope,
-            at=self._time("at"),
+            at=self._time("at") if reader.has("at") or needs_time(self._job) else DEFAULT_AT,
             with_=self._with(reader.child("with")),
             given=self._given(reader.child("given")),
             expect=self._expect(),

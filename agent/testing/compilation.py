@@ -153,6 +153,8 @@ class Compilation:
         """Return a problem with its place in the files of the job, and with the advice for a test."""
         file = self._job.source.file
         found = relocate(problem, file.path, self._job.positions, tuple(file.assets))
+        folder = self._job.source.folder
+        found = folder.at_origin(found) if folder is not None else found
         return replace(found, message=advised(found.message, found.code, found.name))
 
     def _item(self, name: str) -> tuple[str, str | None]:

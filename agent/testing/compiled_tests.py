@@ -37,7 +37,7 @@ def run_compiled(index: JobIndex, case: Case) -> Outcome:
                 comparison.compare(expectation.value, compilation.value(expectation), expectation.path)
         comparison.differences += missing_items(index, case, lambda job, task: by_job.get(job, first).item_count(task))
     except SpecError as error:
-        return Outcome(case, State.ERROR, reason=errors_of(error), took_s=time.perf_counter() - begin_s)
+        return Outcome(case, State.ERROR, reason=errors_of(error, index.folder), took_s=time.perf_counter() - begin_s)
     except (PluginError, ValueError, OverflowError) as error:
         return Outcome(case, State.ERROR, reason=str(error), took_s=time.perf_counter() - begin_s)
     state = State.FAILED if comparison.differences else State.PASSED

@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from agent.jobspec.bundle import Planned, plan
+from agent.jobspec.editions import rules_of
 from agent.jobspec.errors import Position, SpecError, has_errors
 from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
@@ -113,7 +114,14 @@ class JobIndex:
         if name := _name_of(source):
             return f"{path} has the same name as {self._by_name[name].file.path}"
         problems = source.file.parsed.problems
-        return errors_of(SpecError([problem for problem in problems if problem.key == "name"] or problems))
+        return errors_of(SpecError([problem for problem in problems if problem.key == "name"] or problems), self.folder)
+
+    def needs_time(self, name: str) -> bool:
+        """Return whether a job's tests must give a scheduled time. With an edition, only a window requires one."""
+        spec = self.source(name).file.parsed.draft if name in self else None
+        if spec is None or not rules_of(spec).hides_ticks:
+            return True
+        return spec.task.window is not None and bool(spec.task.window.size or spec.task.window.preset)
 
     def in_job(self, job: str, instance: str) -> str:
         """Return the name of an item's task, and the own name of any other instance. Raises as `job`."""
@@ -172,7 +180,7 @@ def _name_of(job: FolderJob) -> str:
     return next(iter(names_in([job.file.text])), "")
 
 
-def errors_of(error: SpecError) -> str:
+def errors_of(error: SpecError, folder: Folder) -> str:
     """Return the first error of a job with its place, and how many more there are."""
-    errors = [str(problem) for problem in error.problems if has_errors([problem])]
+    errors = [str(folder.at_origin(problem)) for problem in error.problems if has_errors([problem])]
     return errors[0] + (f" (and {len(errors) - 1} more)" if len(errors) > 1 else "")

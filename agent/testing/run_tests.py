@@ -70,7 +70,7 @@ def run_case(engine: Engine, index: JobIndex, case: Case) -> Outcome:
                 engine.kept.append(sandbox.name)
                 found = replace(found, notes=(*found.notes, f"kept: project {sandbox.name}, folder {sandbox.folder}"))
     except SpecError as error:
-        found = Outcome(case, State.ERROR, reason=errors_of(error))
+        found = Outcome(case, State.ERROR, reason=errors_of(error, index.folder))
     except (NotPossible, UnreadableFile, PluginError, ValueError, OverflowError) as error:
         found = Outcome(case, State.ERROR, reason=str(error))
     except Refused as error:

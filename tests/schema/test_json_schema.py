@@ -47,7 +47,9 @@ def written() -> Iterator[tuple[str, str, str]]:
         for text in re.findall(r"^```yaml\n(.*?)^```", page.read_text(), re.MULTILINE | re.DOTALL):
             named, value = re.match(r"# (\S+\.yaml)", text), document(text)
             keys = set(value) if isinstance(value, dict) else set()
-            if named and kind_of(Path(named[1])):
+            if "jobs" in keys and keys <= {"edition", "project", "namespaces", "host", "jobs"}:
+                yield page.name, "prime", text
+            elif named and kind_of(Path(named[1])):
                 yield page.name, kind_of(Path(named[1])), text
             elif keys & {"task", "hooks", "behavior", "schedule", "dependencies", "params"}:
                 yield page.name, "job", text
@@ -61,7 +63,7 @@ def written() -> Iterator[tuple[str, str, str]]:
 
 def test_every_example_and_every_file_of_a_page_is_accepted() -> None:
     files = list(written())
-    assert Counter(kind for _place, kind, _text in files).keys() == set(KINDS)
+    assert Counter(kind for _place, kind, _text in files).keys() == {*KINDS, "prime"}
     assert len(files) > 80
     assert [(place, wrong) for place, kind, text in files if (wrong := refused(kind, text))] == []
 
@@ -72,6 +74,12 @@ def test_every_example_and_every_file_of_a_page_is_accepted() -> None:
         ("job", "{}"),
         ("job", "behavior: {catch_up: Yes, retry: {delay: 0}, overlap: }\nschedule:\nx-shared: {any: thing}"),
         ("job", "task: {config: {A: 1, B: true, C: }, skip_exit_code: [3, 4], window: {offset: 0}}"),
+        ("project", "edition: 2027\nproject: {name: shop}"),
+        (
+            "prime",
+            "project: shop\njobs: {a: {cron: [x], retry_delay: 5, after: b, notify: c, for_each: [1], window: }}",
+        ),
+        ("prime", "jobs: {a: {approval: {}, hooks: [{run: x}], steps: {b: {run: x, after: c, retries: 1}}}}"),
         ("plugin", "hooktype: ''\nentrypoint: {shell: /bin/bash}\ndefaultconfig: {A: 1}\ncommand: [sleep, 1]"),
         ("test", "given: {all: real, /a: [{exit_code: 1}, {}]}\nexpect: {'file:a': {has: b}, /a: failed}"),
     ],
@@ -93,6 +101,12 @@ def test_the_forms_that_the_parsers_allow_are_accepted(kind: str, text: str) -> 
         ("job", "task: {timeout: 1x}", "$.task.timeout"),
         ("job", "task: {config: {A: [1]}}", "$.task.config.A"),
         ("project", "namespaces: [{job: {pth: jobs}}]", "$.namespaces[0].job"),
+        ("project", "jobs: {}", "$"),
+        ("prime", "edition: 2026", "$.edition"),
+        ("prime", "jobs: {a: {command: x}}", "$.jobs.a"),
+        ("prime", "jobs: {a: {retries: 100}}", "$.jobs.a.retries"),
+        ("prime", "jobs: {a: {timeout: soon}}", "$.jobs.a.timeout"),
+        ("prime", "jobs: {a: {steps: [{run: x}]}}", "$.jobs.a.steps"),
         ("presets", "presets: {day: {window: {sise: 1d}}}", "$.presets.day.window"),
         ("plugin", "plugin_versions: {default: {entrypoint: {shel: sh}}}", "$.plugin_versions.default.entrypoint"),
         ("test", "tests: [{given: {all: rael}}]", "$.tests[0].given.all"),

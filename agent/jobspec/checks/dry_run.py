@@ -195,7 +195,7 @@ def _workspace_problems(bundle: Bundle, planned: Iterable[Planned]) -> list[Prob
     message = (
         f"the kubernetes executor (for {', '.join(pods)}) cannot mount an agent's folder; remove the key, and share "
         "files through a volume in a pod template (metadata.kubernetes.pod_template). For DAGs, remove "
-        "airflow.workspace and airflow.shared_home from optimus.yaml"
+        "airflow.workspace and airflow.shared_home from the project file"
     )
     return [Problem(spec_file(bundle.job), 1, 1, "behavior.workspace", message)]
 

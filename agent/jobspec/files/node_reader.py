@@ -182,7 +182,10 @@ class Reader:
             return default
         value = self.integer_of(node, minimum, maximum)
         if value is None:
-            self.problem(key, f"expected {expected}, got {shorten(node.text)}{'' if node.plain else ' in quotes'}")
+            is_quoted_number = not node.plain and _INTEGER.fullmatch(node.text)
+            self.problem(
+                key, f"expected {expected}, got {shorten(node.text)}{' in quotes' if is_quoted_number else ''}"
+            )
             return default
         return value
 

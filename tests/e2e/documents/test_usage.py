@@ -48,6 +48,10 @@ def test_a_page_does_what_it_shows_in_an_empty_folder(page: str, empty: Shell) -
     follow(document(page), empty)
 
 
+def test_a_project_grows_from_one_file(empty: Shell) -> None:
+    follow(document("docs/project-file.md").replace("project: shop", "project: one-file"), empty)  # `shop` is taken
+
+
 def test_a_corrected_function_reaches_its_reports(empty: Shell, tmp_path) -> None:
     follow(document("docs/changed-code.md").replace("/tmp/taxes", str(tmp_path / "reports")), empty)
 
