@@ -50,7 +50,8 @@ def _event(run: api.RunView) -> str | None:
 
 
 def _params(run: api.RunView) -> str | None:
-    params = {**(run.get("params") or {}), **run.get("original_names", {})}
+    original_names = run.get("original_names", {})
+    params = {**original_names, **(run.get("params") or {}), **original_names}  # first, so that they are not cut off
     pairs = [f"{name}={_value(value)}" for name, value in params.items()]
     text = " ".join([*pairs, *(f"{name}=…" for name in run.get("params_omitted", ()))])
     return f"{text[: PARAMS_WIDTH - 1]}…" if len(text) > PARAMS_WIDTH else text or None

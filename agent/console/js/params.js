@@ -22,9 +22,9 @@ const isUpload = (value) => typeof value?.upload === "string" && typeof value.na
 const valueText = (value) => (value instanceof File || isUpload(value) ? value.name : asText(value));
 /** @param {[string, unknown]} pair */
 export const paramText = ([name, value]) => `${name} = ${valueText(value)}`;
-/** Return a run's params as one line, with its uploads under their original names. @param {Labelled} run */
+/** Return a run's params as one line, led by the original names of its uploads. @param {Labelled} run */
 export function paramsText({ params, params_omitted = [], original_names }) {
-  const shown = Object.entries({ ...params, ...original_names }).map(paramText);
+  const shown = Object.entries({ ...original_names, ...params, ...original_names }).map(paramText);
   return [...shown, ...params_omitted.map((name) => `${name} = …`)].join(", ");
 }
 /** Return what a listed run was started with: its event's file, or its key and params. @param {Labelled} run */
@@ -123,7 +123,7 @@ function whenEmpty(param) {
  */
 export function paramControl(name, param, options) {
   const need = param.default === null && (isRequired(param) ? " (required)" : " (optional)");
-  const remark = options.disabled ? "You cannot change this field, because it accepts any text." : whenEmpty(param);
+  const remark = options.disabled ? "Locked, because your role cannot enter free text." : whenEmpty(param);
   const help = [
     param.description && el("small", {}, param.description),
     param.type === "json" && !options.disabled && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),

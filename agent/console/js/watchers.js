@@ -33,12 +33,15 @@ export async function readWatchers(jobs) {
 /** What a watcher is doing, for the list of jobs. @param {Watcher} watcher */
 export function watcherCell(watcher) {
   const hint = watcher.blocked ?? watcher.note;
+  const warnings = (watcher.warnings ?? []).map((warning) => warning.message); // older agents send none
   return el(
     "td",
     { class: "next" },
     watcher.state === "watching" && watcher.last_check_at
       ? el("span", { class: "quiet" }, "Checked ", time(watcher.last_check_at))
       : el("span", { "data-hint": hint }, badge(STATES[watcher.state][0], `Watcher ${watcher.state}`)),
+    warnings.length > 0 &&
+      el("div", { class: "is-late small", "data-hint": warnings.join("\n") }, count(warnings.length, "warning")),
   );
 }
 
@@ -85,8 +88,13 @@ export function watcherSection(job, watcher) {
           ? el("a", { href: runPath(watcher.last_event_run) }, time(watcher.last_event_at))
           : "None",
       ),
+      typeof watcher.waiting === "number" &&
+        line("Waiting", watcher.waiting ? count(watcher.waiting, "file") : "No files"),
       watcher.blocked && wide("blocked", ["Events are waiting, because ", withCommands(watcher.blocked), "."]),
       watcher.note && wide("note", el("span", { class: "soft" }, withCommands(watcher.note))),
+      watcher.warnings?.map(({ kind, message }) =>
+        wide(`warning ${kind}`, [el("b", {}, "Warning: "), withCommands(message)]),
+      ),
     ),
   );
 }
