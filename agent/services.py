@@ -30,6 +30,7 @@ from agent.service.jobs.graph import Graphs
 from agent.service.jobs.job_applier import JobApplier
 from agent.service.jobs.job_plans import JobPlans
 from agent.service.jobs.partitions.sets import PartitionSets
+from agent.service.jobs.plain_projects import PlainProjects
 from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
@@ -77,6 +78,7 @@ class Service:
         self.codes = CodeRecords(context, self.catalog)
         self.queries = Queries(context)
         self.data_days = DataDayFinder(context, self.catalog)
+        self.plain_projects = PlainProjects(self.catalog)
         self.run_labels = RunLabels(context)
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)

@@ -17,7 +17,7 @@ from agent.api.context import ApiContext
 from agent.api.routes import catalog, cluster, logs, partitions, runs, states, tests, values
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
 from agent.api.schemas.schema import ReadQuery
-from agent.api.server import agent_origins, auth, console, problems, sse
+from agent.api.server import agent_origins, auth, console, problems, sse, wording
 from agent.api.server.late_routes import LateRoutes
 from agent.api.server.routing import (
     BODY_BYTES_MAX,
@@ -67,6 +67,7 @@ def build_app(context: ApiContext) -> web.Application:
     app[CONTEXT] = context
     app.on_response_prepare.append(_add_staleness)
     app.on_response_prepare.append(_add_agents)
+    app.on_response_prepare.append(wording.add_header)
     app.on_response_prepare.append(problems.add_request_id)
     app.on_response_prepare.append(agent_origins.allow)
     app[sse.FOLLOWERS] = sse.StreamLimiter(sse.FOLLOWERS_MAX, "streams")

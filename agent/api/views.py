@@ -26,6 +26,7 @@ from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.runtable.views.result_warnings import skip_warning
 from agent.runtable.views.run_progress import asks
+from agent.runtable.views.tick_names import in_wording
 from agent.service.context import Accepted
 from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
@@ -106,7 +107,7 @@ async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = 
 def _gate(row: Gate) -> r.GateView:
     return r.GateView(
         kind=row.plan.kind,
-        what=what_of(row),
+        what=what_of(row, in_wording),
         state=row.state,
         since=moment(row.since_ms),
         until=maybe(row.due_ms),

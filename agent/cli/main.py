@@ -19,6 +19,7 @@ from agent.cli.systems import WORDS, explained
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import ending, guarded
 from agent.util.collector import SURVIVORS_MAX
+from agent.util.wording import wording_scope
 
 USAGE: Final = 2
 PASSED: Final = "PRIME_OPTIMUS_PASSED"  # paths of the `optimus` programs that did not know this command
@@ -160,7 +161,7 @@ class Program(LazyGroup):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command as click does. See `make_context`."""
         try:
-            with ending():
+            with ending(), wording_scope():
                 _warn_of_shared_files(Path(__file__).parents[2])
                 return super().invoke(ctx)
         except click.exceptions.NoArgsIsHelpError:

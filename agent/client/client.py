@@ -16,6 +16,7 @@ import urllib3
 from agent.client.connections import Connections, never_sent, pieces, short
 from agent.client.errors import ClientError, Refused, Unreachable
 from agent.client.uploads import FileBody
+from agent.util import wording
 from agent.util.proxies import Proxy
 
 __all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]
@@ -390,6 +391,8 @@ class Client:
             self._notify_once(f"{host} has no leader; its data may be {-(-int(age_ms) // 1000)} s old")
         elif age_ms:
             self._notify_once(f"{host} has not found a leader yet, so it has no data to show")
+        if response.headers.get(wording.HEADER) == wording.PLAIN:
+            wording.choose_wording(plain=True)
         if TIME_AHEAD in response.headers:
             self._notify_once("the scheduler's clock is ahead, which delays schedules; see `prime cluster clock`")
         return response

@@ -32,6 +32,7 @@ from agent.service.schedules.ending_lists import ending_lists
 from agent.util.pacing import paced
 from agent.util.suggested_commands import Verb
 from agent.util.timestamps import moment
+from agent.util.wording import worded
 
 
 @dataclass(frozen=True, slots=True)
@@ -367,7 +368,7 @@ def _view(kind: Kind, found: Found) -> FindingView:
     return FindingView(
         kind=kind.name,
         count=found.count,
-        words=kind.words(found) if found.count else "",
+        words=worded(kind.words(found)) if found.count else "",
         verdict=kind.verdict,
         fails_check=kind.fails_check and found.count > 0 and not found.is_only_notice,
         left_out=found.entries - found.shown,

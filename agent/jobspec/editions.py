@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.jobspec.check_names import Check
-from agent.jobspec.jobspec import Edition, JobSpec
+from agent.jobspec.jobspec import Edition, JobSpec, WindowSpec
+from agent.jobspec.timing.window import NO_TRUNCATION
 
 JOB_VARIABLES: Final = {"PROJECT": "PRIME_PROJECT", "NAMESPACE": "PRIME_NAMESPACE", "JOB_NAME": "PRIME_JOB"}
 """The environment variables that `frees_variable_names` always frees, each with its replacement."""
@@ -93,3 +94,9 @@ RULES: Final[Mapping[Edition, Rules]] = {
 def rules_of(job: JobSpec) -> Rules:
     """Return the rules that a job follows."""
     return RULES[job.edition] if job.edition else NO_EDITION
+
+
+def hides_ticks(job: JobSpec) -> bool:
+    """Return whether output about a job avoids ticks and windows, because the job has no use for them."""
+    has_no_window = bool(job.feeds) or job.task.window == WindowSpec(truncate_to=NO_TRUNCATION)
+    return rules_of(job).hides_ticks and has_no_window

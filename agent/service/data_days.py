@@ -14,13 +14,14 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import Bounds, DataDays, DataWindows, data_of, tick_words, times_around
+from agent.jobspec.editions import hides_ticks
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
-from agent.util.timestamps import moment
+from agent.util.timestamps import moment, timestamp
 
 log: Final = logging.getLogger(__name__)
 
@@ -109,13 +110,17 @@ class JobWindows:
             raise Refusal("invalid", f"the window of {key}: {error}; select its ticks by time", 422) from error
 
     def day(self, key: str, tick_ms: int) -> str | None:
-        """Return the day or the hour of a tick's data, None without a window. It serves as a `TickName`."""
-        data = self.of(key, tick_ms)
-        return None if data is None else data.label
+        """Return the day or the hour of a tick's data. It serves as a `TickName`.
+
+        Without a window it is None, or the bare time for a job that hides ticks.
+        """
+        if data := self.of(key, tick_ms):
+            return data.label
+        return timestamp(tick_ms) if key in self.known and hides_ticks(self.known[key].bundle.job) else None
 
     def day_and_tick(self, key: str, tick_ms: int) -> str | None:
-        """Return `words` for a tick that has days of data, else None. It serves as a `TickName`."""
-        return self.words(key, tick_ms) if self.of(key, tick_ms) else None
+        """Return `words` for a tick that has days of data, else the same as `day`. It serves as a `TickName`."""
+        return self.words(key, tick_ms) if self.of(key, tick_ms) else self.day(key, tick_ms)
 
 
 class DataDayFinder:

@@ -18,6 +18,7 @@ from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.tables.dbt_models import compared
 from agent.runtable.rows.model import Run
 from agent.util.error_lines import LOG_FACTS
+from agent.util.wording import hides_window, shown_variables
 
 DIFF_LINES_MAX: Final = 2000
 TEXT_CHARACTERS_MAX: Final = 512 * 1024  # longer texts are not compared line by line, which could take too long (P12)
@@ -150,8 +151,9 @@ def _facts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, An
             yield from ((f"{name}.{key}", value) for key, value in last.facts.items() if key not in LOG_FACTS)
     for name, manifest in side.rendered.items():
         if rendered_of(name) not in unavailable:
-            yield from ((f"{name}.env.{key}", value) for key, value in manifest["envs"].items())
-            yield from ((f"{name}.window.{key}", value) for key, value in manifest["window"].items())
+            window = {} if hides_window(manifest["window"]) else manifest["window"]
+            yield from ((f"{name}.env.{key}", value) for key, value in shown_variables(manifest["envs"]).items())
+            yield from ((f"{name}.window.{key}", value) for key, value in window.items())
 
 
 def _seconds(begin_ms: int | None, end_ms: int | None) -> float | None:

@@ -20,6 +20,7 @@ from agent.runtable.views.run_progress import ASKING, asking_ticks
 from agent.service.schedules.recorded_ticks import MEANING, TickRange
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
+from agent.util.wording import worded
 
 PAGE: Final = 100  # jobs and days of a replay's grid
 ROUTES: Final = Routes()
@@ -60,7 +61,7 @@ def _range(ticks: TickRange, data: DataDays | None, asking_ms: list[int]) -> c.T
         last=moment(ticks.last_ms),
         count=ticks.count,
         state=ticks.state,
-        why=f"{asking} {ASKING}" if asking else MEANING[ticks.state],
+        why=f"{asking} {ASKING}" if asking else worded(MEANING[ticks.state]),
         asking=asking,
         stale=ticks.stale,
         dismissed=ticks.dismissed,

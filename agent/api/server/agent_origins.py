@@ -20,7 +20,7 @@ ORIGIN: Final = re.compile(r"https?://[A-Za-z0-9._-]+(:\d{1,5})?|https?://\[[0-9
 PORTS: Final = {"http": 80, "https": 443}
 METHODS: Final = "GET, POST, PUT, DELETE"
 SENT: Final = "Authorization, Content-Type, Idempotency-Key, Last-Event-ID"
-SHOWN: Final = "Content-Disposition, Date, Prime-Stale, Retry-After, X-Request-Id"
+SHOWN: Final = "Content-Disposition, Date, Prime-Stale, Prime-Wording, Retry-After, X-Request-Id"
 NAMED_MAX: Final = 8  # other agents in a response
 KEPT_S: Final = 600  # for how long a browser need not ask again
 

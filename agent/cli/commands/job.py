@@ -77,6 +77,7 @@ from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.progress import Progress
 from agent.util.collector import rare_collections
 from agent.util.sizes import memory_text
+from agent.util.wording import worded
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -421,7 +422,9 @@ def _show_job(client: api.Client, response: api.JobDetailView) -> None:
     )
     if status := response.get("schedule"):  # older agents do not send it
         data = status.get("next_data")
-        more = reason_of(status) or f"next {'data' if data else 'tick'} {formatting.tick(next_of(status), data)}"
+        more = (
+            reason_of(status) or f"next {'data' if data else worded('tick')} {formatting.tick(next_of(status), data)}"
+        )
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
     if pause := response["job"].get("paused"):
         click.echo(f"# the DAG is paused: {reason_of(pause)}; it ignores assets, and requested runs wait")

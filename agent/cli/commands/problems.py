@@ -36,6 +36,7 @@ from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
 from agent.util.text import listed as first_of
+from agent.util.wording import worded
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -338,7 +339,7 @@ def summary(response: api.ProblemsAnswer) -> str:
 def _missing_total(response: api.ProblemsAnswer) -> str:
     """Return the number of missing ticks, as days or runs like the entries below it."""
     if not response["open_ticks"]:
-        return "no missing ticks"
+        return worded("no missing ticks")
     entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
     ticks = count(response["open_ticks"], f"missing {_unit(entries, response['open_ticks'])}")
     jobs = count(response["open_jobs"], "job")

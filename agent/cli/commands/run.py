@@ -49,6 +49,7 @@ from agent.cli.terminal import formatting, run_labels
 from agent.cli.terminal.usage import show_usage
 from agent.cli.terminal.values import show_values
 from agent.client.errors import Refused
+from agent.util.wording import hides_window, shown_variables
 from prime._contract import STATE_LOAD, STATE_SAVE
 
 if TYPE_CHECKING:
@@ -751,9 +752,10 @@ def _show_assets(response: api.AssetsAnswer, run_id: str) -> None:
         formatting.note(f"nothing was rendered, as there was no attempt; `prime run explain {run_id}` shows why")
     shown: dict[tuple[str, str | None], str] = {}  # (path, text) -> the first instance that has it
     for rendered in response["assets"]:
-        window = f"window {rendered['window']['start']} to {rendered['window']['end']}"
-        click.echo(f"=== {rendered['instance']}, attempt {rendered['attempt']}, {window}")
-        for key, value in {**rendered["envs"], **rendered["secrets"]}.items():
+        window = rendered["window"]
+        covered = "" if hides_window(window) else f", window {window['start']} to {window['end']}"
+        click.echo(f"=== {rendered['instance']}, attempt {rendered['attempt']}{covered}")
+        for key, value in {**shown_variables(rendered["envs"]), **rendered["secrets"]}.items():
             formatting.exact(f"{key}={value}")
         for name, reason in rendered.get("left_out", {}).items():
             click.echo(f"--- {name}: left out: {reason}")

@@ -54,6 +54,7 @@ from agent.project.folder import Folder
 from agent.project.requests import APPLY_S
 from agent.util.collector import rare_collections
 from agent.util.text import keeping_their_code
+from agent.util.wording import worded
 
 DIFF_LINES: Final = 20  # of each text in the short form
 WARNING_LINES: Final = 50  # in Markdown, which must fit in a pull request comment
@@ -427,7 +428,8 @@ def _ticks(tick: api.NextTickChangeView | None) -> str:
         return ""
     before = formatting.tick(tick["before"] or "none", tick.get("before_data"))
     after = formatting.tick(tick["after"] or "none", tick.get("after_data"))
-    return f", next tick {after}" if before in ("none", after) else f", next tick {before} -> {after}"
+    change = after if before in ("none", after) else f"{before} -> {after}"
+    return f", {worded('next tick')} {change}"
 
 
 # -- job apply --prune -------------------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ import click
 from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
+from agent.util.wording import hides_window, is_plain
 from prime._contract import ARTIFACTS_FACT, DELETED_FILES_FACT, KILLED_FACT, MISSED_WINDOW_FACT
 
 if TYPE_CHECKING:
@@ -123,6 +124,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     A column for the days of data is left out if no row has any.
     """
     texts = [[cell(value) for value in row] for row in rows]
+    head = _plain_head(head) if is_plain() else head
     kept = [n for n, name in enumerate(head) if not name.endswith("DATA") or any(row[n] != "-" for row in texts)]
     head, *texts = ([row[n] for n in kept] for row in (head, *texts))
     if head[-1] == "WHY":
@@ -148,6 +150,17 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     for row in texts:
         cells = [coloured(text.ljust(width), COLOURS.get(text)) for text, width in zip(row, widths, strict=True)]
         click.echo("  ".join(cells).rstrip())
+
+
+def _plain_head(head: Sequence[str]) -> list[str]:
+    """Return the headings of a table for a project that hides ticks."""
+    renamed = {
+        "TICK": "SCHEDULED",
+        "TICKS": "SCHEDULED" if "RUNS" in head else "RUNS",
+        "LAST TICK": "LAST RUN",
+        "NEXT TICK": "NEXT RUN",
+    }
+    return [renamed.get(name, name) for name in head]
 
 
 def cell(value: object) -> str:
@@ -338,7 +351,7 @@ def show_run(
     sentence(f"{data}scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
     if run.get("pipeline"):
         click.echo(f"in pipeline {run['pipeline']}")
-    if window:
+    if window and not hides_window(window):
         click.echo(f"window {cell(window['start'])} to {cell(window['end'])}")
     if run.get("batch_size"):
         click.echo(f"executes a batch of {run['batch_size']} runs")

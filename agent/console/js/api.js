@@ -158,6 +158,7 @@ async function call(method, path, body, more = {}) {
     if (response.ok) {
       const answer = response.status === 204 ? null : parse(await response.text());
       if (answer?.meta?.outdated) session.soon();
+      if (answer && response.headers.get("Prime-Wording") === "plain") plainAnswers.add(answer);
       return answer;
     }
     const problem = await problemOf(response);
@@ -211,6 +212,10 @@ export function query(parameters) {
 }
 /** @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>} */
 export const get = (path, parameters = {}) => call("GET", `/api/v1${path}${query(parameters)}`);
+/** @type {WeakSet<object>} */
+const plainAnswers = new WeakSet();
+/** Whether a response is about projects that have no use for ticks and windows. @param {object} answer */
+export const isPlain = (answer) => plainAnswers.has(answer);
 /**
  * Like `get`, but return null if the cluster's feature level or the agent's release does not have this yet.
  * @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>}

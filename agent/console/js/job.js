@@ -1,6 +1,6 @@
 // A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its code.
 import { openMany } from "./actions.js";
-import { Problem, get, getGrouped, getNewer, part, post, postOnce, query } from "./api.js";
+import { Problem, get, getGrouped, getNewer, isPlain, part, post, postOnce, query } from "./api.js";
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
@@ -382,7 +382,7 @@ function pastTicks(row, record, more) {
     const stale = ticks.stale && ticks.state === "success";
     const state = stale ? "stale" : (TICK_STATES.find(([pattern]) => pattern.test(ticks.state))?.[1] ?? "none");
     const notes = [
-      ticks.count > 1 && count(ticks.count, "tick"),
+      ticks.count > 1 && count(ticks.count, isPlain(record) ? "run" : "tick"),
       stale ? "the upstream data or the job's revision has changed" : ticks.state !== state && ticks.why,
       ticks.dismissed && ticks.state !== "success" && "dismissed",
     ];
@@ -425,18 +425,13 @@ function recentRuns(runs, search) {
       "li",
       { key: run.id },
       badge(shownState(run)),
-      el(
-        "span",
-        { class: "clip" },
-        el("a", { href: runPath(run.id) }, run.name && [el("bdi", {}, run.name), ", "], time(run.created_at)),
-        " ",
-        el("bdi", { class: "soft", "data-hint": clipped(inputText(run), 1000) || null }, inputText(run)),
-      ),
+      el("a", { href: runPath(run.id) }, run.name && [el("bdi", {}, run.name), ", "], time(run.created_at)),
       el("span", { class: "quiet" }, run.origin === "manual" ? `by ${run.requested_by}` : originOf(run)),
+      inputText(run) && el("bdi", { class: "soft small wide" }, clipped(inputText(run), 300)),
     ),
   );
   return titledSection(
-    { title: "Recent runs", titleId: "recent-title" },
+    { title: "Run history", titleId: "recent-title" },
     search,
     el("ul", { class: "list latest" }, lines),
   );
@@ -701,7 +696,7 @@ function upcoming(row, ticks, withMissed) {
             el(
               "li",
               {},
-              el("span", {}, period(tick), tick.count > 1 && `, ${count(tick.count, "tick")}`),
+              el("span", {}, period(tick), tick.count > 1 && `, ${count(tick.count, isPlain(ticks) ? "run" : "tick")}`),
               el("span", { class: "quiet", "data-hint": tick.message || null }, tick.reason),
             ),
           ),

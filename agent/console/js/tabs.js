@@ -1,5 +1,5 @@
 // The tabs of a run: its log, code, rendered files, outputs, the changes since the last success, and notes.
-import { Problem, download, get, post, query, saveFile } from "./api.js";
+import { Problem, download, get, isPlain, post, query, saveFile } from "./api.js";
 import { say } from "./dialogs.js";
 import { actionButton, draw, el, linkButton, own, roving } from "./dom.js";
 import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
@@ -199,8 +199,9 @@ function differences(data, paged, named) {
     ),
   ];
 }
-/** @param {Schemas["AssetsAnswer"]} data @param {Pager} paged @param {(name: string) => string} named */
-function files({ assets }, paged, named) {
+/** @param {Schemas["AssetsAnswer"]} answer @param {Pager} paged @param {(name: string) => string} named */
+function files(answer, paged, named) {
+  const { assets } = answer;
   /** @param {string} title @param {string} text @param {boolean} open */
   const file = (title, text, open) =>
     el("details", { key: title, open }, el("summary", {}, title), el("pre", { tabindex: 0 }, text));
@@ -209,7 +210,9 @@ function files({ assets }, paged, named) {
     assets,
     (one) => one.instance,
     (one) => {
-      const [texts, envs] = [Object.entries(one.assets), Object.entries({ ...one.envs, ...one.secrets })];
+      const hidden = isPlain(answer) && one.window.start === one.window.end ? ["DSTART", "DEND"] : [];
+      const texts = Object.entries(one.assets);
+      const envs = Object.entries({ ...one.envs, ...one.secrets }).filter(([name]) => !hidden.includes(name));
       const few = assets.length * texts.length <= 5;
       return el(
         "div",

@@ -39,6 +39,7 @@ from agent.service.job_groups import JobGroup, job_groups
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices, paced
 from agent.util.time_sets import Periods, union
+from agent.util.wording import worded
 
 LISTED_MAX: Final = 100  # jobs (P12)
 
@@ -182,7 +183,9 @@ class Dismissing:
         stale_roots = deployments.stale_roots(census, request.problems)
         names_open_ticks = any(group_id in survey.groups for group_id in request.problems)
         if request.stale and names_open_ticks and not stale_roots:
-            raise Refusal("invalid", "stale: expected IDs of stale ticks, got a problem with missing ticks", 422)
+            raise Refusal(
+                "invalid", worded("stale: expected IDs of stale ticks, got a problem with missing ticks"), 422
+            )
 
         by_root = {NOT_STALE: await paced(ticks_of_groups(survey, request.problems))}
         for root in stale_roots:
@@ -337,7 +340,7 @@ class Dismissing:
 def _check(request: DismissRequest, caller: Caller) -> None:
     """Raise Refusal("invalid") if a request lacks its reason, selects nothing, or selects in two ways at once."""
     if not caller.why.strip() and not request.dry_run:
-        raise Refusal("invalid", "reason: explain why these ticks need no repair", 422)
+        raise Refusal("invalid", worded("reason: explain why these ticks need no repair"), 422)
     means_events = request.runs or request.events
     means_ticks = request.problems or request.has_period or request.stale
     has_times = request.since_ms is not None or request.until_ms is not None

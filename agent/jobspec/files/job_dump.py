@@ -12,6 +12,7 @@ from typing import Any
 
 import yaml
 
+from agent.jobspec.editions import hides_ticks
 from agent.jobspec.jobspec import CONTINUOUS, JobSpec
 from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron import load_location
@@ -29,6 +30,8 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain.pop("feeds", None)
     if job.edition:
         plain["edition"] = int(job.edition)
+    if hides_ticks(job):
+        plain["task"].pop("window", None)
     if job.schedule.start_date == NO_START:
         del plain["schedule"]["start_date"]
     if job.schedule.continuous:

@@ -42,6 +42,7 @@ from agent.util import docker_volumes
 from agent.util.pod_templates import named_by
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
+from agent.util.wording import worded
 
 _NONE: Final[Mapping[tuple[str, int], Unproven]] = MappingProxyType({})
 _NONE_SILENT: Final[Mapping[str, Silence]] = MappingProxyType({})
@@ -363,7 +364,7 @@ def _what_goes_first(table: Table, run: Run) -> str:
     """Return for what a repair holds a new tick."""
     plan = replay.plan if (replay := table.rows.replays.get(run.claimed)) else None
     is_awaited = plan and plan.repair and plan.position(run.project, run.job) in plan.repair.awaited
-    return "must run this job's older ticks first" if is_awaited else "is running an older tick of this job"
+    return worded("must run this job's older ticks first" if is_awaited else "is running an older tick of this job")
 
 
 def _why_pending(table: Table, run: Run, instance: Instance, words: TickWords) -> str:

@@ -11,6 +11,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util.timestamps import timestamp
+from agent.util.wording import worded
 
 TICK_BEFORE: Final = "the run of the tick before"
 _COMING: Final = {
@@ -32,7 +33,7 @@ def why_behind(table: Table, run: Run, words: TickWords = BY_TIME) -> str:
         between = between + 1
     others = f", behind {between} other run{'s' if between > 1 else ''}" if between else ""
     past = describe_past(table, run, before, words)
-    return f"waiting for an earlier tick{others} (behavior.depends_on_past): {past}"
+    return f"waiting for an earlier {worded('tick')}{others} (behavior.depends_on_past): {past}"
 
 
 def describe_past(table: Table, run: Run, before: Before | None, words: TickWords = BY_TIME) -> str:

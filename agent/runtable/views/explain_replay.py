@@ -17,6 +17,7 @@ from agent.runtable.table import Table
 from agent.runtable.views.explain import why_paused
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
+from agent.util.wording import is_plain, worded
 
 _FULL: Final = "waiting because the run table is full; see `prime cluster limits`"
 NAMED_MAX: Final = 3  # runs in a sentence, which must fit a line of progress
@@ -133,8 +134,9 @@ def _why_final(replay: Replay) -> str:
         return f"stopped after a failure, as requested; `{replay.command} resume {replay.id}` continues it"
     failed = replay.count(*RUN_UNSUCCESSFUL)
     if failed:
-        return f"{failed} of its ticks did not succeed; `{replay.command} resume {replay.id} --failed` reruns them"
-    return "all ticks have run"
+        outcome = worded("of its ticks did not succeed")
+        return f"{failed} {outcome}; `{replay.command} resume {replay.id} --failed` reruns them"
+    return "all runs have finished" if is_plain() else "all ticks have run"
 
 
 def named_runs(runs: Sequence[Run], day_of: DayOf) -> str:

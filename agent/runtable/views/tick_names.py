@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, positional
 from agent.util.timestamps import timestamp
+from agent.util.wording import is_plain
 
 TickName = Callable[[str, int], str | None]
 """Takes a job (`project/job`) and the time of a tick, and returns its day in words. None = name it by its time."""
@@ -14,6 +15,11 @@ TickName = Callable[[str, int], str | None]
 
 def by_time(_job: str, _tick_ms: int) -> None:
     """Name no day, so that each tick is named by its time."""
+
+
+def in_wording(_job: str, tick_ms: int) -> str | None:
+    """Name a tick by its time, in the wording of the current request."""
+    return timestamp(tick_ms) if is_plain() else None
 
 
 def suggested_replay(job: str, first_ms: int, last_ms: int) -> SuggestedCommand:

@@ -21,6 +21,7 @@ from agent.service.queries import Queries
 from agent.service.replays.request import ReplayRequest, range_of, text_of
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds
+from agent.util.wording import worded
 
 RUNS_MAX: Final = 200  # in one command, which blocks each agent while it is applied (P12)
 NAMED_MAX: Final = 5  # run ids in one message
@@ -88,7 +89,7 @@ class PeriodClears:
             self._catalog.job(request.project, request.job)  # raises a Refusal that suggests a name
         if len(found) > RUNS_MAX:
             text = f"expected a period with at most {RUNS_MAX} runs, got {len(found)}; choose a shorter period"
-            raise Refusal("too_large", f"{text}, or use `prime repair` for missing ticks", 413)
+            raise Refusal("too_large", text + worded(", or use `prime repair` for missing ticks"), 413)
         return [await self._of_tick(request, TickClear(*each), rights) for each in found]
 
     async def clear(self, request: PeriodClear, caller: Caller) -> tuple[int, Sequence[TickClear]]:
@@ -100,7 +101,7 @@ class PeriodClears:
         planned = await self.plan(request, caller.rights)
         chosen = [Chosen(each.run, each.names) for each in planned if each.run is not None and each.names]
         if not chosen:
-            text = (
+            text = worded(
                 "none of the runs in this period can be cleared; see --dry-run, or use `prime repair` for missing ticks"
             )
             raise Refusal("nothing_to_clear", text, 409)

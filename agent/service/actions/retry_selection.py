@@ -26,6 +26,7 @@ from agent.runtable.ticks.tick_runs import counting_run
 from agent.runtable.views.steps import written_steps
 from agent.service.context import Context
 from agent.util.text import listed
+from agent.util.wording import worded
 from prime._dag_contract import SETS
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
@@ -63,7 +64,8 @@ def for_clear(context: Context, run: Run, names: Collection[str], *, downstream:
     done = (i.plan.name for i in run.instances if i.plan.kind is InstanceKind.TASK and i.state is InstanceState.SUCCESS)
     if repeated := [name for name in done if name in added]:
         text = f"the workspace of run {run.id} is gone, so {listed(repeated, NAMES_SHOWN)} would have to rerun too"
-        raise Refusal("workspace_lost", f"{text}; clear the whole run, or use `prime repair` for missing ticks", 409)
+        advice = worded("clear the whole run, or use `prime repair` for missing ticks")
+        raise Refusal("workspace_lost", f"{text}; {advice}", 409)
     return chosen
 
 
@@ -291,5 +293,6 @@ def held_up_by(table: Table, run: Run) -> list[str]:
 
 def nothing_to_retry(subject: str) -> Refusal:
     """Return the refusal of a retry without anything to do. what: the run or pipeline."""
-    text = f"everything in {subject} has succeeded; use --all to rerun it, or `prime repair` for missing ticks"
+    advice = worded("use --all to rerun it, or `prime repair` for missing ticks")
+    text = f"everything in {subject} has succeeded; {advice}"
     return Refusal("nothing_to_retry", text, 409)

@@ -27,6 +27,7 @@ from agent.service.day_options import tick_option
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
 from agent.service.tick_commands import command_for_ticks
+from agent.util.wording import is_plain
 
 Verb = Literal["retry", "clear"]
 """The operator's verb, for the audit log. A retry needs runs that have ended."""
@@ -176,7 +177,8 @@ async def refuse_unchangeable(context: Context, run: Run) -> None:
         raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for what is still missing", 409)
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
-        text = f"the tick of run {run.id} has since succeeded, in a run that is no longer on record"
+        subject = "the work" if is_plain() else "the tick"
+        text = f"{subject} of run {run.id} has since succeeded, in a run that is no longer on record"
         advice = "use `prime backfill --again` to rerun it, or `prime repair` to run what is missing"
         raise Refusal("run_replaced", f"{text}; {advice}", 409)
 

@@ -23,6 +23,7 @@ from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, part_of
 from agent.service.context import Accepted, Context
 from agent.service.queries import Queries
+from agent.util.wording import worded
 
 DEPENDENTS_MAX: Final = 100
 
@@ -106,7 +107,7 @@ class RunPlans:
             command = replace(command, record=pack_run(before))
         applied = apply(scratch, table.rows.index + 1, codec.encode(command))
         if not applied.ok:
-            return RunPlan(REFUSALS[applied.code])
+            return RunPlan(worded(REFUSALS[applied.code]))
         ended = next((each.run for each in applied.finished if each.run.id == run.id), None)
         return _difference(run, ended or scratch.rows.runs[run.id], later, self._dependents(run))
 

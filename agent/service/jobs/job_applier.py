@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import INCREMENTAL
+from agent.jobspec.editions import hides_ticks
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.python_calls import Kind, step_kind
@@ -53,6 +56,7 @@ from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes
+from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.jobs.publisher_checks import refuse_reading
 from agent.service.jobs.unchanged_jobs import kept_warnings
 from agent.service.schedules.changes import schedule_changes
@@ -62,6 +66,8 @@ from agent.service.schedules.windows import window_terms
 from agent.service.unused_state import UnusedStateView
 from agent.util.pacing import in_slices
 from agent.util.text import listed
+
+_WINDOW_BOUND: Final = re.compile(rb"\b(DSTART|DEND|START_DATE|END_DATE)\b")
 
 
 class JobApplier:
@@ -118,6 +124,7 @@ class JobApplier:
         rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
         empty = await self._newly_empty_windows(project, rows.blobs)
         jobs = [blob.job for blob in blobs]
+        choose_for_new_jobs(self._table, project, jobs)
         presets = self._catalog.project(project).presets
         changes = await schedule_changes(self._catalog, project, jobs, presets, context.now_ms())
         changed = [
@@ -168,9 +175,12 @@ class JobApplier:
         notes += follower_notes(self._table, project, names, self._ticks, Reach.of(caller.rights))
         await asyncio.sleep(0)
         notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
-        notes += tuple(_window_notes(empty))
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
-        notes += (*await memory_notes(self._table, scope, blobs), *await volume_notes(self._table, scope, blobs))
+        notes += (
+            *_window_notes(empty),
+            *await memory_notes(self._table, scope, blobs),
+            *await volume_notes(self._table, scope, blobs),
+        )
         key_notes += family_hints.unlisted_notes(self._table.rows, project, names)
         key_notes += family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names])
         notes += (*key_notes, *watching.notes)
@@ -287,6 +297,8 @@ class JobApplier:
         for name, blob in blobs.items():
             if blob.job.state:  # its cursor says what a run covers
                 continue
+            if hides_ticks(blob.job) and not await self._names_window(blob):
+                continue
             if blob.job.behavior.needs_ticks is NeedsTicks.LATEST:  # it says that each run replaces all data
                 continue
             if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
@@ -294,6 +306,11 @@ class JobApplier:
                 if row is None or (await self._catalog.job_blob(row)).job.task.window != blob.job.task.window:
                     found[name] = blob
         return found
+
+    async def _names_window(self, blob: JobBlob) -> bool:
+        """Return whether a job's spec or assets mention a bound of its window."""
+        texts = [msgspec.json.encode(blob.job), *[await self._context.load(digest) for digest in blob.assets.values()]]
+        return any(_WINDOW_BOUND.search(text) for text in texts)
 
 
 def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:

@@ -61,6 +61,7 @@ from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.service.jobs.notes.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.warning_plans import preview_of, with_warnings
+from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
 from agent.service.schedules.status import TickFinder
@@ -257,6 +258,7 @@ class JobPlans:
                     plan = msgspec.structs.replace(plan, window=window, unused_state=unused, rules=rules)
                 plans.append(plan)
         table = self._context.replica.table
+        choose_for_new_jobs(table, project, jobs)
         changed = await schedule_changes(self._catalog, project, jobs, scope.presets, self._context.now_ms())
         return [
             msgspec.structs.replace(

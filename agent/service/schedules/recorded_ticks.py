@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.timeline import Timeline
+from agent.jobspec.timing.schedules import NO_START
 from agent.leader.schedules.timelines import timeline_of
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, Span, TickState
 from agent.runtable.table import Table
@@ -80,11 +81,19 @@ def newest_ranges(
     if f"{project}/{job}" not in table.rows.records:
         raise Refusal("no_schedule", f"job {job} has never had a schedule here, so it has no ticks", 422)
     try:
-        ranges = ranges_within(table, f"{project}/{job}", timeline_of(table, project, job), after_ms, through_ms)
-        found = list(islice(_joined(ranges), limit + 1))
+        timeline = timeline_of(table, project, job)
+        ranges = _joined(ranges_within(table, f"{project}/{job}", timeline, after_ms, through_ms))
+        found = list(islice((ticks for ticks in ranges if not _is_default_past(timeline, ticks)), limit + 1))
     except ValueError as error:
         raise Refusal("invalid", f"cannot compute the ticks of {job} on this agent: {error}", 422) from error
     return found[:limit], len(found) > limit
+
+
+def _is_default_past(timeline: Timeline, ticks: TickRange) -> bool:
+    """Return whether a range exists only because a job without a start date gets one in the distant past."""
+    if ticks.state != EARLIER or timeline.parts[0].spec.start_date != NO_START:
+        return False
+    return timeline.latest_ms(ticks.first_ms - 1) is None
 
 
 def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, through_ms: int) -> Iterator[TickRange]:

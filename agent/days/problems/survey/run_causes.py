@@ -9,7 +9,10 @@ import msgspec
 from agent.days.problems.survey.causes import Cause
 from agent.runtable.rows.messages import message_of, sentence_of
 from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Reason, Run
+from agent.runtable.views.explain_gates import gate_sentence
+from agent.runtable.views.tick_names import in_wording
 from agent.util.phrases import Sentence
+from agent.util.wording import is_plain
 from prime._contract import IDLE
 
 VALUE_MAX: Final = 120  # characters of an item's value
@@ -32,6 +35,8 @@ def first_failed(run: Run) -> Instance | None:
 def why_failed_at(run: Run) -> Sentence:
     """Return `why_failed`, preceded by the name of the failed instance if there is one."""
     failed = first_failed(run)
+    if failed is None and run.shut_by is not None and is_plain():  # the usual sentence names the kind of gate
+        return gate_sentence(run.shut_by, in_wording)
     why = why_failed(run)
     return why if failed is None else Cause.WITH_MESSAGE.fill(what=failed.plan.name, message=why)
 

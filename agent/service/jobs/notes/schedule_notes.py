@@ -23,6 +23,7 @@ from agent.service.jobs.job_validation import warning_at
 from agent.service.schedules.changes import ScheduleChangeView
 from agent.service.schedules.status import TickFinder, count_ticks
 from agent.util.text import listed
+from agent.util.wording import worded
 
 NAMED_MAX: Final = 10  # jobs that a note names
 NO_EFFECT: Final = "the new revision has no effect, because another scheduler runs the job"
@@ -109,7 +110,7 @@ def _of_changes(changes: Mapping[str, ScheduleChangeView]) -> Iterator[str]:
     for text, names in islice(boundaries.items(), NAMED_MAX):
         yield f"{_named(names)}: {text}"
     if others := [name for names in islice(boundaries.values(), NAMED_MAX, None) for name in names]:
-        yield f"more changed schedules (see `schedule list` for their next ticks): {_named(others)}"
+        yield f"more changed schedules (see `schedule list` for their next {worded('ticks')}): {_named(others)}"
     replayed = [name for name, change in changes.items() if change.replays]
     yield from (f"{name}: {text}" for name in replayed[:NAMED_MAX] for text in changes[name].notes[1:])
     if replayed[NAMED_MAX:]:
@@ -180,7 +181,9 @@ async def first_ticks(
         return finder.first_ms(row, schedule_ticks.mark_ms(table.rows, project, samples[name]))
 
     if len(running) > NAMED_MAX:
-        notes.append(f"{len(running)} jobs are now scheduled; `schedule list --due 24h` shows their next ticks")
+        notes.append(
+            f"{len(running)} jobs are now scheduled; `schedule list --due 24h` shows their next {worded('ticks')}"
+        )
         catching_up = [name for name, row in running.items() if row.terms.timetable.catch_up][:LOOKED_AT_MAX]
         behind = [name for name in catching_up if (at_ms := first_ms(name)) is not None and at_ms <= table.rows.time_ms]
         if behind:
