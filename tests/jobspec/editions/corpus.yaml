@@ -198,6 +198,13 @@ a script that two steps run:
   warnings: []
 a script asset: {job: {task: {name: shell}}, assets: {run.sh: "\ufeffecho $PROJECT\r\n"}, errors: [removed_variable], warnings: []}
 a script that is not run: {job: {workdir: shared}, run: "bin/a.sh  # not bin/b.sh", files: {bin/a.sh: "true", bin/b.sh: echo $PROJECT}}
+a function of a library:
+  job: {workdir: shared}
+  run: ". bin/lib.sh; clean"
+  files: {bin/lib.sh: &library "function clean {\n  rm -r /data/$PROJECT/\n}\nlog() {\n  echo $1\n}\n"}
+  errors: [removed_variable]
+  warnings: []
+another function of that library: {job: {workdir: shared}, run: ". bin/lib.sh; log a", files: {bin/lib.sh: *library}}
 a script with the same name elsewhere: {run: /opt/tools/load.sh, files: {bin/load.sh: echo $PROJECT}}
 text that is not expanded: {run: "echo '$PROJECT' \\$PROJECT \"\\$PROJECT\" $PROJECT_ID $MY_PROJECT # $PROJECT\ncat <<'END'\n$PROJECT\nEND"}
 variables that the script sets:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -57,3 +59,8 @@ def test_allow_rejects_an_unknown_name(name, suggestion):
 
 def test_a_document_has_the_check_only_if_there_is_one():
     assert NEW.as_dict().keys() - Problem("", 1, 1, "", "").as_dict().keys() == {"check", "advisory"}
+
+
+def test_the_manual_lists_every_check():
+    manual = (Path(__file__).parents[3] / "docs" / "editions.md").read_text().partition("## Named checks")[2]
+    assert set(re.findall(r"^\| `(\w+)` \|", manual, re.MULTILINE)) == set(Check)

@@ -9,8 +9,8 @@ from functools import lru_cache
 from typing import Final
 
 from agent.jobspec.checks.mistakes.python_parts import python_parts
-from agent.jobspec.checks.mistakes.script_parts import Part
-from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, makefile_part, other_part, shell_part
+from agent.jobspec.checks.mistakes.script_parts import VARIABLES, Part
+from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, makefile_part, other_part, shell_parts
 from agent.jobspec.checks.script_reads import parsed_python
 
 _PYTHON_SHEBANG: Final = re.compile(r"#![^\n]*\b(python|uv run)")
@@ -21,6 +21,7 @@ class ScriptFiles:
 
     def __init__(self, texts: Mapping[str, str]) -> None:
         self.texts = texts
+        self.mentioned_variables = {name for name in VARIABLES if any(name in text for text in texts.values())}
         self._by_name: dict[str, list[str]] = {}
         for path in texts:
             self._by_name.setdefault(posixpath.basename(path), []).append(path)
@@ -59,7 +60,7 @@ def parts_of(file: str, text: str, *, is_entry: bool = False) -> tuple[Part, ...
     if (file.endswith(".py") or _PYTHON_SHEBANG.match(text)) and (tree := parsed_python(text)):
         return python_parts(file, tree)
     if is_shell_script(text) and (is_entry or text.startswith("#!") or file.endswith((".sh", ".bash"))):
-        return (shell_part(file, text),)
+        return shell_parts(file, text)
     if posixpath.basename(file) == "Makefile":
         return (makefile_part(file, text),)
     return (other_part(file, text),)

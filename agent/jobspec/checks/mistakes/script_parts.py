@@ -24,11 +24,11 @@ class Access(Enum):
 
 
 class Part(NamedTuple):
-    """A script, or one top-level function or class of a Python file.
+    """A script, or one of its top-level functions or classes.
 
     Attributes:
         definition: the name by which it is called, or "" if it runs whenever its file does.
-        names: the Python names that it mentions.
+        names: the words by which it may call functions.
         words: its words that may be paths of other scripts.
         imports: the paths at which its modules may be.
         sourced: the files from which it reads variables. "" stands for one that is only known in a run.

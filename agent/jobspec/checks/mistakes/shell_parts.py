@@ -21,6 +21,10 @@ _SHELL_TOKEN: Final = re.compile(
     """,
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
+_FUNCTION: Final = re.compile(  # only the usual layout, with both braces at the start or end of a line
+    r"^(?=function |[\w-]+ *\(\))(?:function )?(?P<name>[\w-]+) *(?:\(\))?\s{0,3}\{ *\n(?P<body>.*?)(?:^\}|\Z)",
+    re.DOTALL | re.MULTILINE,
+)
 _MODULE_OPTION: Final = re.compile(r"\s-m\s+([\w.]+)")
 _SOURCED: Final = re.compile(r"(?:^|[;&|(]|\bthen\b)[ \t]*(?:\.|source)[ \t]+([^;&|\n]+)", re.MULTILINE)
 _SETS_ANYTHING: Final = re.compile(r"""\beval\b|\b(?:export|declare)[ \t]+(?:-\w+[ \t]+)?"?[$`]""")
@@ -32,7 +36,10 @@ _IN_SHELL: Final = {
         r"""|-[zn] +"?\$\{?@\b|-v +@\b"""  # test -z "$NAME"
         r"""|\[ +(! +)?"?x?\$\{?@\}?"? +(\]|[!=]?= +(""|''|"?x"? ))"""  # [ "$NAME" = "" ]
     ),
-    Access.SETS: r"(?<![\w${])@\+?=(?![^\s;]*\$\{?@\b)|\b(?:read|for|unset|local|declare|env -u)\b[\w \t-]{0,80}\b@\b",
+    Access.SETS: (
+        r"(?<![\w${])@\+?=(?![^\s;]{0,80}\$\{?@\b)"  # but not NAME=${NAME:-default}
+        r"|\b(?:read|for|unset|local|declare|env -u)\b[\w \t-]{0,80}\b@\b"
+    ),
     Access.NEEDS: r"\$\{?@\b",
 }
 _IN_MAKEFILE: Final = {
@@ -69,14 +76,21 @@ def shell_code(text: str, *, keep_text: bool = True) -> str:
     return _SHELL_TOKEN.sub(kept, text)
 
 
-def shell_part(file: str, text: str) -> Part:
-    """Return what a shell script does."""
+def shell_parts(file: str, text: str) -> tuple[Part, ...]:
+    """Split a shell script, because a caller uses only some functions of a library that it sources."""
+    functions = (_shell_part(file, match["name"], match["body"]) for match in _FUNCTION.finditer(text))
+    return (_shell_part(file, "", _FUNCTION.sub("", text)), *functions)
+
+
+def _shell_part(file: str, definition: str, text: str) -> Part:
     code = shell_code(text)
     sourced = {"".join(words_in(line)[-1:]) for line in _SOURCED.findall(code) if "activate" not in line}
     uncommented = re.sub(r"(?<!\S)#.*", "", text)
     makefile = {"Makefile"} if re.search(r"\bmake\b", shell_code(text, keep_text=False)) else set()
     return Part(
         file,
+        definition,
+        names=frozenset(words_in(uncommented)),
         words=paths_in(uncommented) | makefile,
         imports=frozenset(path for name in _MODULE_OPTION.findall(code) for path in module_paths(name, ("", "src"))),
         sourced=frozenset(sourced | ({""} if _SETS_ANYTHING.search(code) else set())),

@@ -17,7 +17,7 @@ from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
 from agent.jobspec.workdir import starts_in_workdir, supports_workdir
 
-_HANDLES_FAILURES: Final = re.compile(r"\bset\s+([-+]\w*\s+)*[-+]\w*e|errexit|\$\{?\?|\btrap\b.*\bERR\b")
+_HANDLES_FAILURES: Final = re.compile(r"\bset\s+([-+]\w*\s+)*[-+]\w*e|errexit|\$\{?\?|\btrap\b.{0,200}\bERR\b")
 # A whole unindented line that runs a program which does a job's real work. With a pipe or a list, `set -e` is no cure.
 _WORK: Final = re.compile(
     r"(?:\w+=\S* +)*(?P<program>(?:python[\d.]*|bash|sh|node|ruby|perl|php|Rscript|java|uv|poetry|make|dbt|psql|mysql"
@@ -25,7 +25,7 @@ _WORK: Final = re.compile(
     r"|[\w./-]+\.(?:sh|py))(?!\S))(?:[^|&;]|>&)*"
 )
 _CONTINUATION: Final = re.compile(r"(?:(?<=&&)|(?<=\|))[ \t]*\n")
-_ENDING: Final = re.compile(r"\s*(fi|done|esac|else|[})]|exit)?\s*")
+_NOT_COMMANDS: Final = frozenset({"", "fi", "done", "esac", "else", "}", ")", "exit"})
 _FINDS_FILES: Final = re.compile(r"\b(cd|pushd|JOB_DIR|WORKSPACE)\b")
 _WRITES_NOTHING: Final = re.compile(r"(\s*(true|:|echo|printf|ls|cat|exit)\b[^;\n|&>`(]*[;\n]?|\s*:[;\n]?)*+\s*")
 
@@ -36,7 +36,7 @@ def ignored_failures(code: JobCode) -> Iterator[Problem]:
         if text.startswith("#!") or _stops_at_failures(code, spec) or _HANDLES_FAILURES.search(text):
             continue
         lines = _CONTINUATION.sub(" ", shell_code(text.replace("\\\n", " "), keep_text=False)).splitlines()
-        commands = [line for line in lines if not _ENDING.fullmatch(line)]
+        commands = [line for line in lines if line.strip() not in _NOT_COMMANDS]
         if work := next(filter(None, map(_WORK.fullmatch, commands[:-1])), None):
             message = f"if `{work['program']}` fails, {name} continues and the task can still succeed"
             hint = "start the script with `set -e`"
@@ -72,7 +72,7 @@ def unseen_artifacts(code: JobCode) -> Iterator[Problem]:
         if not (spec.artifacts and _follows_others(code, spec) and supports_workdir(code.bundle.plugins[spec.name])):
             continue
         script = code.own_script(spec)[1]
-        writes_nothing = bool(script) and bool(_WRITES_NOTHING.fullmatch(re.sub(r"(?m)^\s*#.*", "", script)))
+        writes_nothing = bool(script) and bool(_WRITES_NOTHING.fullmatch(re.sub(r"(?m)^[ \t]*#.*", "", script)))
         others = "\n".join(_source_of(code, other) for _path, other in written_instances(code.job) if other is not spec)
         for pattern in spec.artifacts:
             literal = max(re.split(r"\[.*?\]|[*?/]", pattern), key=len)
