@@ -16,7 +16,7 @@ from agent.jobspec.instances import TemplateKind
 from agent.jobspec.jobspec import EVENT, JobSpec, ParamSpec, ParamType
 from agent.jobspec.template import nodes
 from agent.jobspec.template.known_values import Call, Use
-from agent.jobspec.yaml_document import nearest, shorten
+from agent.jobspec.yaml_document import shorten
 from agent.util.text import listed
 
 _PRINTERS: Final = frozenset({"print", "printf", "println", "html", "js", "urlquery"})
@@ -144,9 +144,8 @@ def _equality_problems(job: JobSpec, text: Text, use: Use, call: Call, tested: s
                 yield advisory(Check.COMPARISON, text.key, message, hint)
         elif _is_outside_choices(param, other):
             choices = param.choices or ()
-            close = nearest(other.value, choices) if isinstance(other, nodes.String) else ""
             message = f"the {name} param is never {other}, because its choices are {listed([*map(shorten, choices)])}"
-            yield advisory(Check.COMPARISON, text.key, message + close)
+            yield advisory(Check.COMPARISON, text.key, message, "compare it with one of those")
 
 
 def _is_outside_choices(param: ParamSpec, operand: nodes.Operand) -> bool:
