@@ -33,6 +33,8 @@ class Check(StrEnum):
     MISSING_WORKDIR = "missing_workdir"
     UNSEEN_ARTIFACTS = "unseen_artifacts"
     UNCONVERTED_ITEM = "unconverted_item"
+    MISSING_REPOSITORY = "missing_repository"
+    UNSENT_DOTENV = "unsent_dotenv"
     LOCKED_PARAMS = "locked_params"
     BATCH_WINDOW = "batch_window"
 

@@ -65,12 +65,14 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
     """Yield the warnings about missing files. Only the CLI can find these, because agents cannot see the folder."""
     from agent.jobspec.checks.review import review
     from agent.project.checks.task_inputs import has_loose_checks, input_warnings
+    from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
 
     for job in selection.jobs:
         unchanged = selection.unchanged.get(job.file.path)
         may_warn = unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job)
         if may_warn and (spec := job.file.parsed.job) is not None:
             warnings = input_warnings(selection.folder, job, job.file.parsed)
+            warnings += unsent_dotenv_warnings(selection.folder, job, job.file.parsed)
             yield from map(problem_view, review(spec, warnings, promote=False))
 
 

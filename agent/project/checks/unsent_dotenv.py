@@ -1,0 +1,81 @@
+"""The warning about variables that a script gets from a `.env` file in its checkout, which prime never uploads."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from agent.jobspec.bundle import Bundle, used_plugins
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.job_checks import relocate
+from agent.jobspec.checks.mistakes.job_code import JobCode
+from agent.jobspec.environment import written_config
+from agent.jobspec.errors import PluginError, Problem
+from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.instances import written_instances
+from agent.jobspec.jobspec import JobSpec
+from agent.plugins import with_shipped
+from agent.project.folder import Folder, FolderJob
+from agent.project.sent_files import Packed, Packer
+from agent.util.text import listed
+
+_ASSIGNMENT: Final = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)[ \t]*=")
+_LOADS_DOTENV: Final = re.compile(r"(?<![\w)\]])\.env\b|dotenv")
+
+
+def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
+    """Return a warning for each `.env` file in or above the job's `files` with variables that its scripts lack."""
+    spec = parsed.job
+    if spec is None or not spec.files:
+        return []
+    packed = folder.packer.pack(job.file.path, spec.files)[0]
+    files = dict(_dotenv_files(folder.packer, job.file.path, packed))
+    scripts = _scripts_run_by(folder, job, spec, packed) if files else ""
+    if not _LOADS_DOTENV.search(scripts):
+        return []
+    configs = (written_config(spec, instance) for _path, instance in written_instances(spec))
+    unset = set(re.findall(r"\w+", scripts)).difference(*configs)
+    warnings = []
+    for name, path in files.items():
+        if missing := [variable for variable in _variables_in(path) if variable in unset]:
+            message = f"{name} is never uploaded, so the job's scripts will run without {listed(missing)}"
+            hint = f"set the values in `env`, or run `prime secret import {name}` and list the names in `secrets`"
+            warning = advisory(Check.UNSENT_DOTENV, "files", message, hint)
+            warnings.append(relocate(warning, job.file.path, parsed.positions))
+    return warnings
+
+
+def _scripts_run_by(folder: Folder, job: FolderJob, spec: JobSpec, packed: Mapping[str, Packed]) -> str:
+    """Return the text of all scripts that a job runs, or "" if only an agent has one of its plugins."""
+    try:
+        plugins = used_plugins(spec, with_shipped(folder.plugins))
+    except PluginError:
+        return ""
+    bundle = Bundle(job=spec, project="", namespace=job.namespace, plugins=plugins)
+    code = JobCode(bundle, job.file.assets, [archive.data for archive in packed.values()])
+    instances = [instance for _path, instance in written_instances(spec)]
+    files = {part.file for instance in instances for part in code.parts_run_by(instance)}
+    own = (code.own_script(instance)[1] for instance in instances)
+    return "\n".join((*own, *(code.scripts.texts.get(file, "") for file in files)))
+
+
+def _dotenv_files(packer: Packer, job_file: str, packed: Mapping[str, Packed]) -> Iterator[tuple[str, str]]:
+    """Yield each `.env` file's path from the start of its entry, and its path on this machine."""
+    for entry, archive in packed.items():
+        base = packer.start(job_file, entry)[0]
+        for folder in ("", *sorted(archive.listing.folders)):
+            name = posixpath.join(folder, ".env")
+            if os.path.isfile(path := f"{base}/{name}"):  # noqa: PTH113  a `Path` costs more than the call
+                yield name, path
+
+
+def _variables_in(path: str) -> list[str]:
+    try:
+        text = Path(path).read_text(encoding="utf-8-sig", errors="replace")
+    except OSError:  # it is often readable only by a service's user, and prime does not need it
+        return []
+    return list(dict.fromkeys(_ASSIGNMENT.findall(text)))
