@@ -1,0 +1,86 @@
+"""The verdict on a case: each difference from the checkout needs a rejection, a failed run or a warning about it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from random import Random
+
+from tests.scripts.cases import FINISHED, Case
+from tests.scripts.checkout import Run
+from tests.scripts.cluster import Outcome
+from tests.scripts.habits import Habit
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A broken promise.
+
+    kind: "silent" (a difference that nothing explains), "bad advice", or "repeated" (finished work ran again).
+    """
+
+    kind: str
+    topic: str
+    text: str
+
+
+def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Collection[str] = ()) -> list[Finding]:
+    """Return what is wrong with an outcome. advised: the topics for which the case has followed prime's advice."""
+    found = []
+    for number, (expected, got) in enumerate(zip(direct, outcome.runs, strict=False), 1):
+        if _lines(got, FINISHED)[1:]:
+            found.append(Finding("repeated", FINISHED, f"run {number} did all its work more than once"))
+        if not got.succeeded:
+            break  # it has failed loudly, and the second runs no longer start from the same state
+        if not expected.succeeded:
+            found.append(Finding("silent", "status", f"run {number} succeeded, although the script fails"))
+        for topic, text in _differences(expected, got):
+            if topic in advised:
+                found.append(Finding("bad advice", topic, f"run {number} {text}"))
+            elif not _is_explained(case, topic, outcome):
+                found.append(Finding("silent", topic, f"run {number} {text}"))
+    for habit in case.habits:
+        is_clean = habit.topic in advised and habit.is_harmless
+        if is_clean and (complaints := messages_about(case, habit, outcome)):
+            found.append(Finding("bad advice", habit.topic, f"prime still says: {complaints[0]}"))
+    if outcome.after_advice is not None and outcome.after_advice != direct[-1]:
+        found.append(Finding("bad advice", "load", f"the suggested command gave {outcome.after_advice}"))
+    return found
+
+
+def messages_about(case: Case, habit: Habit, outcome: Outcome) -> list[str]:
+    """Return the messages that name both the subject of a habit and what goes wrong with it."""
+    patterns = [case.named(pattern) for pattern in habit.about]
+    return [message for message in outcome.messages if all(re.search(pattern, message) for pattern in patterns)]
+
+
+def with_advice(case: Case, outcome: Outcome) -> tuple[Case, set[str]]:
+    """Return a case as its user changes it after reading prime's messages, and the topics of the changed habits.
+
+    If a message offers several ways to the user's goal, any of them must work, so the seed picks one.
+    """
+    rng = Random(case.seed)
+    habits = []
+    for habit in case.habits:
+        clauses = [clause for message in messages_about(case, habit, outcome) for clause in re.split("[;\n]", message)]
+        advice = " ".join(clause for clause in clauses if re.search(habit.goal, clause))
+        offered = [remedy for pattern, remedy in habit.remedies.items() if re.search(pattern, advice)]
+        habits.append(rng.choice(offered) if offered else habit)
+    topics = {new.topic for old, new in zip(case.habits, habits, strict=True) if new is not old}
+    return replace(case, name=f"{case.name}a", habits=tuple(habits)), topics
+
+
+def _is_explained(case: Case, topic: str, outcome: Outcome) -> bool:
+    return any(habit.topic == topic and messages_about(case, habit, outcome) for habit in case.habits)
+
+
+def _differences(expected: Run, got: Run) -> Iterator[tuple[str, str]]:
+    """Yield each topic on which two runs have sent different lines, with a description."""
+    for topic in dict.fromkeys(line.split()[0] for line in (*expected.sent, *got.sent)):
+        if _lines(expected, topic) != _lines(got, topic):
+            yield topic, f"sent {_lines(got, topic)}, but in its checkout {_lines(expected, topic)}"
+
+
+def _lines(run: Run, topic: str) -> list[str]:
+    return [line for line in run.sent if line.split()[0] == topic]

@@ -1,0 +1,55 @@
+"""A few seeds of the search for scripts that prime runs differently than their checkout, and the oracle's own rules."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from tests.framework.effort import effort
+from tests.scripts import habits
+from tests.scripts.cases import draw
+from tests.scripts.checkout import Run
+from tests.scripts.cluster import Outcome, started
+from tests.scripts.oracle import findings
+from tests.scripts.search import search
+
+CASE = replace(draw(0), habits=(habits.remembers(Random(0)), habits.takes_a_list(Random(0))))
+DIRECT = [Run(succeeded=True, sent=["mail 1001", "param eu,us"]), Run(succeeded=True, sent=["param eu,us"])]
+WRONG = [Run(succeeded=True, sent=["mail 1001", "param [eu us]"])] * 2
+ABOUT_STATE = "warning: state/ is deleted with the run's workdir"
+
+
+@pytest.mark.system
+@pytest.mark.e2e
+def test_scripts_get_the_result_of_their_checkout_or_prime_says_why_not(tmp_path: Path) -> None:
+    with started([str(Path(sys.executable).with_name("prime"))], tmp_path) as cluster:
+        results = list(search(cluster, range(effort(short=16, long=200))))
+    assert [(result.case.seed, result.findings) for result in results if result.findings] == []
+    assert any(result.advised for result in results)
+
+
+@pytest.mark.parametrize(
+    ("messages", "unexplained"),
+    [
+        ([], {"mail", "param"}),
+        (["warning: report.csv is deleted with the run's workdir"], {"mail", "param"}),
+        ([ABOUT_STATE], {"param"}),
+        ([ABOUT_STATE, "warning: regions is a list"], set()),
+    ],
+)
+def test_a_warning_excuses_only_the_difference_that_it_is_about(messages: list[str], unexplained: set[str]) -> None:
+    assert {finding.topic for finding in findings(CASE, DIRECT, Outcome(WRONG, messages))} == unexplained
+
+
+def test_no_warning_excuses_a_difference_after_its_advice_was_followed() -> None:
+    found = findings(CASE, DIRECT, Outcome(WRONG, [ABOUT_STATE]), advised={"mail"})
+    assert ("bad advice", "mail") in {(finding.kind, finding.topic) for finding in found}
+
+
+def test_a_failed_run_excuses_differences_but_not_repeating_finished_work() -> None:
+    once, twice = (Outcome([Run(succeeded=False, sent=["finished"] * times)]) for times in (1, 2))
+    assert tuple([found.kind for found in findings(CASE, DIRECT, got)] for got in (once, twice)) == ([], ["repeated"])
