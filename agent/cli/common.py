@@ -483,7 +483,7 @@ def project_option(command: F) -> F:
 
 def problem_view(problem: Problem) -> api.ProblemView:
     """Return a problem in its JSON form."""
-    view: api.ProblemView = {
+    view: dict[str, object] = {
         "file": problem.file,
         "line": problem.line,
         "column": problem.column,
@@ -498,7 +498,7 @@ def problem_view(problem: Problem) -> api.ProblemView:
         view["check"] = str(problem.check)
     if problem.advisory:
         view["advisory"] = True
-    return view
+    return cast("api.ProblemView", view)  # the generated type requires the two keys, which agents also omit
 
 
 def split_advisories(warnings: Iterable[api.ProblemView]) -> tuple[list[api.ProblemView], list[api.ProblemView]]:

@@ -279,6 +279,23 @@ a deployed script without a workdir: {run: ./bin/backup.sh, files: {bin/backup.s
 a deployed script by its full path: {run: '"$JOB_DIR/in/bin/backup.sh"', files: {bin/backup.sh: "true"}}
 a deployed file that is only mentioned: {run: "echo see a.txt > a.txt", files: {a.txt: ""}}
 
+# missing_repository
+Git in a shell: {run: 'echo "built $(git rev-parse HEAD)"', warnings: [missing_repository], edition_warnings: [missing_repository]}
+Git in Python:
+  job: *python
+  files: {a.py: "subprocess.run(['git', 'describe'])"}
+  warnings: [missing_repository]
+  edition_warnings: [missing_repository]
+Git in another folder from Python: {job: *python, files: {a.py: "subprocess.run(['git', 'describe'], cwd=checkout)"}}
+Git with a checkout on the host: {run: "git -C /srv/shop log -1; echo run git pull first"}
+Git after changing to a checkout: {run: cd /srv/shop && git pull}
+Git after a clone:
+  job:
+    workdir: shared
+    steps:
+      clone: {task: shell, config: {SCRIPT: "git clone https://example.com/shop.git shop"}}
+      show: {task: shell, after: [clone], config: {SCRIPT: cd shop && git log -1}}
+
 # unseen_artifacts
 a hook that only collects:
   job: {hooks: [{name: shell, instance: keep, hooktype: fail, config: {SCRIPT: "true"}, artifacts: ["logs/**"]}]}

@@ -10,6 +10,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.mistakes.events import ignored_event, silent_problem_alerts
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
+from agent.jobspec.checks.mistakes.repository import missing_repository
 from agent.jobspec.checks.mistakes.shell_scripts import ignored_failures, missing_workdir, unseen_artifacts
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
 from agent.jobspec.checks.mistakes.variables import misread_variables
@@ -26,6 +27,7 @@ _CHECKS: Final = (
     silent_problem_alerts,
     ignored_failures,
     missing_workdir,
+    missing_repository,
     unseen_artifacts,
 )
 

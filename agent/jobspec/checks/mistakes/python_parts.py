@@ -33,13 +33,14 @@ def _is_called_by_name(function: ast.FunctionDef | ast.AsyncFunctionDef) -> bool
 def _python_part(file: str, definition: str, roots: Iterable[ast.AST], required: Collection[str]) -> Part:
     nodes = [node for root in roots for node in ast.walk(root)]
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
-    strings = (_string(node) for node in nodes if node not in docstrings)
+    strings = "\n".join(filter(None, (_string(node) for node in nodes if node not in docstrings)))
     renamed = {node.name for node in nodes if isinstance(node, ast.alias) and node.asname}
     return Part(
         file,
         definition,
         names=frozenset(map(_name_of, nodes)) | renamed,
-        words=paths_in(" ".join(strings)),
+        commands=strings,
+        words=paths_in(strings),
         imports=frozenset(path for node in nodes for path in _imported(file, node)),
         variables=_python_accesses(nodes, required),
     )
@@ -113,9 +114,11 @@ def _reads_environment(function: ast.AST) -> bool:
 
 
 def _name_of(node: ast.AST) -> str:
-    """Return the last name of `a` or `a.b`, or "" for any other node."""
+    """Return the last name of `a` or `a.b`, or the keyword of an argument, or "" for any other node."""
     if isinstance(node, ast.Attribute):
         return node.attr
+    if isinstance(node, ast.keyword):
+        return node.arg or ""
     return node.id if isinstance(node, ast.Name) else ""
 
 

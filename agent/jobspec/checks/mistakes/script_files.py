@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Final
 
 from agent.jobspec.checks.mistakes.python_parts import python_parts
-from agent.jobspec.checks.mistakes.script_parts import VARIABLES, Part
+from agent.jobspec.checks.mistakes.script_parts import Part
 from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, makefile_part, other_part, shell_parts
 from agent.jobspec.checks.script_reads import parsed_python
 
@@ -21,10 +21,16 @@ class ScriptFiles:
 
     def __init__(self, texts: Mapping[str, str]) -> None:
         self.texts = texts
-        self.mentioned_variables = {name for name in VARIABLES if any(name in text for text in texts.values())}
+        self._mentioned: dict[str, bool] = {}
         self._by_name: dict[str, list[str]] = {}
         for path in texts:
             self._by_name.setdefault(posixpath.basename(path), []).append(path)
+
+    def mention(self, word: str) -> bool:
+        """Return whether any script contains a word."""
+        if word not in self._mentioned:
+            self._mentioned[word] = any(word in text for text in self.texts.values())
+        return self._mentioned[word]
 
     def reached(self, start: Iterable[Part]) -> list[Part]:
         """Return some parts, and those that they run, import or call, directly or through others."""

@@ -29,6 +29,7 @@ class Part(NamedTuple):
     Attributes:
         definition: the name by which it is called, or "" if it runs whenever its file does.
         names: the words by which it may call functions.
+        commands: its shell code, or its Python strings on separate lines.
         words: its words that may be paths of other scripts.
         imports: the paths at which its modules may be.
         sourced: the files from which it reads variables. "" stands for one that is only known in a run.
@@ -37,6 +38,7 @@ class Part(NamedTuple):
     file: str
     definition: str = ""
     names: frozenset[str] = frozenset()
+    commands: str = ""
     words: frozenset[str] = frozenset()
     imports: frozenset[str] = frozenset()
     sourced: frozenset[str] = frozenset()

@@ -91,6 +91,7 @@ def _shell_part(file: str, definition: str, text: str) -> Part:
         file,
         definition,
         names=frozenset(words_in(uncommented)),
+        commands=code,
         words=paths_in(uncommented) | makefile,
         imports=frozenset(path for name in _MODULE_OPTION.findall(code) for path in module_paths(name, ("", "src"))),
         sourced=frozenset(sourced | ({""} if _SETS_ANYTHING.search(code) else set())),

@@ -29,9 +29,8 @@ def misread_variables(code: JobCode) -> Iterator[Problem]:
         if not supports_workdir(code.bundle.plugins[spec.name]):  # rule 4 covers the same plugins
             continue
         names = _affected_names(code.bundle, spec)
-        _name, script = code.own_script(spec)
-        if not any(name in script or name in code.scripts.mentioned_variables for name in names):
-            continue  # saves parsing the scripts
+        if not any(code.may_mention(spec, name) for name in names):
+            continue
         parts = code.parts_run_by(spec)
         for problem in find(code, path, parts, names - _files_that(Access.SETS, parts, names).keys()):
             if problem.message not in reported:
