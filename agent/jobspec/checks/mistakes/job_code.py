@@ -95,12 +95,12 @@ class JobCode:
         return join(parse_or_empty(text, path, self._budget) for path, text in self.assets.items() if "{{" in text)
 
     def own_script(self, spec: TaskSpec | HookSpec) -> tuple[str, str]:
-        """Return the config key or asset that holds an instance's script, and its text without template actions."""
+        """Return what messages call an instance's script, and its text without template actions."""
         key = self.bundle.plugins[spec.name].script_key
         text = spec.config.get(key, "").strip()
         if not text and key == SHELL.script_key and (asset := script_asset(self.assets)):
             return asset, without_actions(self.assets[asset])
-        return key, without_actions(text)
+        return "the script", without_actions(text)
 
     def may_mention(self, spec: TaskSpec | HookSpec, word: str) -> bool:
         """Return whether an instance's code may contain a word. This is much faster than `parts_run_by`."""

@@ -40,7 +40,7 @@ def ignored_failures(code: JobCode) -> Iterator[Problem]:
         if work := next(filter(None, map(_WORK.fullmatch, commands[:-1])), None):
             message = f"if `{work['program']}` fails, {name} continues and the task can still succeed"
             hint = "start the script with `set -e`"
-            yield advisory(Check.IGNORED_FAILURE, _script_key(path, spec, name), message, hint)
+            yield advisory(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
 
 
 def _stops_at_failures(code: JobCode, spec: TaskSpec | HookSpec) -> bool:
@@ -63,7 +63,7 @@ def missing_workdir(code: JobCode) -> Iterator[Problem]:
         if file := next((word for word in words if word in code.file_paths), ""):
             message = f"{name} will not find {file}, because a shell task starts in $JOB_DIR and its files are in in/"
             hint = f'set `workdir: shared`, or write "$JOB_DIR/in/{file}"'
-            yield advisory(Check.MISSING_WORKDIR, _script_key(path, spec, name), message, hint)
+            yield advisory(Check.MISSING_WORKDIR, _script_key(code, path, spec), message, hint)
 
 
 def unseen_artifacts(code: JobCode) -> Iterator[Problem]:
@@ -103,5 +103,6 @@ def _shell_scripts(code: JobCode) -> Iterator[tuple[str, TaskSpec | HookSpec, st
             yield path, spec, name, text
 
 
-def _script_key(path: str, spec: TaskSpec | HookSpec, name: str) -> str:
-    return f"{path}.config.{name}" if name in spec.config else path
+def _script_key(code: JobCode, path: str, spec: TaskSpec | HookSpec) -> str:
+    key = code.bundle.plugins[spec.name].script_key
+    return f"{path}.config.{key}" if key in spec.config else path
