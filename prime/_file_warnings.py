@@ -38,12 +38,13 @@ class FileWarnings:
 
     def compare(self, files: Mapping[bytes, File], new: Mapping[bytes, File]) -> None:
         """Warn about the files that have changed or moved since the previous listing. new: those without a run."""
-        paths = {file.path for file in files.values()}
-        gone = {_content_id(file): path for path, (_version, file) in self._loaded.items() if path not in paths}
+        contents = {file.path: _content_id(file) for file in new.values()}
+        unlisted = (file for version, file in self._loaded.values() if version not in files)
+        gone = {_content_id(file): file.path for file in unlisted if contents.get(file.path) != _content_id(file)}
         for file in new.values():
             if file.path in self._loaded:
                 self._check_replaced(*self._loaded[file.path], file)
-            elif file.size and _content_id(file) in gone:
+            if file.size and _content_id(file) in gone:
                 problem = f"looks like {_shown(gone[_content_id(file)])}, which already had a run, and gets another"
                 self._warn("moved", file, f"{problem}; if loaded files are moved there, add that path to `exclude`")
         self._loaded = {file.path: (version, file) for version, file in files.items() if version not in new}

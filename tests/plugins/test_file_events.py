@@ -270,6 +270,16 @@ def test_a_loaded_file_that_moves_is_reported_and_its_twin_is_not(copied: dict[s
     assert (inbox.check(), inbox.warned()) == (["archive/a"], {"moved": "archive/a"})
 
 
+def test_a_move_is_also_reported_if_every_delivery_has_the_same_name() -> None:
+    inbox = Inbox()
+    inbox.put("archive/a", age_s=20)
+    inbox.put("a", age_s=10)
+    inbox.check()
+    inbox.files["archive/a"] = inbox.files["a"]._replace(path="archive/a")
+    inbox.put("a")
+    assert (inbox.check(), inbox.warned()) == (["archive/a", "a"], {"moved": "archive/a"})
+
+
 @pytest.mark.parametrize(("since", "warned"), [("2026-03-01", {"before_since": "resent"}), ("2026-04-01", {})])
 def test_an_arrival_is_reported_if_since_hides_it_and_has_passed(since: str, warned: dict[str, str]) -> None:
     inbox = Inbox(since=since)

@@ -1,4 +1,4 @@
-"""Search stories of watchers for lost and doubled events. `make watchers`, or `--help`."""
+"""Search stories of watchers for lost and doubled events, and for wrong rows. `make watchers`, or `--help`."""
 
 from __future__ import annotations
 
@@ -10,31 +10,36 @@ from collections import Counter
 from typing import Final
 
 from tests.chaos.search import commit, fix_order_of_sets
-from tests.chaos.watchers.mutants import MUTANTS, SEEDS_MAX
-from tests.chaos.watchers.play import outcome_of
+from tests.chaos.watchers import mutants, play
+from tests.chaos.watchers.rows import mutants as row_mutants
+from tests.chaos.watchers.rows import play as row_play
 
 PROGRAM: Final = "python -m tests.chaos.watchers"
+KINDS: Final = {"events": play.outcome_of, "rows": row_play.outcome_of}
+MUTANTS: Final = mutants.MUTANTS | row_mutants.MUTANTS
 
 
-def _search(seeds: range) -> int:
+def _search(kind: str, seeds: range) -> int:
     """Print each failure as it comes, and a summary. Return the number of failures."""
     counts: Counter[str] = Counter()
+    failures = 0
+    began_s = time.process_time()
     for seed in seeds:
-        outcome = outcome_of(seed)
-        record = outcome.record
-        counts.update(runs=len(record.runs), faults=len(outcome.story.strikes))
-        counts["reported"] += any(is_reported for _at_s, is_reported in record.looks)
+        outcome = KINDS[kind](seed)
+        counts.update(outcome.counts)
         if outcome.check:
-            counts["failures"] += 1
-            print(f"seed {seed} fails: {outcome.failure}\n  replay: {PROGRAM} --replay {seed}", flush=True)
-    print(f"seeds {seeds[0]} to {seeds[-1]}: {len(seeds)} runs, {counts['failures']} failures, commit {commit()}")
-    print(f"{counts['runs']} event runs, {counts['faults']} faults, {counts['reported']} seeds with a reported watcher")
-    print(f"{time.process_time() / len(seeds):.2f} s of CPU time for each")
-    return counts["failures"]
+            failures += 1
+            replay = f"{PROGRAM} --kind {kind} --replay {seed}"
+            print(f"seed {seed} fails: {outcome.failure}\n  replay: {replay}", flush=True)
+    print(f"{kind}, seeds {seeds[0]} to {seeds[-1]}: {len(seeds)} runs, {failures} failures, commit {commit()}")
+    print(", ".join(f"{count} {what}" for what, count in sorted(counts.items())))
+    print(f"{(time.process_time() - began_s) / len(seeds):.2f} s of CPU time for each")
+    return failures
 
 
 def _find(name: str, seeds: range) -> bool:
     """Return whether one of the seeds finds a mutant, and print the first one that does."""
+    seeds = seeds[: MUTANTS[name].seeds_max]
     for seed in seeds:
         if outcome := MUTANTS[name].shown_by(seed):
             print(f"{name}: seed {seed} finds it: {outcome.failure}", flush=True)
@@ -46,6 +51,7 @@ def _find(name: str, seeds: range) -> bool:
 def main() -> int:
     """Return 1 if a seed fails, or if a mutant is not found."""
     parser = argparse.ArgumentParser(prog=PROGRAM, description=__doc__)
+    parser.add_argument("--kind", choices=KINDS, help="judge only by events, or only by the rows that jobs load")
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--count", type=int, default=500)
     parser.add_argument("--replay", type=int, metavar="SEED", help="print everything that happens in one story")
@@ -54,13 +60,17 @@ def main() -> int:
     fix_order_of_sets()
     gc.freeze()  # else each collection visits all modules
     if asked.replay is not None:
-        outcome = outcome_of(asked.replay)
+        outcome = KINDS[asked.kind or "events"](asked.replay)
         print(*outcome.transcript, outcome.story, outcome.failure or "nothing fails", sep="\n")
         return bool(outcome.check)
     seeds = range(asked.first_seed, asked.first_seed + asked.count)
+    kinds = [asked.kind] if asked.kind else list(KINDS)
+    if asked.bug == "all":
+        names = [name for kind in kinds for name, mutant in MUTANTS.items() if mutant.play is KINDS[kind]]
+        return sum(not _find(name, seeds) for name in names) > 0
     if asked.bug is not None:
-        return sum(not _find(name, seeds[:SEEDS_MAX]) for name in (MUTANTS if asked.bug == "all" else [asked.bug])) > 0
-    return _search(seeds) > 0
+        return not _find(asked.bug, seeds)
+    return sum(_search(kind, seeds) for kind in kinds) > 0
 
 
 if __name__ == "__main__":

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import astuple
 from functools import partial
 from typing import Any
 
 import prime
 from prime._file_events import FileEvents
 from prime._file_listing import File
+from prime._file_patterns import Pattern
 from prime._watch import Call
 from tests.chaos.watchers.process import Process
-from tests.chaos.watchers.sources import BATCH, Folder, Message, Messages, Remote
+from tests.chaos.watchers.sources import BATCH, Folder, Message, Messages, Remote, Version
 from tests.chaos.watchers.stories import Source
 
 
@@ -52,8 +54,17 @@ def _cursor(source: Messages, process: Process, state: dict[str, int]) -> list[p
     return [_event(message) for message in messages]
 
 
-def _listing(folder: Folder, process: Process, _pattern: str, **_options: object) -> list[File]:
-    return [File(one.path, one.size, one.modified_s, str(one.changed_s), one.changed_s) for one in folder.list(process)]
+def file_of(version: Version) -> File:
+    """Return a version as prime's listing would."""
+    path, size, modified_s, changed_s, generation, checksum = astuple(version)
+    return File(path, size, modified_s, str(max(modified_s, changed_s)), changed_s, generation, checksum)
+
+
+def _listing(folder: Folder, process: Process, pattern: str, exclude: Iterable[str], **_options: object) -> list[File]:
+    parsed = Pattern(pattern)
+    matcher = parsed.matcher(exclude)
+    found = folder.list(process)
+    return [file_of(one) for one in found if matcher.takes_path(one.path.removeprefix(f"{parsed.location}/"))]
 
 
 def load(kind: Source, source: Any, process: Process, values: dict[str, Any]) -> Call:

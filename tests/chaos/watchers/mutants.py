@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from agent.service import event_room
@@ -14,7 +14,6 @@ from tests.chaos.mutants import Patch, patched
 from tests.chaos.watchers import oracle
 from tests.chaos.watchers.play import Outcome, outcome_of
 
-SEEDS_MAX: Final = 100  # in which each must be found
 _COMMIT: Final = Watcher._commit
 _CONSUME: Final = Watcher._consume
 _RUN: Final = Watcher.run
@@ -23,16 +22,18 @@ _CHECK_FILES: Final = FileEvents.check
 
 
 class Mutant(NamedTuple):
-    """A bug. seed: one that shows it, for CI."""
+    """A bug. seed: one that shows it, for CI. play: the stories that can show it, within `seeds_max` seeds."""
 
-    patch: Patch
+    patches: Sequence[Patch]
     check: str
     seed: int
+    play: Callable[[int], Outcome] = outcome_of
+    seeds_max: int = 100
 
     def shown_by(self, seed: int) -> Outcome | None:
         """Return the outcome of a seed if it fails this mutant's check."""
-        with patched([self.patch]):
-            outcome = outcome_of(seed)
+        with patched(self.patches):
+            outcome = self.play(seed)
         return outcome if outcome.check == self.check else None
 
 
@@ -75,12 +76,12 @@ def _always_succeeds(_watcher: Watcher) -> _watch.Outcome:
 
 
 MUTANTS: Final = {
-    "2-yield-returns-early": Mutant((Watcher, "_commit", _commits_one_late), oracle.EARLY_ACKNOWLEDGEMENT, 0),
-    "2-no-deduplication": Mutant((Watcher, "_commit", _with_a_key_per_delivery), oracle.DOUBLED, 0),
-    "3-state-saved-early": Mutant((Watcher, "_consume", _saves_before_committing), oracle.LOST, 2),
-    "4-no-backlog": Mutant((event_room, "why_full", lambda *_arguments: ""), oracle.BACKLOG, 0),
-    "8-generator-closed": Mutant((Watcher, "run", _closes_the_generator), oracle.EARLY_ACKNOWLEDGEMENT, 17),
-    "file-remembered-early": Mutant((FileEvents, "check", _remembers_before_the_run), oracle.LOST, 3),
-    "silence-ignored": Mutant((Watcher, "supervise", _ignores_silence), oracle.FALSE_GREEN, 21),
-    "stop-counts-as-recovery": Mutant((Watcher, "_planned_outcome", _always_succeeds), oracle.FALSE_RECOVERY, 25),
+    "2-yield-returns-early": Mutant([(Watcher, "_commit", _commits_one_late)], oracle.EARLY_ACKNOWLEDGEMENT, 0),
+    "2-no-deduplication": Mutant([(Watcher, "_commit", _with_a_key_per_delivery)], oracle.DOUBLED, 0),
+    "3-state-saved-early": Mutant([(Watcher, "_consume", _saves_before_committing)], oracle.LOST, 2),
+    "4-no-backlog": Mutant([(event_room, "why_full", lambda *_arguments: "")], oracle.BACKLOG, 0),
+    "8-generator-closed": Mutant([(Watcher, "run", _closes_the_generator)], oracle.EARLY_ACKNOWLEDGEMENT, 17),
+    "file-remembered-early": Mutant([(FileEvents, "check", _remembers_before_the_run)], oracle.LOST, 3),
+    "silence-ignored": Mutant([(Watcher, "supervise", _ignores_silence)], oracle.FALSE_GREEN, 21),
+    "stop-counts-as-recovery": Mutant([(Watcher, "_planned_outcome", _always_succeeds)], oracle.FALSE_RECOVERY, 25),
 }

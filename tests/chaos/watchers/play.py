@@ -6,6 +6,7 @@ import heapq
 import json
 import random
 import traceback
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -34,27 +35,34 @@ RECOVERY_S: Final = 25 * MINUTE  # by which everything must be in order again
 
 @dataclass(frozen=True)
 class Outcome:
-    """The result of a seed. check: the one that has failed, "" = none."""
+    """The result of a seed. check: the one that has failed, "" = none. counts: for the summary of a search."""
 
     story: Story
     check: str
     failure: str
     transcript: list[str]
     record: Record
+    counts: Counter[str]
 
 
 def outcome_of(seed: int) -> Outcome:
     """Play and judge a seed. Never raises: whatever goes wrong is the outcome."""
-    player = Player(story_of(seed))
+    return judged(Player(story_of(seed)))
+
+
+def judged(player: Player) -> Outcome:
+    """Return the outcome of a player's story."""
     check = failure = ""
+    counts: Counter[str] = Counter()
     try:
         player.play()
-        oracle.judge(player.story, player.record)
+        counts = player.judge()
     except Broken as broken:
         check, failure = broken.check, str(broken)
     except Exception as error:
         check, failure = ERROR, "".join(traceback.format_exception(error, limit=-6))
-    return Outcome(player.story, check, failure, player.transcript, player.record)
+    counts.update({"event runs": len(player.record.runs), "faults": len(player.story.strikes)})
+    return Outcome(player.story, check, failure, player.transcript, player.record, counts)
 
 
 class Player:
@@ -65,8 +73,7 @@ class Player:
         self._rng = random.Random(f"{story.seed} play")
         self._simulation = Simulation(0, None)  # type: ignore[arg-type]
         self._cluster = self._simulation.cluster
-        self._source: Any = (Folder if story.source is Source.FOLDER else Messages)(self.record, self._now_s, self._rng)
-        self._work = Workload(story.source, self._source, self._rng, self._note)
+        self._source, self._work = self._world()
         for host in self._cluster.workers:
             host.engine = WatchEngine(host, self._work)
         self._cluster.on_commit = self._committed
@@ -75,6 +82,11 @@ class Player:
         self._disables = self._poisons = 0
         self._drained: Host | None = None
         self._is_clear = False
+
+    def _world(self) -> tuple[Any, Workload]:
+        """Return the source, and the attempts that read it."""
+        source = (Folder if self.story.source is Source.FOLDER else Messages)(self.record, self._now_s, self._rng)
+        return source, Workload(self.story.source, source, self._rng, self._note)
 
     def play(self) -> None:
         """Play the story, and then wait until nothing is missing and nothing is reported."""
@@ -95,6 +107,12 @@ class Player:
             finally:
                 for process in self._work.processes.values():
                     process.close()
+
+    def judge(self) -> Counter[str]:
+        """Return what the summary counts about a finished story. Raises Broken."""
+        oracle.judge(self.story, self.record)
+        was_reported = any(is_reported for _at_s, is_reported in self.record.looks)
+        return Counter({"seeds with a reported watcher": int(was_reported)})
 
     def _has_ended(self) -> bool:
         calm_s = self._now_s() - self.story.end_s

@@ -109,12 +109,20 @@ class Messages(Remote):
 
 @dataclass(frozen=True)
 class Version:
-    """A version of a file. Its size is unique, so a run's event identifies it. modified_s: as its sender set it."""
+    """A version of a file. Its size is unique, so a run's event identifies it.
+
+    Attributes:
+        modified_s: as its sender set it, or the time of an object's metadata.
+        changed_s: the time of a local file's metadata, or of an object's content.
+        generation, checksum: only in a bucket.
+    """
 
     path: str
     size: int
     modified_s: float
     changed_s: float
+    generation: str = ""
+    checksum: str = ""
 
 
 class Folder(Remote):

@@ -45,11 +45,14 @@ class Workload:
         elif call.get("function") == "prime._watch_task:reject":
             engine.host.later(0.2, engine.exit, work, NO_RETRY)
         else:
-            event = json.loads(environment["EVENT"])
-            run = self._source.record.runs[work.intent.run_id]
-            run.event = event.get("id") or f"f{event['size']}"
-            run.started_s = run.started_s or self._source.now_s()
-            engine.host.later(self._rng.choice((0.1, 1, 4)), self._end_task, engine, work)
+            self._task(engine, work, environment)
+
+    def _task(self, engine: WatchEngine, work: Work, environment: dict[str, str]) -> None:
+        event = json.loads(environment["EVENT"])
+        run = self._source.record.runs[work.intent.run_id]
+        run.event = event.get("id") or f"f{event['size']}"
+        run.started_s = run.started_s or self._source.now_s()
+        engine.host.later(self._rng.choice((0.1, 1, 4)), self._end_task, engine, work)
 
     def _end_task(self, engine: WatchEngine, work: Work) -> None:
         if self.stuck and work.outcome is None:

@@ -64,3 +64,40 @@ def test_each_version_of_a_file_runs_once_until_the_state_is_reset(
     finally:
         shop.end()
         agent.leave()
+
+
+RESENT: Final = """
+FILES = {"pattern": DATA / "inbox/*.csv", "every": "1s", "settle": "0s", "backlog": 2}
+
+@prime.job(trigger={"files": FILES}, behavior={"max_active_runs": 1})
+def load(event):
+    while not (DATA / "go").exists():
+        time.sleep(0.05)
+    write("loaded", Path(event["path"]).read_text())
+"""
+
+
+def test_a_file_that_changes_while_its_run_is_queued_gets_warnings(tmp_path: Path) -> None:
+    agent = AgentProcess(tmp_path / "agent", "--executors", "process")
+    agent.start()
+    shop = Shop(agent, tmp_path)
+    inbox = shop.data / "inbox"
+    inbox.mkdir()
+    for name in "abc":
+        (inbox / f"{name}.csv").write_text(name)
+    try:
+        shop.apply(RESENT)
+        shop.wait_watcher("load", "blocked")
+        assert "1 file is waiting" in shop("job", "list", "--watchers")
+        (inbox / "b.tmp").write_text("resent")
+        (inbox / "b.tmp").rename(inbox / "b.csv")
+        (shop.data / "go").touch()
+        runs = shop.wait_runs("load", "success", 4)
+        facts = [agent.run(run["id"])["instances"][0]["attempts"][-1]["facts"] for run in runs]
+        assert ["b.csv" in one.get("warnings", "") for one in facts] == [False, True, False, False]
+        (warning,) = until(lambda: shop.watchers()["load"]["warnings"], "the status has a warning")
+        assert (warning["kind"], warning["path"]) == ("changed", f"{inbox}/b.csv")
+        assert warning["message"] in shop("job", "show", "load")
+    finally:
+        shop.end()
+        agent.leave()

@@ -1,0 +1,133 @@
+"""What happens in one seed: a job that loads files, its senders, and a few faults. Times are seconds."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from tests.chaos.watchers.stories import Fault, Source, Story, Strike
+
+_FAULTS: Final = (
+    *(Fault.KILL, Fault.KILL_IN_HAND, Fault.RESTART, Fault.POWER_CUT, Fault.FAILOVER, Fault.DEPLOY),
+    *(Fault.STUCK_TARGET, Fault.STUCK_TARGET, Fault.BROKEN_TARGET, Fault.BROKEN_TARGET),
+)
+
+
+class Writer(StrEnum):
+    """How a sender writes a file."""
+
+    ATOMIC = "atomic"  # all at once, as an upload to a bucket is
+    IN_PLACE = "in place"  # as scp does
+    RSYNC = "rsync"
+    RCLONE = "rclone"
+    BROWSER = "browser"
+    EXCEL = "excel"
+    SPARK = "spark"
+
+
+WITH_TEMPORARY_NAMES: Final = frozenset({Writer.RCLONE, Writer.BROWSER, Writer.EXCEL, Writer.SPARK})
+
+
+class Job(StrEnum):
+    """What the watched job does."""
+
+    REPLACE = "replace"  # the rows of its event's path
+    APPEND = "append"  # its file's rows, once for each run
+    ARCHIVE = "archive"  # replaces its path's rows, and then moves the file
+    FOLDER = "folder"  # ignores its event, and rebuilds the table from all files
+    FOLLOWED = "followed"  # stages its file. A job with `trigger.success` appends whatever is staged
+
+
+@dataclass(frozen=True)
+class Delivery:
+    """One file, whose name is in each of its paths and rows.
+
+    Attributes:
+        resent_s: when a longer version replaces it.
+        edited_s: when only its metadata changes.
+        is_old: it arrives with a modification time of long ago.
+    """
+
+    name: str
+    at_s: float
+    writer: Writer
+    resent_s: float | None
+    edited_s: float | None
+    is_old: bool
+
+
+@dataclass(frozen=True)
+class Plan:
+    """One seed.
+
+    Attributes:
+        in_bucket: the files are in Cloud Storage, and not in a folder.
+        archives_below: the job moves its files to a folder that its pattern matches. excludes: `exclude` names it.
+        limits_follower: the job with `trigger.success` sets `max_active_runs`.
+    """
+
+    story: Story
+    job: Job
+    in_bucket: bool
+    pattern: str
+    has_edition: bool
+    has_since: bool
+    archives_below: bool
+    excludes: bool
+    limits_follower: bool
+    deliveries: tuple[Delivery, ...]
+
+
+def plan_of(seed: int) -> Plan:
+    """Draw a plan. Only the jobs that replace rows get resends, because no scheduler could save the others."""
+    rng = random.Random(f"{seed} rows")
+    job = list(Job)[seed % len(Job)]
+    in_bucket = rng.random() < 0.25
+    has_edition = rng.random() < 0.5
+    can_resend = job not in (Job.APPEND, Job.FOLLOWED)
+    deliveries = tuple(_delivery(rng, number, in_bucket, can_resend) for number in range(rng.randint(3, 7)))
+    strikes = [
+        Strike(round(rng.uniform(20, 200), 3), rng.choice(_FAULTS), round(rng.uniform(5, 150), 3))
+        for _ in range(rng.randint(0, 3))
+    ]
+    story = Story(
+        seed=seed,
+        source=Source.FOLDER,
+        every_s=rng.choice((10.0, 30.0)),
+        backlog=rng.choice((2, 100)),
+        ordered=False,
+        serial=rng.random() < 0.5 or (job is Job.FOLDER and has_edition),  # an edition rejects it otherwise
+        patience_s=None,
+        lifetime_s=None,
+        arrivals=tuple(max(one.at_s, one.resent_s or 0, one.edited_s or 0) for one in deliveries),
+        strikes=tuple(sorted(strikes, key=lambda strike: strike.at_s)),
+    )
+    return Plan(
+        story=story,
+        job=job,
+        in_bucket=in_bucket,
+        pattern=rng.choice(("**", "**/*.csv")),
+        has_edition=has_edition,
+        has_since=rng.random() < 0.3,
+        archives_below=job is Job.ARCHIVE and rng.random() < 0.6,
+        excludes=rng.random() < 0.5,
+        limits_follower=not has_edition or rng.random() < 0.3,
+        deliveries=deliveries,
+    )
+
+
+def _delivery(rng: random.Random, number: int, in_bucket: bool, can_resend: bool) -> Delivery:
+    """Draw a delivery. Its resend comes at about the time of its run, and no sooner than its own last write."""
+    at_s = round(rng.uniform(20, 80), 3)
+    writer = rng.choice((Writer.ATOMIC, Writer.SPARK) if in_bucket else (*Writer, Writer.IN_PLACE, Writer.IN_PLACE))
+    resends = can_resend and writer in (Writer.ATOMIC, Writer.IN_PLACE, Writer.RSYNC) and rng.random() < 0.6
+    return Delivery(
+        name=f"d{number:03}",
+        at_s=at_s,
+        writer=writer,
+        resent_s=round(at_s + rng.uniform(10, 60) + (0 if in_bucket else 80), 3) if resends else None,
+        edited_s=round(at_s + rng.uniform(200, 300), 3) if rng.random() < 0.2 else None,
+        is_old=writer is Writer.RSYNC and rng.random() < 0.5,
+    )
