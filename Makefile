@@ -66,7 +66,7 @@ days-search: setup ## search random scenarios for falsely green data, false alar
 	.venv/bin/python -m tests.days.search --budget $${BUDGET:-10m} --first-seed $${FIRST:-0} $(if $(COUNT),--count $(COUNT)) $(ARGS)
 days-mutants: setup ## remove each known data tracking fix in turn, and check that the search notices: FIRST=0
 	.venv/bin/python -m tests.days.search --bug all --first-seed $${FIRST:-0} $(ARGS)
-watchers: setup ## simulate watchers under faults, and look for lost or doubled events: FIRST=0 COUNT=500 ARGS="--bug all"
+watchers: setup ## simulate watchers under faults, and look for lost or doubled events and rows: FIRST=0 COUNT=500 ARGS="--bug all"
 	.venv/bin/python -m tests.chaos.watchers --first-seed $${FIRST:-0} --count $${COUNT:-500} $(ARGS)
 scripts-search: setup ## run random scripts in a checkout and through an agent, and compare the results: FIRST=0 COUNT=300 ARGS="--prime PROGRAM"
 	.venv/bin/python -m tests.scripts --first-seed $${FIRST:-0} --count $${COUNT:-300} $(ARGS)

@@ -114,8 +114,7 @@ class FileEvents:
         """Return the matching files by the hash of their versions."""
         files = {}
         old_files: list[File] = []
-        for file in self._listing(was_file=self._was_file):
-            self._was_file = file.path == self._parsed.location
+        for file in self._listed():
             if self._ignores_temporary and self._parsed.temporary_name(file.path):
                 continue
             if self._since_s is None or file.written_s >= self._since_s:
@@ -128,6 +127,18 @@ class FileEvents:
         if self._since_s is not None and self._since_s <= self._now_s():  # before that, it hides every arrival
             self._warnings.check_old_files(old_files)
         return files
+
+    def _listed(self) -> Iterator[File]:
+        """Yield the matching files, and learn whether the pattern names a folder or one file."""
+        try:
+            for file in self._listing(was_file=self._was_file):
+                self._was_file = file.path == self._parsed.location
+                yield file
+        except FileNotFoundError:
+            if self._parsed.can_name_file and not self._was_file:
+                cure = "to wait for a marker file, put its last letter in brackets, as in _SUCCES[S]"
+                self._watcher.outside.log(f"hint: a missing name without an extension counts as a folder; {cure}")
+            raise
 
     def _hash(self, file: File, identity: str) -> bytes:
         """Return the hash of a version, which also changes with a reset of the state."""

@@ -131,6 +131,11 @@ class _Server:
         except ImportError as error:
             cure = "with INSTALL false, the job's Python needs fsspec and its driver"
             raise ImportError(f"{protocol}:// cannot be listed: {error}; {cure}") from error
+        except TypeError:
+            if isinstance(import_module("fsspec.config").conf.get(protocol, {}).get("password", ""), str):
+                raise
+            cure = "store it as a JSON string, with double quotes around it"
+            raise ValueError(f"fsspec reads FSSPEC_SFTP_PASSWORD as a number or another JSON value; {cure}") from None
         self._system.invalidate_cache()  # or it would return its first listing again
         self._root: str = path.rstrip("/")
 

@@ -311,6 +311,7 @@ def test_a_name_that_was_a_file_may_be_absent_also_after_a_restart(tmp_path: Pat
 
     with pytest.raises(FileNotFoundError):
         check()
+    assert [line.partition(":")[0] for line in shelf.lines] == ["hint"]
     marker.touch()
     assert check() == 1
     marker.unlink()
