@@ -10,6 +10,8 @@ import pytest
 from agent.project.folder import load_folder
 from agent.project.layout import find_folder
 from tests.cli.terminal import UNUSED_URL, prime
+from tests.e2e.dags.dag_project import VERSIONS
+from tests.plugins.real_packages import CACHE
 from tests.project.trees import write
 
 FIRST = 'edition: 2027\nproject: shop\njobs:\n  export:\n    cron: "30 2 * * *"\n    run: |\n      echo é\n      true\n'
@@ -138,3 +140,16 @@ def test_a_test_reports_a_template_error_at_its_line_in_prime_yaml(tmp_path: Pat
     test = "{name: full, job: late, scope: none, with: {params: {full: true}}, expect: {/shell: {config: {SCRIPT: x}}}}"
     write(tmp_path, {"prime.yaml": FIRST + job, "shop.test.yaml": f"version: 1\ntests: [{test}]"})
     assert "prime.yaml:11:5: jobs.late.run: " in prime("test", folder=tmp_path).out
+
+
+@pytest.mark.system
+@pytest.mark.timeout(900)  # the first import installs Airflow
+def test_a_dag_is_the_same_job_in_a_project_with_an_edition(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PRIME_PYTHON_CACHE", str(CACHE))
+    dag = "from airflow.sdk import DAG, task\nwith DAG('sales'):\n    task(lambda: 1, task_id='load')()\n"
+    files = {"dags/sales.py": dag, "requirements.txt": f"apache-airflow=={max(VERSIONS)}\n"}
+    namespaces = "namespaces: [{name: main, airflow: {dags: dags, requirements: requirements.txt}}]\n"
+    write(tmp_path / "old", {**files, "optimus.yaml": f"project: {{name: shop}}\n{namespaces}"})
+    write(tmp_path / "new", {**files, "prime.yaml": FIRST + namespaces})
+    [before], [export, after] = (load_folder(tmp_path / name).jobs() for name in ("old", "new"))
+    assert (after.file, export.file.parsed.job.edition) == (before.file, "2027")

@@ -301,6 +301,7 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
     """Return a spec from a file of any name, and the project that contains it."""
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
+    from agent.jobspec.project_files import PRIME_FILE
     from agent.project.folder import Folder, load_folder, load_project
     from agent.project.layout import find_folder
 
@@ -308,6 +309,8 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
         fail(f"--file runs a YAML spec; apply the jobs of {file}, or run one here with `prime job exec NAME`", USAGE)
     root = find_folder(Path.cwd() if file == STDIN else file)
     folder = load_project(root) if root is not None else Folder(file.parent)
+    if root is not None and file.resolve() == (root / PRIME_FILE).resolve():
+        fail(f"--file runs one job's file, but {file} is a project", USAGE, hint="use `prime job run NAME --local`")
     job = _from_stdin(folder) if file == STDIN else folder.job(file)
     if has_errors(folder.problems):
         show_problems(folder.problems, folder)
