@@ -22,6 +22,7 @@ from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
 from agent.enums import TriggerRule as TriggerRule
 from agent.enums import WhenDisabled as WhenDisabled
+from agent.jobspec.edition_names import Edition as Edition
 from agent.jobspec.key_roles import Edit, key
 from agent.jobspec.timing import time_lists, window
 
@@ -37,12 +38,6 @@ START_WITHIN_S_MIN: Final = 60.0
 CONTINUOUS: Final = "@continuous"
 COMMAND_EVERY_S: Final = 60.0
 WAIT_S_MIN: Final = 5.0  # between two tries that use up no retry: each is some entries in the log
-
-
-class Edition(StrEnum):
-    """A set of safer rules that a job opts into. `editions.py` lists them."""
-
-    E2027 = "2027"
 
 
 class HookType(StrEnum):

@@ -77,7 +77,7 @@ def why_no_project(path: Path) -> str:
         return f"it cannot be read: {error.strerror}"
     if _PROJECT_LINE.search(text) and _EDITION_LINE.search(text):
         return ""  # even with a syntax error further down, which is then reported at its line
-    from agent.jobspec.jobspec import Edition
+    from agent.jobspec.edition_names import Edition
     from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose
 
     problems = Problems()

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from agent.jobspec.files import edition
+from agent.jobspec.files import edition_key
 from agent.jobspec.jobspec import Edition
 from agent.schema.keys import NAME, TEXT, TEXT_OR_TEXTS, TEXTS_BY_NAME, Schema, descriptions_of, keys_of
 from agent.testing.case import World
@@ -21,7 +21,7 @@ NO_EFFECT: Final = "no effect"
 _LINK: Final = re.compile(r"\[([^\[\]]+)\]\([^()]+\)")
 _STEP: Final = re.compile(r"\[\]|[^.\[]+")
 _ITEM: Final = "[]"
-EDITION: Final[Schema] = {"enum": [*map(int, Edition), *map(str, Edition), edition.NONE, None]}
+EDITION: Final[Schema] = {"enum": [*map(int, Edition), *map(str, Edition), edition_key.NONE, None]}
 
 
 def _mapping(properties: Mapping[str, Any] | None = None) -> Schema:

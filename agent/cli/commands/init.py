@@ -24,7 +24,7 @@ from agent.cli.project.init_jobs import JOBS, job_files, job_name, pytest_files
 from agent.cli.project.init_source import Source, of_wheel, running_source
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from agent.jobspec.project_files import OPTIMUS_FILE
+from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE
 
 PROJECT: Final = """\
 version: 1
@@ -386,8 +386,11 @@ def _dbt_files(folder: Path, owner: str) -> _Start:
 def _deploying_files(folder: Path, new: dict[str, str], ci: str, source: Source, *, image: bool) -> dict[str, str]:
     """Return the CI file and those of the image. new: the other files to create. source: that of prime."""
     from agent.project.environments import read_environments
+    from agent.project.layout import project_files
 
     has_tests = any(file.endswith(".test.yaml") for file in new) or any((folder / "jobs").rglob("*.test.yaml"))
+    if PRIME_FILE in project_files(folder):  # the tests of inline jobs are beside it
+        has_tests = has_tests or any(folder.glob("*.test.yaml"))
     if "optimus.yaml" in new:
         has_dags = "airflow:" in new["optimus.yaml"]
         environment = "production"

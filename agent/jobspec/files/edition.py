@@ -1,36 +1,17 @@
-"""The reader of the `edition` and `allow` keys."""
+"""The defaults that follow from a job's edition, and the reader of its `allow` key."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final
 
 from msgspec import UNSET, UnsetType
 
-from agent import __version__
 from agent.jobspec.check_names import Check
 from agent.jobspec.editions import JOB_VARIABLES, RULES, WINDOW_DATES, rules_of
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.jobspec import Edition, JobSpec
 from agent.jobspec.python_calls import step_kind
 from agent.jobspec.yaml_document import nearest, shorten
-
-KEY: Final = "edition"
-NONE: Final = "none"  # overrides an inherited edition
-
-
-def read_edition(reader: Reader) -> Edition | UnsetType:
-    """Return the edition in a mapping. UNSET if it is absent, `none` or invalid."""
-    expected = f"{', '.join(Edition)} or {NONE}"
-    text = reader.string(KEY, NONE, expected=expected)
-    if text == NONE:
-        return UNSET
-    if text not in list(Edition):
-        is_later = text.isdecimal() and len(text) == len(max(Edition)) and text > max(Edition)
-        hint = f"prime {__version__} has no later edition; upgrade prime to use one" if is_later else ""
-        reader.problem(KEY, f"expected {expected}, got {shorten(text)}", hint=hint)
-        return UNSET
-    return Edition(text)
 
 
 def freed_names(edition: Edition | UnsetType, job: Reader) -> tuple[str, ...]:

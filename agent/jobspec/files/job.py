@@ -26,7 +26,8 @@ from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
 from agent.jobspec.files.default_start import is_start_given, with_start
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
-from agent.jobspec.files.edition import freed_names, read_edition, with_edition
+from agent.jobspec.files.edition import freed_names, with_edition
+from agent.jobspec.files.edition_key import read_edition
 from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
@@ -224,7 +225,7 @@ def _without_wrong_window(job: JobSpec, problems: Sequence[Problem]) -> JobSpec:
 def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     """Read the keys of a job."""
     version = _version(reader)
-    edition = read_edition(reader)
+    edition = read_edition(reader) or UNSET
     needs_start = not (edition and RULES[edition].optional_start)
     schedule = _schedule(reader.child("schedule"), needs_start=needs_start)
     written = [(item, _dependency(item)) for item in reader.children("dependencies", "; write `- job: NAME`")]

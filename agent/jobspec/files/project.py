@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig, read_airflow
+from agent.jobspec.files.edition_key import read_edition
 from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
 from agent.jobspec.files.pools import POOL_PREFIX, pools_of
 from agent.jobspec.files.unexpanded import plain_values
@@ -143,7 +144,7 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
         password_exemptions=project.strings("password_exemptions"),
         namespaces=_namespaces(reader, is_prime_file=is_prime_file),
         auth=reader.string_map("auth"),
-        edition=_edition(reader),
+        edition=str(read_edition(reader) or ""),
         inline_jobs=_inline_jobs(reader) if is_prime_file else {},
     )
     _check_pools(project.child("config"), config)
@@ -155,14 +156,6 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
     habits = {key: equivalent("project key", key) for key in reader.names()}
     reader.close(hints=habits if is_prime_file else {JOBS: _NO_INLINE_JOBS})
     return config
-
-
-def _edition(reader: Reader) -> str:
-    if not reader.has("edition"):
-        return ""
-    from agent.jobspec.files.edition import read_edition  # slow to import, and most commands read the project file
-
-    return str(read_edition(reader) or "")
 
 
 def _inline_jobs(reader: Reader) -> Mapping[str, Entry]:
