@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.editions import rules_of
 from agent.jobspec.files.plugin import BUILTIN, SHELL, Plugin, script_asset
 from agent.jobspec.instances import TemplateKind, templates_of, written_instances
@@ -90,10 +91,11 @@ class _Job:
         return not job.schedule.text and before != after  # the edition turns `problem` into `failure`
 
     def may_edit_files(self) -> bool:
-        return bool(self.bundle.job.files) and self.runs_own_code()
+        job = self.bundle.job
+        return bool(job.files) and self.runs_own_code() and not is_allowed(job, Check.EDITED_FILES)
 
     def shares_a_folder(self) -> bool:
-        return has_workspace(self.bundle)
+        return has_workspace(self.bundle) and not is_allowed(self.bundle.job, Check.OLD_FILES)
 
     def is_incremental(self) -> bool:
         return bool(self.bundle.job.schedule.text) and rule_of(self.bundle).is_incremental

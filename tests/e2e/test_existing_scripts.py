@@ -278,3 +278,63 @@ tests:
 def test_job_exec_starts_in_a_folder_with_the_files(project: Project, capfd: pytest.CaptureFixture[str]) -> None:
     done = prime("job", "exec", "orders", "--instance", "alert", folder=project.folder)
     assert (done.code, capfd.readouterr().out) == (0, "header\n"), done.err
+
+
+NIGHTLY = """
+version: 3
+name: nightly
+schedule: {interval: "0 2 * * *", start_date: 2024-01-01, end_date: 2024-02-01}
+behavior: {needs_ticks: all}
+window: {size: 1d}
+files: [split.sh]
+steps:
+  split: {task: shell, config: {SCRIPT: 'cd "${WORKSPACE:-$JOB_DIR/in}"; sh split.sh; echo split >> TOP/seen'}}
+  load: {task: shell, after: [split], config: {SCRIPT: 'test -e TOP/warehouse && echo part-* >> TOP/seen'}}
+"""
+
+
+def failed_day(project: Project, keys: str) -> Path:
+    """Let the second step of a day fail, and remove the cause. Return the file in which the steps note their work."""
+    job = NIGHTLY.replace("TOP", str(project.folder)) + keys
+    project.apply({"split.sh": "touch part-acme part-test\n", "jobs/nightly/job.yaml": job})
+    words = ("backfill", "nightly", "--day", "2024-01-10", "--yes", "--wait", "--host", project.agent.url)
+    assert prime(*words, folder=project.folder).code == 1
+    (project.folder / "warehouse").touch()
+    return project.folder / "seen"
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_fixed", "expected"),
+    [
+        ("edition: 2027", True, "split\nsplit\npart-acme\n"),
+        ("edition: 2027", False, "split\npart-acme part-test\n"),
+        ("edition: 2027\nallow: [old_files]", True, "split\nsplit\npart-acme part-test\n"),
+        ("edition: none", True, "split\nsplit\npart-acme part-test\n"),
+    ],
+)
+def test_an_edition_repairs_changed_code_in_a_new_folder(
+    project: Project, keys: str, is_fixed: bool, expected: str
+) -> None:
+    before = "  fetch: {task: shell, config: {SCRIPT: 'true'}}\n"  # without the rule, its success keeps the folder
+    seen = failed_day(project, before + keys)
+    if is_fixed:
+        project.apply({"split.sh": "touch part-acme\n"})
+    project.prime("repair", "nightly", "--stale", "--yes", "--wait")
+    assert seen.read_text() == expected
+
+
+def test_starting_over_repeats_successful_steps_only_on_request(project: Project) -> None:
+    seen = failed_day(project, "edition: 2027")
+    job = (project.folder / "jobs/nightly/job.yaml").read_text()
+    project.apply({"jobs/nightly/job.yaml": job.replace("echo part-*", "echo loaded part-*")})
+    prime("repair", "nightly", "--yes", "--wait", "--host", project.agent.url, folder=project.folder)
+    assert seen.read_text() == "split\n"
+    project.prime("repair", "nightly", "--stale", "--yes", "--wait")
+    assert seen.read_text() == "split\nsplit\nloaded part-acme part-test\n"
+
+
+def test_a_repair_reruns_the_step_that_names_an_edited_script_beside_it(project: Project) -> None:
+    seen = failed_day(project, 'edition: 2027\nworkdir: ""')
+    project.apply({"split.sh": "touch part-acme\n"})
+    project.prime("repair", "nightly", "--stale", "--yes", "--wait")
+    assert seen.read_text().count("split") == 2

@@ -36,6 +36,10 @@ def changes(before, after, assets=None, **keys):
             {"strict_shell", "frees_variable_names", "fresh_folder_for_new_code"},
         ),
         ({"task": {"name": "python"}, "files": ["main.py"]}, {"frees_variable_names", "edited_files_fail"}),
+        (
+            {"task": {"name": "python"}, "files": ["a"], "workdir": "shared", "allow": ["edited_files", "old_files"]},
+            {"frees_variable_names"},
+        ),
         ({"env": {"DAY": "{{ .DSTART }}"}, "secrets": ["KEY"]}, set()),
         ({"task": SQL | {"config": {PARAMS_JSON: "{{ toJson .params }}"}}}, set()),
         ({"env": {"REGION": "{{ .params.region }}"}}, {"strict_templates"}),

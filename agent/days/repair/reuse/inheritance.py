@@ -21,6 +21,7 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
+from agent.jobspec.editions import rules_of
 from agent.jobspec.instances import tasks_of, templates_of, written_instances
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
@@ -100,7 +101,7 @@ class EarlierRuns:
         if self._is_outdated(run, bundle) or not self._finds_workspace(run, bundle, plans):
             return ()
         try:
-            if await self.lacks_outputs(run, bundle):
+            if await self.lacks_outputs(run, bundle) or await self._needs_new_folder(run, bundle):
                 return ()
             old = await self.bundle(run.bundle)
             if await self._would_fail_again(run, old, bundle):
@@ -209,6 +210,17 @@ class EarlierRuns:
         templates = await self._templates(bundle)
         return await asyncio.to_thread(_read_outputs_of, templates, marked)
 
+    async def _needs_new_folder(self, run: Run, bundle: Bundle) -> bool:
+        """Return whether a changed job's edition forbids the files that its old version wrote. Raises BlobError."""
+        if run.workspace is None or not rules_of(bundle.job).fresh_folder_for_new_code:
+            return False
+        if is_allowed(bundle.job, Check.OLD_FILES):
+            return False
+        if await self._recoded_steps(run, bundle):
+            return True
+        # New packages are not new code, but they also make finished work run again, over its old files.
+        return bool(await self.changed_steps(run, bundle) or await self.changed_hooks(run, bundle))
+
     async def _edits_between(self, old: Bundle, new: Bundle) -> Edits:
         """Return what differs in the files of a job with steps. A single task counts as a whole. Raises BlobError."""
         if not new.job.steps:
@@ -221,7 +233,7 @@ class EarlierRuns:
         return edits
 
     async def _recoded_steps(self, run: Run, new: Bundle) -> frozenset[str]:
-        """Return the steps of a run, or its task, whose code is different in a new bundle. Raises BlobError."""
+        """Return the steps, or the task, whose code differs between a run and a new bundle. Raises BlobError."""
         key = run.bundle, name_of(bundles.encode(new))
         recoded = self._recoded.get(key)
         if recoded is None:
@@ -229,7 +241,8 @@ class EarlierRuns:
             comparison = CodeComparison(self._context, self._catalog.archives)
             before = await comparison.fingerprint(Version.of_bundle(old))
             after = await comparison.fingerprint(Version.of_bundle(new))
-            names = (name for name in tasks_of(old.job) if before.of_step(name) != after.of_step(name))
+            steps = {*tasks_of(old.job), *tasks_of(new.job)}
+            names = (name for name in steps if before.of_step(name) != after.of_step(name))
             recoded = self._recoded.put(key, frozenset(names))
         return recoded
 

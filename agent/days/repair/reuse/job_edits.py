@@ -12,6 +12,7 @@ from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import HookSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.jobspec.render.compile import raw_config
+from agent.jobspec.render.launch import starts_beside_files
 from agent.jobspec.workdir import has_workdir
 from agent.runtable.rows.model import InstanceKind, InstanceState, Run
 from agent.service.jobs.code.fingerprints import paths_in
@@ -86,8 +87,8 @@ def _named_paths(bundle: Bundle, step: TaskSpec | HookSpec) -> set[str]:
 
 
 def _paths_in_commands(bundle: Bundle, step: TaskSpec | HookSpec) -> set[str]:
-    """Return the paths inside a step's config values, as in `python3 scripts/export.py`, if its job has `workdir`."""
-    if not has_workdir(bundle):
+    """Return the paths inside a step's config values, as in `python3 scripts/export.py`, if it starts beside them."""
+    if not (has_workdir(bundle) or starts_beside_files(bundle, step)):
         return set()
     paths = set[str]()
     for key, text in raw_config(bundle, step).items():
