@@ -27,7 +27,7 @@ class OpenAlert(Generic[F]):
     """An announcement with its current days, and the findings that it covers.
 
     Attributes:
-        is_spent: its command has been used, or no longer works.
+        is_spent: its command has been used or no longer works, or its job has recovered and failed again.
         is_in_repair: it is spent, but some of its days are still running again or waiting for their input.
     """
 

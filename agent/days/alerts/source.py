@@ -95,6 +95,10 @@ class Source(ABC, Generic[F]):
         """Return whether a job's endpoints accept a second message with the same key."""
         return True
 
+    def relapsed_ms(self, _findings: Sequence[F], /) -> int:
+        """Return when a job of some findings last began to fail again after a success, or 0."""
+        return 0
+
     def repaired_ms(self, _job: str, _days: Periods, /) -> int:
         """Return when an operator's last successful repair of any of these days began, or 0."""
         return 0

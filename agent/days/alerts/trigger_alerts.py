@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.days.alerts import day_sets
 from agent.days.alerts.announcements import Place, Subscriptions, announced, announcement_key
@@ -42,6 +42,13 @@ REREAD_MS: Final = 600_000  # the failed events are also read this often, becaus
 EVENTS_AWAITED: Final = 20  # causes for which one look waits; the others are read in the background
 
 
+class _Relapse(NamedTuple):
+    """The first failure after a success of a job with `trigger.success`, whose earlier failures are still open."""
+
+    ended_ms: int
+    ending: Ending
+
+
 @dataclass(slots=True, kw_only=True, eq=False)
 class _Failure(Finding):
     """One job's failures with one cause. `named` is the job that people know, which for a watcher is its target."""
@@ -54,6 +61,11 @@ class _Failure(Finding):
     command: str = ""
     advice: Sequence[str] = ()
     events: Sequence[FailedEvent] = ()
+    relapse: _Relapse | None = None
+
+    @property
+    def relapsed_ms(self) -> int:
+        return self.relapse.ended_ms if self.relapse else 0
 
 
 class _Failures(Source[_Failure]):
@@ -79,21 +91,28 @@ class _Failures(Source[_Failure]):
     def in_progress(self, job: str, _days: Periods) -> Periods:
         return day_sets.at_times(self._undecided.get(job, ()))
 
+    def relapsed_ms(self, findings: Sequence[_Failure]) -> int:
+        return max((finding.relapsed_ms for finding in findings), default=0)
+
     async def draft(self, endpoint: str, findings: Sequence[_Failure]) -> Draft:
         first = findings[0]
         jobs = sorted({finding.named for finding in findings})
         is_single = len(jobs) == 1
         what = first.what if is_single else _OF_SEVERAL[self._kind]
-        has_error = first.why != first.ending.error_line  # for a watcher, the error is the reason
+        why, ending = first.why, first.ending
+        if relapse := max(findings, key=lambda finding: finding.relapsed_ms).relapse:
+            what = f"{what}, again after a success"
+            why, ending = relapse.ending.why_text, relapse.ending
+        has_error = why != ending.error_line  # for a watcher, the error is the reason
         advice = list(first.advice) if is_single else [f"see `prime problems -p {first.place[0]}`"]
         if events := [event for finding in findings for event in finding.events]:
             advice.append(await self._failed_events.newest_names(events))
         facts = ProblemFacts(
             key=announcement_key(endpoint, first.cause, first.root, first.oldest_ms),
             kind=self._kind,
-            why=f"{what}: {first.why}"[:TEXT_MAX],
-            error=first.ending.output if has_error else "",
-            exception=first.ending.exception if has_error else "",
+            why=f"{what}: {why}"[:TEXT_MAX],
+            error=ending.output if has_error else "",
+            exception=ending.exception if has_error else "",
             since_ms=min(finding.oldest_ms for finding in findings),
             ticks=0,
             jobs=tuple(jobs[:NAMED_MAX]),
@@ -121,6 +140,7 @@ class TriggerAlerts:
         self._event_jobs = EventJobs(catalog)
         self._run_changes = Follower()
         self._events: list[FailedEvent] = []
+        self._success_ms: dict[str, int] = {}  # the last success before some of these events, by their run
         self._read_at: tuple[int, int] | None = None  # the `job_changes` and the period of REREAD_MS
 
     async def look(self, waits: Waits) -> None:
@@ -193,7 +213,27 @@ class TriggerAlerts:
             else:  # the rest of an error often quotes the event, and would give each event its own alert
                 cause = f"{ending.key}/{ending.exception.partition(':')[0]}"[:TEXT_MAX]
                 by_cause.setdefault((path, cause), []).append((event, ending))
-        return [_event_failure(path, cause, failed) for (path, cause), failed in by_cause.items()]
+        return [
+            _event_failure(path, cause, failed, await self._relapse(path, failed))
+            for (path, cause), failed in by_cause.items()
+        ]
+
+    async def _relapse(self, path: str, failed: Sequence[tuple[FailedEvent, Ending]]) -> _Relapse | None:
+        """Return the latest relapse among a job's failures, which are sorted oldest first.
+
+        A file or message that succeeds says nothing about the others, so only `trigger.success` has relapses.
+        """
+        row = self._context.replica.table.rows.triggered.get(path)
+        if row is None or not row.starts.success or len(failed) == 1:
+            return None
+        oldest, newest = failed[0][0], failed[-1][0]
+        if newest.run_id not in self._success_ms:
+            self._success_ms[newest.run_id] = await self._sources.failed_events.last_success_ms(newest)
+        success_ms = self._success_ms[newest.run_id]
+        if success_ms <= oldest.received_ms:
+            return None
+        event, ending = next(pair for pair in failed if pair[0].received_ms > success_ms)
+        return _Relapse(event.ended_ms or event.received_ms, ending)
 
     async def _failed_events(self) -> list[FailedEvent]:
         """Return the failed events of the triggered jobs, oldest first. The history is read only if they may differ."""
@@ -204,6 +244,7 @@ class TriggerAlerts:
             self._read_at = None  # in case reading fails
             events, _index = await self._sources.failed_events.of([ALL_JOBS], ANONYMOUS, table.rows.index)
             self._events = events[::-1]
+            self._success_ms = {}
             self._read_at = read_at
         problems, _others = await self._event_jobs.split(self._events)
         return problems
@@ -222,7 +263,9 @@ def _what_fails(view: FailingJobView) -> str:
     return f"{subject} is failing" if view.run else f"{subject} cannot start"
 
 
-def _event_failure(path: str, cause: str, failed: Sequence[tuple[FailedEvent, Ending]]) -> _Failure:
+def _event_failure(
+    path: str, cause: str, failed: Sequence[tuple[FailedEvent, Ending]], relapse: _Relapse | None
+) -> _Failure:
     oldest, ending = failed[0]
     days = {path: day_sets.at_times(event.received_ms for event, _ending in failed)}
     return _Failure(
@@ -240,6 +283,7 @@ def _event_failure(path: str, cause: str, failed: Sequence[tuple[FailedEvent, En
         command=f"prime run retry {path} --events",
         advice=["add --latest if you have fixed the job", f"to list the events: `prime problems --job {path}`"],
         events=[event for event, _ending in failed],
+        relapse=relapse,
     )
 
 

@@ -42,6 +42,7 @@ from agent.util.timestamps import moment
 AT_ONCE: Final = 50  # dismissals that are proposed together
 NAMES_MAX: Final = 3  # events that an alert names
 NAME_CHARACTERS_MAX: Final = 150
+_SUCCESS: Final = RunState.SUCCESS.value
 _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.value)
 
 
@@ -171,6 +172,11 @@ class FailedEvents:
         runs = [RunEnd(event.run_id, event.ended_ms) for event in events]
         await self._endings.read(runs, len(runs), PATIENCE_S)
         return [self._view(await self._with_file_name(event)) for event in events]
+
+    async def last_success_ms(self, event: FailedEvent) -> int:
+        """Return the creation time of the job's last successful run before an event, or 0."""
+        earlier = RunFilter(project=event.project, job=event.job, state=_SUCCESS, until_ms=event.received_ms)
+        return max((run.created_at_ms for run in await self._queries.summaries(earlier, 1)), default=0)
 
     async def newest_names(self, events: Sequence[FailedEvent]) -> str:
         """Return the files or keys of the newest of some failed events, as one line for an alert."""

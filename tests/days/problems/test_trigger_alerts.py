@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -105,6 +106,28 @@ async def test_failed_events_alert_once_and_are_retried_oldest_first(tmp_path: P
         succeeded = [run_id for run_id, row in rows.items() if (row.job, row.state) == ("report", RunState.SUCCESS)]
         assert [(await agent.ended(run_id))["repeats"] or run_id for run_id in succeeded] == failed[::-1]
         assert [one["state"] for one in await told.news()] == ["gone"]
+
+
+@in_loop
+async def test_a_failure_after_a_success_repeats_the_open_alert_once(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        await told.house.apply(tickless(told, "hello"), tickless(told, "report", trigger={"success": ["hello"]}))
+        counts = Counter[RunState]()
+
+        async def news_after(state: RunState) -> list[tuple[str, str]]:
+            told.house.down = {"report"} if state is RunState.FAILED else set()
+            await agent.submit("hello")
+            counts[state] += 1
+            await finished(agent, "report", state, counts[state])
+            return [(alert["state"], alert["problem"]["key"]) for alert in await told.news()]
+
+        (opened,) = await news_after(RunState.FAILED)
+        for _outage in range(2):
+            assert await news_after(RunState.FAILED) == []
+            assert await news_after(RunState.SUCCESS) == []
+            assert await news_after(RunState.FAILED) == [opened]
+        assert await told.news() == []
 
 
 @pytest.mark.parametrize(
