@@ -37,6 +37,9 @@ class Check(StrEnum):
     UNSENT_DOTENV = "unsent_dotenv"
     LOCKED_PARAMS = "locked_params"
     BATCH_WINDOW = "batch_window"
+    OVERLAPPING_RUNS = "overlapping_runs"
+    EVENT_DEPENDENCY = "event_dependency"
+    LATE_EVENTS = "late_events"
 
     # Checked during a run
     EDITED_FILES = "edited_files"

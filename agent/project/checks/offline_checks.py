@@ -19,6 +19,7 @@ from agent.jobspec.checks.batch_templates import KEY as BATCH_KEY
 from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, try_bundle, unrelated, without_reported
+from agent.jobspec.checks.event_readers import endless_waits, is_event_job, why_not_followed
 from agent.jobspec.checks.job_checks import (
     check_files,
     check_job,
@@ -261,12 +262,19 @@ def _triggers(
 
 
 def _after_manual_jobs(project: str, jobs: Collection[tuple[str, ParsedJob]]) -> Iterator[Problem]:
-    """Yield a warning for each job that runs after a job without a schedule. jobs: with the paths of their files."""
+    """Yield a warning for each job that waits for a job without a schedule. jobs: with the paths of their files."""
     manual = {parsed.job.name for _path, parsed in jobs if parsed.job is not None and not parsed.job.schedule.text}
-    for _path, parsed in jobs:
-        if parsed.draft is not None and (name := parsed.draft.schedule.after.removeprefix(f"{project}/")) in manual:
-            message = f"will not trigger any runs: {without_schedule(name)}"
+    event_jobs = {parsed.job.name for _path, parsed in jobs if parsed.job is not None and is_event_job(parsed.job)}
+    for path, parsed in jobs:
+        job = parsed.draft
+        if job is None:
+            continue
+        if (name := job.schedule.after.removeprefix(f"{project}/")) in manual:
+            cause = why_not_followed(name) if name in event_jobs else without_schedule(name)
+            message = f"will not trigger any runs: {cause}"
             yield Problem(*parsed.positions["schedule.after"], "schedule.after", message, Severity.WARNING)
+        waits = endless_waits(project, job, event_jobs)
+        yield from review(job, (relocate(warning, path, parsed.positions) for warning in waits))
 
 
 def _has_upstreams(jobs: Iterable[tuple[str, ParsedJob]], resources: Mapping[str, Resources]) -> bool:

@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.mistakes.events import ignored_event, silent_problem_alerts
+from agent.jobspec.checks.mistakes.events import ignored_event, overlapping_runs, silent_problem_alerts
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
 from agent.jobspec.checks.mistakes.repository import missing_repository
@@ -24,6 +24,7 @@ _CHECKS: Final = (
     literal_shell_syntax,
     misread_variables,
     ignored_event,
+    overlapping_runs,
     silent_problem_alerts,
     ignored_failures,
     missing_workdir,

@@ -1,4 +1,4 @@
-"""The checks of jobs that are started by an event or by hand: files that are never read, and alerts that never fire."""
+"""The checks of jobs that are started by an event or by hand: unread files, overlapping runs and silent alerts."""
 
 from __future__ import annotations
 
@@ -39,6 +39,15 @@ def _reads_event(code: JobCode) -> bool:
         texts += (*plugin.default_config.values(), *plugin.default_assets.values())
     paths = {path for text in texts if "{{" in text for path in paths_read(text)}
     return ("params",) in paths or any(EVENT in path[:2] for path in paths)
+
+
+def overlapping_runs(code: JobCode) -> Iterator[Problem]:
+    """Yield a warning if a `trigger.success` job can start while its previous run is still processing the same data."""
+    job = code.job
+    if job.trigger and job.trigger.success and job.behavior.max_active_runs is None and job.behavior.overlap is None:
+        message = "this job's runs can overlap, so they may process the same data twice, or overwrite a newer result"
+        hint = "set `behavior.max_active_runs: 1`, or `behavior.overlap: allow` if concurrent runs are safe"
+        yield advisory(Check.OVERLAPPING_RUNS, "trigger.success", message, hint)
 
 
 def silent_problem_alerts(code: JobCode) -> Iterator[Problem]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
+from agent.jobspec.checks.event_readers import is_event_job, why_not_followed
 from agent.jobspec.checks.job_checks import without_schedule
 from agent.jobspec.errors import Problem
 from agent.leader.schedules.timelines import FOLLOWED_MAX
@@ -18,7 +19,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import FOR_EVER
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names
+from agent.runtable.ticks import job_names, triggered
 from agent.runtable.ticks.schedules import key_of
 from agent.service.auth.reach import UNLIMITED, Reach, hidden_cause, namespace_of
 from agent.service.jobs.dependencies import relative_name
@@ -53,11 +54,18 @@ async def follower_warnings(deployment: Deployment) -> tuple[Problem, ...]:
         together = upstream[0] == project and upstream[1] in blobs
         is_first = not (together and blobs[upstream[1]].job.schedule.after)
         if is_first and (cause := _first_cause(table, project, upstream, finder, deployment.reach)):
+            if await _is_visible_event_job(deployment, upstream):  # only its spec shows a webhook
+                cause = why_not_followed(relative_name(project, upstream))
             warnings.append(warning_at(blob, "schedule.after", f"will not trigger any runs: {cause}"))
         above = _count_above(table, (project, blob.job.name))
         if above == FOLLOWED_MAX or (is_first and above > FOLLOWED_MAX):
             warnings.append(warning_at(blob, "schedule.after", f"is beyond the limit: {_BEYOND_LIMIT}"))
     return tuple(warnings)
+
+
+async def _is_visible_event_job(deployment: Deployment, job: JobKey) -> bool:
+    is_visible = deployment.reach.has_job(deployment.table, job)
+    return is_visible and is_event_job(await deployment.catalog.applied_spec(*job))
 
 
 def _count_above(table: Table, job: JobKey) -> int:
@@ -169,7 +177,7 @@ def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Re
             return job, None if elsewhere else Stop.DELETED.fill(name=name)
         status = finder.status(table.rows, *job, table.rows.time_ms)
         if status is None:
-            return job, Stop.UNSCHEDULED.fill(name=name)
+            return job, _unscheduled(table, job, name)
         if row is None or elsewhere:  # the other scheduler reports its ticks
             break
         if status.reason == INVALID:
@@ -181,3 +189,9 @@ def _stop(table: Table, project: str, job: JobKey, finder: TickFinder, reach: Re
             return job, Stop.ENDED.fill(name=name) if status.due_ms is status.next_ms is None else None
         job = followed_key("", row.terms.after)
     return job, None
+
+
+def _unscheduled(table: Table, job: JobKey, name: str) -> Sentence:
+    """Return the cause for a job without a schedule. Scripts get the same sentence whether or not it has a trigger."""
+    cause = Stop.UNSCHEDULED.fill(name=name)
+    return cause._replace(text=why_not_followed(name)) if triggered.has_events(table.rows, *job) else cause

@@ -26,6 +26,7 @@ from agent.service.jobs.late_rows import LateRows, follower_window_problems
 from agent.service.jobs.notes.batch_readers import BatchReaders
 from agent.service.jobs.notes.build_changes import former_build_warnings
 from agent.service.jobs.notes.deployment import Deployment
+from agent.service.jobs.notes.event_readers import event_reader_warnings
 from agent.service.jobs.notes.fan_in_capacity import capacity_warnings
 from agent.service.jobs.notes.followed_jobs import follower_warnings
 from agent.service.jobs.notes.locked_params import locked_param_warnings
@@ -48,7 +49,8 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     unchanged = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
     blobs = {**deployment.blobs, **await _worth_checking(deployment, unchanged)}
     near_misses = await _near_misses(deployment, [*deployment.blobs, *unchanged])
-    return of_families + near_misses + await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
+    of_events = await event_reader_warnings(deployment, [*deployment.blobs, *unchanged])
+    return of_families + near_misses + of_events + await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
 
 
 async def edit_warnings(deployment: Deployment) -> tuple[Problem, ...]:
