@@ -137,7 +137,9 @@ class Service:
         self.problems = parts.Problems(context, self.catalog, self.stale, affected_by, stale_tables)
         self.gaps = self.problems.gaps
         self.failed_callbacks = parts.FailedCallbacks(context, self.queries, self.run_actions, self.problems.endings)
-        self.failed_events = parts.FailedEvents(context, self.queries, self.run_actions, self.problems.endings)
+        self.failed_events = parts.FailedEvents(
+            context, self.queries, self.run_actions, self.problems.endings, self.run_labels
+        )
         self.repairs = parts.Repairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)
         self.automatic_repairs = parts.AutomaticRepairs(context, self.repairs, self.stale)
         self.retries = parts.Retries(context, self.catalog, self.queries, self.runs, self.repairs)

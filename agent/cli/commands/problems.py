@@ -211,6 +211,9 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
         lines += ["", *_doubt(doubt, names)]
     lines += _without_ticks(response, names)
     click.echo("\n".join(lines).strip("\n"))
+    for event in events:
+        if event.get("later_run") and not sys.stdout.isatty():  # scripts read the piped lines
+            formatting.note(f"note: {formatting.cell(event['event'])}: {_resend_note(event)}")
     if whole:
         click.echo()
         _table(entries)
@@ -487,9 +490,19 @@ def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
     yield headline(subject, "failed", formatting.cause(event))
     if error := formatting.error_line(event):
         yield f"  {formatting.cell(error)}"
+    if event.get("later_run") and sys.stdout.isatty():
+        yield _line("note", _resend_note(event))
     yield _line("look", f"prime run {'logs' if event['output'] else 'explain'} {event['run']}")
     yield _line("retry", event["command"])
     yield _line("dismiss", f"prime problems dismiss --run {event['run']} --reason TEXT")
+
+
+def _resend_note(event: api.FailedEventView) -> str:
+    """Return the advice for a failed event whose file has been loaded since."""
+    return (
+        f"a later version of this file was loaded by run {event['later_run']}; "
+        f"dismiss run {event['run']}, because a retry could load the file twice"
+    )
 
 
 def _callback(callback: api.FailedCallbackView, names: _Names) -> Iterator[str]:

@@ -407,6 +407,13 @@ export const eventLines = (answer) =>
           "Started by ",
           el("span", { title: one.event }, shortened(one.event, 60)),
         ),
+        one.later_run &&
+          el(
+            "p",
+            { class: "small reason" },
+            el("a", { href: runPath(one.later_run) }, "A later run"),
+            " loaded this file, so you can dismiss this failure.",
+          ),
       ],
       since: [el("p", {}, "1 event"), el("p", { class: "quiet small" }, time(one.received_at))],
       actions: [eventButton(one, "Retry", retryEvent), eventButton(one, "Dismiss", dismissEvent)],
@@ -424,7 +431,8 @@ function retryEvent(one) {
     title: `Retry this event for ${fullName(one)}`,
     word: "Retry",
     body: check({ name: "latest" }, "Use the current job definition", "A new run receives the same event"),
-    effect: async () => `Reruns the job for ${one.event}.`,
+    effect: async () =>
+      `Reruns the job for ${one.event}.${one.later_run ? " A later run has already loaded this file, so it may be loaded twice." : ""}`,
     act: async (form) => {
       await postOnce(`/runs/${one.run}/retry`, { latest: form.latest.checked });
       session.refresh();

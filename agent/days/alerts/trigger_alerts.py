@@ -219,21 +219,22 @@ class TriggerAlerts:
         ]
 
     async def _relapse(self, path: str, failed: Sequence[tuple[FailedEvent, Ending]]) -> _Relapse | None:
-        """Return the latest relapse among a job's failures, which are sorted oldest first.
+        """Return the latest relapse among a job's failures.
 
         A file or message that succeeds says nothing about the others, so only `trigger.success` has relapses.
         """
         row = self._context.replica.table.rows.triggered.get(path)
         if row is None or not row.starts.success or len(failed) == 1:
             return None
+        failed = sorted(failed, key=lambda pair: pair[0].created_ms)
         oldest, newest = failed[0][0], failed[-1][0]
         if newest.run_id not in self._success_ms:
             self._success_ms[newest.run_id] = await self._sources.failed_events.last_success_ms(newest)
         success_ms = self._success_ms[newest.run_id]
-        if success_ms <= oldest.received_ms:
+        if success_ms <= oldest.created_ms:
             return None
-        event, ending = next(pair for pair in failed if pair[0].received_ms > success_ms)
-        return _Relapse(event.ended_ms or event.received_ms, ending)
+        event, ending = next(pair for pair in failed if pair[0].created_ms > success_ms)
+        return _Relapse(event.ended_ms or event.created_ms, ending)
 
     async def _failed_events(self) -> list[FailedEvent]:
         """Return the failed events of the triggered jobs, oldest first. The history is read only if they may differ."""

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from agent.days.problems.event_names import event_name
 from agent.days.problems.problem_views import FailedEventView
 from agent.days.problems.problems import PATIENCE_S, REUSE_TIME_FACTOR, Basis, Kept
+from agent.days.problems.resends import Resends
 from agent.days.problems.scopes import Scope
 from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
@@ -33,6 +34,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context
 from agent.service.event_room import PAGE, READ_MAX, is_open_failure
 from agent.service.queries import Queries
+from agent.service.run_labels import RunLabels
 from agent.store.errors import StoreError
 from agent.store.history.history import RunFilter
 from agent.util.clock import loop_time
@@ -47,7 +49,7 @@ _FAILED: Final = RunFilter(state=RunState.FAILED.value, origin=Origin.EVENT.valu
 
 
 class FailedEvent(NamedTuple):
-    """A failed run that is still open."""
+    """A failed run that is still open. `file` is the path of its event's file, once that has been read."""
 
     run_id: str
     project: str
@@ -55,13 +57,16 @@ class FailedEvent(NamedTuple):
     job: str
     name: str
     received_ms: int
+    created_ms: int
     ended_ms: int | None
+    file: str = ""
 
     @classmethod
     def of(cls, run: Run) -> FailedEvent:
         """Return what a list needs of a run."""
         name = event_name(run)
-        return cls(run.id, run.project, run.namespace, run.job, name, run.scheduled_at_ms, run.finished_at_ms)
+        times = run.scheduled_at_ms, run.created_at_ms, run.finished_at_ms
+        return cls(run.id, run.project, run.namespace, run.job, name, *times)
 
     @property
     def place(self) -> tuple[str, str, str]:
@@ -72,11 +77,14 @@ class FailedEvent(NamedTuple):
 class FailedEvents:
     """The use cases."""
 
-    def __init__(self, context: Context, queries: Queries, actions: RunActions, endings: Endings) -> None:
+    def __init__(
+        self, context: Context, queries: Queries, actions: RunActions, endings: Endings, labels: RunLabels
+    ) -> None:
         self._context = context
         self._queries = queries
         self._actions = actions
         self._endings = endings
+        self._resends = Resends(queries, labels)
         self._kept: Kept[list[FailedEvent]] | None = None
         self._reading = asyncio.Lock()
 
@@ -171,11 +179,25 @@ class FailedEvents:
         """Return failed events as clients see them. It waits a moment for causes that are not read yet."""
         runs = [RunEnd(event.run_id, event.ended_ms) for event in events]
         await self._endings.read(runs, len(runs), PATIENCE_S)
-        return [self._view(await self._with_file_name(event)) for event in events]
+        named = [await self._with_file_name(event) for event in events]
+        later_runs = await self._later_runs([event for event in named if event.file])
+        return [self._view(event, later_runs.get(event.run_id)) for event in named]
+
+    async def _later_runs(self, events: Sequence[FailedEvent]) -> dict[str, str]:
+        """Return the run that has loaded each event's file since, by the failed run."""
+        found = {}
+        for project, job in {(event.project, event.job) for event in events}:
+            own = [event for event in events if (event.project, event.job) == (project, job)]
+            loads = await self._resends.loads_since(project, job, min(event.received_ms for event in own))
+            for event in own:
+                load = loads.get(event.file)
+                if load is not None and load.scheduled_at_ms > event.received_ms:
+                    found[event.run_id] = load.run_id
+        return found
 
     async def last_success_ms(self, event: FailedEvent) -> int:
         """Return the creation time of the job's last successful run before an event, or 0."""
-        earlier = RunFilter(project=event.project, job=event.job, state=_SUCCESS, until_ms=event.received_ms)
+        earlier = RunFilter(project=event.project, job=event.job, state=_SUCCESS, until_ms=event.created_ms)
         return max((run.created_at_ms for run in await self._queries.summaries(earlier, 1)), default=0)
 
     async def newest_names(self, events: Sequence[FailedEvent]) -> str:
@@ -194,10 +216,10 @@ class FailedEvents:
             bundle = await self._queries.bundle(await self._queries.run(event.run_id))
             file = bundle.params.get(EVENT) if bundle.job.trigger and bundle.job.trigger.files else None
             if isinstance(file, dict) and "path" in file:
-                return event._replace(name=f"file {file['path']}")
+                return event._replace(name=f"file {file['path']}", file=str(file["path"]))
         return event
 
-    def _view(self, event: FailedEvent) -> FailedEventView:
+    def _view(self, event: FailedEvent, later_run: str | None) -> FailedEventView:
         """Return a failed event with its cause, as far as that has been read."""
         ending = self._endings.get(RunEnd(event.run_id, event.ended_ms)) or Ending()
         return FailedEventView(
@@ -213,6 +235,7 @@ class FailedEvents:
             output=ending.output,
             exception=ending.exception,
             command=f"prime run retry {event.run_id}",
+            later_run=later_run,
         )
 
     async def named(self, run_ids: Sequence[str], caller: Caller) -> list[FailedEvent]:

@@ -228,6 +228,8 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     - `event`: names the event, by its key.
     - `instance`, `why`, `why_text`, `output`, `exception`: as in `ProblemGroupView`.
     - `command`: what to type to retry it.
+    - `later_run`: for a file, a later run that succeeded for the same path, so that a retry may load it twice. Only the
+      job's latest 1,000 successful event runs are searched. Otherwise null.
     """
 
     project: str
@@ -242,6 +244,7 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     exception: str = ""
     why_text: str = ""
+    later_run: str | None = None
 
 
 class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
