@@ -48,3 +48,13 @@ async def test_a_plan_names_the_rules_that_a_job_gains(tmp_path):
             [],
             [],
         ]
+
+
+@in_loop
+async def test_the_edition_is_the_only_change_of_a_job_without_a_window(tmp_path):
+    async with prime(tmp_path) as agent:
+        task = {"name": "container", "executor": "mock", "config": {"IMAGE": "none"}}
+        await agent.ok("POST", JOBS, {"specs": [spec("moved", "none", task=task)]})
+        sent = {"specs": [spec("moved", 2027, task=task)]}
+        (planned,) = (await agent.ok("POST", "/api/v1/projects/p/namespaces/n/plan", sent))["jobs"]
+        assert planned["changes"] == [{"what": "edition", "before": None, "after": 2027}]

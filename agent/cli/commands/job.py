@@ -139,7 +139,11 @@ def job() -> None:
 @click.argument("name", required=False, shell_complete=applied_jobs)
 @member_option("name")
 @day_option
-@click.option("--at", help="Scheduled time (RFC 3339). Default: now.", type=TIME)
+@click.option(
+    "--at",
+    help="Scheduled time (RFC 3339). Default: now, or the latest scheduled time of an incremental job with an edition.",
+    type=TIME,
+)
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
 @click.option(
     "-s",

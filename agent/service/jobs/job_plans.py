@@ -14,6 +14,7 @@ import msgspec
 
 from agent.jobspec.bundle import preset_of
 from agent.jobspec.data_windows import DataDays, data_of
+from agent.jobspec.editions import hides_ticks
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.instances import tasks_of
@@ -304,6 +305,8 @@ class JobPlans:
         old = applied[row.spec]
         before = _facts(row.namespace, old)
         after = _facts(namespace, blob)
+        if hides_ticks(old.job) != hides_ticks(blob.job) and old.job.task.window == blob.job.task.window:
+            before, after = map(_without_window, (before, after))  # only one side shows its empty window
         changes = []
         texts = {}
         for key in sorted({*before, *after}):
@@ -452,6 +455,10 @@ def _facts(namespace: str, blob: JobBlob) -> dict[str, Any]:
     facts |= {f"assets/{path} executable": True for path in blob.executable}
     facts |= {"behavior.retry": OF_PROJECT} if blob.project_retry else {}
     return {"revision": 1, **facts, "namespace": namespace}
+
+
+def _without_window(facts: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in facts.items() if not key.startswith(("task.window", "window"))}
 
 
 def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:

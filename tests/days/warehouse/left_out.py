@@ -38,6 +38,8 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
         for key in ("env", "secrets")
     },
     "workdir": "it is a workspace that starts with the job's files, and the tasks here read no files",
+    "edition": "its rules concern scripts, templates, triggers and manual runs, which this search does not have",
+    "allow": "it only silences checks",
     "volumes": _ENGINE,
     "run_name": "no task or rule reads it",
     **{f"{owner}artifacts": "no task or rule reads them" for owner in ("", "task.", "hooks[].")},
