@@ -31,8 +31,10 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
     for number, (expected, got) in enumerate(zip(direct, outcome.runs, strict=False), 1):
         if _lines(got, FINISHED)[1:]:
             found.append(Finding("repeated", FINISHED, f"run {number} did all its work more than once"))
-        if not got.succeeded:
+        if expected.succeeded and not got.succeeded:
             break  # it has failed loudly, and the second runs no longer start from the same state
+        if not got.succeeded:
+            continue
         if not expected.succeeded:
             found.append(Finding("silent", "status", f"run {number} succeeded, although the script fails"))
         for topic, text in _differences(expected, got):
