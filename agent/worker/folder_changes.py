@@ -45,7 +45,7 @@ class Folder:
     """A folder that a task can write to.
 
     Attributes:
-        root: a path that the task cannot replace.
+        root: a path of which the task can replace only the last name.
         below: the names that lead from `root` to the folder.
         is_own: whether prime itself uses a name at the top of the folder.
     """

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -77,7 +77,7 @@ class FileCheck:
         is_python: the task is a Python script or function.
         is_local: it is a process on this host.
         has_own_user: it runs as the user of its namespace.
-        deployed, inputs: the job's `files` in `in/`, and that folder's listing before the start.
+        deployed, inputs: the job's `files` in `in/`, and all that prime has written there.
         artifacts: the paths of the files that the attempt has stored for download.
         is_final: no other instance of its run will read a file.
         is_hook: the attempt is not one of the job's task or steps.
@@ -89,8 +89,8 @@ class FileCheck:
     is_local: bool = True
     has_own_user: bool = False
     is_hook: bool = False
-    deployed: Mapping[str, Member] | None = None
-    inputs: Listing | None = None
+    deployed: Mapping[str, Member] = field(default_factory=dict)
+    inputs: Listing = field(default_factory=dict)
     workdir: WorkdirListing | None = None
     artifacts: Collection[str] = ()
     is_final: bool = False
@@ -99,11 +99,6 @@ class FileCheck:
     def warns_in_log(self) -> bool:
         """Whether the warnings go to the task's log. Programs may rely on the exact log of any other task."""
         return self.is_python or self.workdir is not None
-
-    def list_inputs(self, deployed: Mapping[str, Member]) -> None:
-        """Note what is in `in/` before the start."""
-        self.deployed = deployed
-        self.inputs = Folder(self.directory, ("in",), _IN_INPUTS).listing()
 
     def result(self, returned: Collection[str] = ()) -> LostFiles:
         """Return what a successful attempt has lost. returned: the files in a function's return value."""
@@ -135,10 +130,11 @@ class FileCheck:
         """Yield the changes in `in/`, in the attempt's directory and in its parent."""
         has_copy = self.is_python and os.path.lexists(f"{self.directory}/{COPY_FOLDER}/in")  # the task worked there
         above = (COPY_FOLDER,) if has_copy else ()
-        inputs = Folder(self.directory, (*above, "in"), _IN_INPUTS)
-        before = self.inputs or {}
+        top, *below = *above, "in"
+        inputs = Folder(f"{self.directory}/{top}", tuple(below), _IN_INPUTS)
+        before = self.inputs
         after = inputs.listing() if before else inputs.foreign_entries()
-        edited = edits(inputs, self.deployed or {}, before, after)
+        edited = edits(inputs, self.deployed, before, after)
         if self.is_python:  # installing a local package writes to its folder
             edited = {path: change for path, change in edited.items() if not _OF_BUILDS.search(path)}
         created = set() if self.is_python else new_files(before, after, self.artifacts)
@@ -156,7 +152,7 @@ class FileCheck:
         for path, earlier in before.items():
             state = after.get(path)
             is_written = earlier and state and state.is_written_since(earlier)
-            if is_written and path not in (self.deployed or ()) and not _OF_BUILDS.search(path):
+            if is_written and path not in self.deployed and not _OF_BUILDS.search(path):
                 yield path
 
     def _in_workdir(self, kept: Collection[str]) -> Iterator[_Place]:

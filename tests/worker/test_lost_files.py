@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.jobspec.file_archive import Member
+from agent.jobspec.file_archive import Member, pack
 from agent.jobspec.jobspec import Edition
-from agent.worker.folder_changes import records_reads
+from agent.worker.folder_changes import Folder, records_reads
 from agent.worker.lost_files import FileCheck, WorkdirListing
+from agent.worker.start.attempt_folder import AttemptFolder
 from tests.jobspec.specs import job
 from tests.project.trees import write
 
@@ -36,7 +37,8 @@ class Attempt:
 
     def start(self, *, is_last: bool = True, is_python: bool = False, **keys: object) -> FileCheck:
         check = FileCheck(replace(JOB, **keys), str(self.directory), is_python=is_python)
-        check.list_inputs(MEMBERS)
+        check.deployed = MEMBERS
+        check.inputs = Folder(f"{self.directory}/in").listing()
         check.workdir = self.workdir and WorkdirListing.take(self.workdir, MEMBERS, is_last=is_last)
         return check
 
@@ -152,3 +154,13 @@ def test_a_file_name_cannot_add_a_log_line(attempt):
     check = attempt.start()
     (attempt.folder / "a\nb").write_text("")
     assert reported(check) == ["'a\\nb'"]
+
+
+def test_an_edit_of_the_same_size_is_found_however_soon_it_follows(tmp_path):
+    folder = AttemptFolder(tmp_path / "task/1")
+    (folder.directory / "in").mkdir(parents=True)
+    archive, _listing = pack(dict.fromkeys(DEPLOYED, b"old"), ())
+    deployed = folder.unpack(".", [archive], ())
+    write(folder.directory, {"in/data/seen.txt": "new"})
+    check = FileCheck(JOB, str(folder.directory), deployed=deployed, inputs=folder.written)
+    assert reported(check) == ["data/seen.txt"]

@@ -13,7 +13,8 @@ import re
 from pathlib import Path
 from typing import Final
 
-from executors.log_segments import open_segment, segment_numbers
+from agent.util.files import closing_fd
+from executors.log_segments import segment_numbers, segment_path
 from prime._contract import DELETED_FILES_FACT, IN_A_BATCH, MISSED_WINDOW_FACT
 from prime._dag_contract import DELETED_WITH_HOME
 
@@ -51,7 +52,6 @@ def _warnings_with(phrases: tuple[bytes, ...], log_end: bytes) -> str:
 
 
 def _end_of(logs: Path, segment: int) -> bytes:
-    with open_segment(logs, segment) as file:
-        size = file.seek(0, os.SEEK_END)
-        file.seek(max(0, size - SEARCHED_BYTES))
-        return file.read()
+    with closing_fd(os.open(segment_path(logs, segment), os.O_RDONLY)) as file:  # a third of the cost of a file object
+        size = os.fstat(file).st_size
+        return os.pread(file, min(size, SEARCHED_BYTES), max(0, size - SEARCHED_BYTES))
