@@ -192,6 +192,7 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         "lacks": lacking(job.keys),
         "timezone": str(job.keys.get("timezone", "")),
         "item_warnings": [] if calls is None else calls.item_warnings,
+        "has_command": job.keys.get("run") is not None,
         "has_run": calls is None or calls.has_run,
         "skips_after_steps": has_steps and can_skip(job.function, is_own),
         "warnings": [*(f"{keyword}: {text}" for keyword, text in keyword_warnings(job.keys)), *warnings],

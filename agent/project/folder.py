@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.check_names import Check, advisory
 from agent.jobspec.checks.review import review
-from agent.jobspec.errors import Problem, Severity, has_errors
+from agent.jobspec.errors import Position, Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
@@ -227,8 +227,9 @@ class Folder(Reader):
         if not defined:
             return
         namespace = self.valid_project.namespaces[0].name
-        parents = self._inherited(namespace, self._real_root / PRIME_FILE).parents
-        jobs = self._followed(defined, parents)
+        inherited = self._inherited(namespace, self._real_root / PRIME_FILE)
+        self._add_of_definitions(PRIME_FILE, list(inherited.image_errors(defined)))
+        jobs = self._followed(defined, inherited.parents)
         if chosen is not None:  # looking for a window outside the file would run the jobs files
             may_look = bool(self._bases() or self._has_dags(None))
             jobs = [(file, job) for file, job in jobs if chosen(job.text.encode()) and not (job.lacks and may_look)]
@@ -238,12 +239,22 @@ class Folder(Reader):
             yield FolderJob(namespace, replace(file, text=text), self.packer, self)
 
     def origin(self, path: str, key: str, line: int) -> Origin | None:
-        """Return the place in prime.yaml of a problem with an inline job or its asset, and None for any other path."""
+        """Return the place of a problem in a text that was generated from the project file, and otherwise None."""
+        if (path, key) == (self.project_file, "edition") and self.defaults:
+            return self._edition_origin()
         job, _slash, asset = path.partition(f"/{ASSETS}/")
         if not is_inline(path) or job not in self.read_inline():
             return None
         written, _defined = self.read_inline()[job]
         return written.asset_origin(asset, line) if asset else written.origin(key)
+
+    def _edition_origin(self) -> Origin:
+        """Return the place of the project's edition, which jobs inherit from the one-line text in `defaults`."""
+        from agent.jobspec.files.project import project_positions
+        from agent.project.inline_jobs import Origin
+
+        positions = project_positions(self.read(self.root / self.project_file), self.project_file)
+        return Origin(positions.get("edition", Position(self.project_file, 1, 1)), "edition")
 
     def at_origin(self, problem: Problem) -> Problem:
         """Return a problem with an inline job at its place in prime.yaml, and any other problem unchanged."""
@@ -442,6 +453,7 @@ class Folder(Reader):
         texts = [self.followers.text_of(job) if self.inherits_windows else (job.text, None) for job in found.jobs]
         problems = [*found.problems, *found.warnings, *(problem for _text, problem in texts if problem is not None)]
         problems += (warning for file, job in jobs for warning in _item_warnings(name, file, job))
+        problems += inherited.image_errors(found.jobs)
         self._add_of_definitions(name, problems)
         if has_errors(problems):
             return

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.project_files import is_inline
 from agent.project.job_digests import JobTexts
-from agent.project.jobs_files import Defined, as_yaml, file_of
+from agent.project.jobs_files import Defined, as_yaml
 
 if TYPE_CHECKING:
     from agent.jobspec.files.project import WindowPreset
@@ -61,9 +61,7 @@ class Followers:
             if takes_values and self._needs_each_batch(job):
                 spec = {**spec, "behavior": {"needs_ticks": "all", **spec.get("behavior", {})}}
             self._depth -= 1
-            problem = Problem(file_of(job.path), job.line, 1, "", f"job {job.spec['name']}: {message}", severity)
-            if is_inline(job.path):
-                problem = Problem(job.path, 1, 1, "schedule.after", message, severity)
+            problem = job.problem("schedule.after", message, severity)
             self._texts[job.path] = as_yaml(spec), problem if message else None
         return self._texts[job.path]
 

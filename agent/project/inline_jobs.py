@@ -68,6 +68,7 @@ class InlineJob:
             assets={path: text.encode() for path, text in sorted(self.keywords.get("assets", {}).items())},
             spec=spec,
             lacks=tuple(lacking(self.keywords)),
+            has_command="run" in self.keywords,
             timezone=str(self.keywords.get("timezone", "")),
         )
 

@@ -55,6 +55,7 @@ class Defined:
         timezone: its keyword of that name.
         has_run: whether its tasks may read their window.
         skips_after_steps: whether it has steps, and its own function can raise `prime.Skip`.
+        has_command: whether its task comes from the keyword `run`.
         item_warnings: about the annotations of its functions' `item` arguments.
     """
 
@@ -70,6 +71,14 @@ class Defined:
     timezone: str = ""
     has_run: bool = True
     skips_after_steps: bool = False
+    has_command: bool = False
+
+    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR) -> Problem:
+        """Return a problem at the job's definition. key: the job.yaml key, which locates it in an inline job."""
+        if is_inline(self.path):
+            return Problem(self.path, 1, 1, key, message, severity)
+        return Problem(file_of(self.path), self.line, 1, "", f"job {self.spec['name']}: {message}", severity)
+
     item_warnings: tuple[str, ...] = ()
 
 
@@ -106,6 +115,15 @@ class Inherited:
         from agent.jobspec.files.job import parse_job
 
         return parse_job(text, path, self.parents).draft
+
+    def image_errors(self, jobs: Iterable[Defined]) -> Iterator[Problem]:
+        """Yield an error for each job whose `run` would start on the host, although it inherits an image."""
+        for job in jobs if self.sets("IMAGE") else ():
+            merged = self.merged(job.text, job.path) if job.has_command else None
+            if merged is not None and "IMAGE" in merged.task.config:
+                what = "`run` uses the agent's host, so the IMAGE from this.yaml would be ignored"
+                cure = "set task.config.COMMAND to use the image, or write a `shell` task with a SCRIPT"
+                yield job.problem("task.config.SCRIPT", f"{what}; {cure}")
 
 
 def imports_prime(text: str) -> bool:
@@ -485,5 +503,6 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
         timezone=job["timezone"],
         has_run=job["has_run"],
         skips_after_steps=job["skips_after_steps"],
+        has_command=job["has_command"],
         item_warnings=tuple(job["item_warnings"]),
     )

@@ -235,3 +235,12 @@ def test_a_function_takes_the_new_keywords_except_run(tmp_path: Path) -> None:
     write(tmp_path, {"jobs/jobs.py": f"{header}, run='x')\ndef load(): ..."})
     [error] = prime("job", "validate", "-o", "json", folder=tmp_path).json()["errors"]
     assert error["message"].startswith("job load: run: ")
+
+
+@pytest.mark.system
+def test_run_is_rejected_if_the_job_inherits_an_image(tmp_path: Path) -> None:
+    defaults = "task: {name: container, config: {IMAGE: alpine}}"
+    write(tmp_path, {"this.yaml": defaults, "jobs/jobs.py": "import prime\nprime.spec('python', run='x')"})
+    errors = reported(tmp_path, "  export: {run: x}\n  other: {task: {config: {COMMAND: x}}}")
+    assert [(error["file"], error["line"]) for error in errors] == [("prime.yaml", 4), ("jobs/jobs.py", 2)]
+    assert prime("job", "run", "export", "--local", folder=tmp_path).code == 1

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.jobspec.errors import Problem
 from agent.project.folder import load_folder
 from agent.project.layout import find_folder
 from tests.cli.terminal import UNUSED_URL, prime
@@ -153,3 +154,11 @@ def test_a_dag_is_the_same_job_in_a_project_with_an_edition(tmp_path: Path, monk
     write(tmp_path / "new", {**files, "prime.yaml": FIRST + namespaces})
     [before], [export, after] = (load_folder(tmp_path / name).jobs() for name in ("old", "new"))
     assert (after.file, export.file.parsed.job.edition) == (before.file, "2027")
+
+
+def test_a_problem_with_the_inherited_edition_is_at_its_line(tmp_path: Path) -> None:
+    write(tmp_path, {"optimus.yaml": OPTIMUS + "edition: 2027", "jobs/load/job.yaml": JOB.format("load")})
+    folder = load_folder(tmp_path)
+    [job] = folder.jobs()
+    problem = folder.at_origin(Problem(*job.file.parsed.positions["edition"], "edition", "an agent is too old"))
+    assert (problem.file, problem.line, problem.column) == ("optimus.yaml", 3, 10)
