@@ -14,7 +14,7 @@ UNFINISHED: Final = (".tmp", ".part", ".filepart")
 TEMPORARY: Final = {
     "_temporary": "Spark or Hadoop",
     "__magic*": "Spark or Hadoop",
-    "*._copying_": "Hadoop",
+    "*._COPYING_": "Hadoop",
     "*.partial": "rclone or a browser",
     "*.crdownload": "a browser",
     "*.opdownload": "a browser",
@@ -159,13 +159,13 @@ class Pattern:
                 patterns = patterns.enter(name)
         return patterns
 
-    def temporary_name(self, path: str) -> tuple[str, str] | None:
-        """Return the temporary name in a selected path and its usual writer, unless the pattern spells the name out."""
+    def temporary_name(self, path: str) -> str:
+        """Return the entry of `TEMPORARY` that a selected path matches and the pattern does not spell out, if any."""
         for name in path[len(self.location) :].split("/"):
             for temporary in self._temporary:
                 if _IS_TEMPORARY[temporary](name):
-                    return name, TEMPORARY[temporary]
-        return None
+                    return temporary
+        return ""
 
 
 def _names(protocol: str, path: str) -> list[str]:

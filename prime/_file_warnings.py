@@ -8,13 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from prime._client import RequestFailed
 from prime._file_listing import File
-from prime._file_patterns import Pattern
+from prime._file_patterns import TEMPORARY, Pattern
 from prime._watch import Json, Watcher, WatcherWarning
 
 KEEP_S: Final = 86_400  # how long the status shows a warning
 OLD_FILES_MAX: Final = 250_000  # with this many files before `since`, their arrivals are not noticed (P12)
 _PATH_MAX: Final = 300  # characters of a path in a message
+_NO_ROUTE: Final = 404  # from an agent of 0.29.0, which can run this program during a rolling upgrade
 
 
 class FileWarnings:
@@ -45,16 +47,27 @@ class FileWarnings:
             if file.path in self._loaded:
                 self._check_replaced(*self._loaded[file.path], file)
             if file.size and _content_id(file) in gone:
-                problem = f"looks like {_shown(gone[_content_id(file)])}, which already had a run, and gets another"
-                self._warn("moved", file, f"{problem}; if loaded files are moved there, add that path to `exclude`")
+                self._report_move(gone[_content_id(file)], file)
         self._loaded = {file.path: (version, file) for version, file in files.items() if version not in new}
+
+    def _report_move(self, old_path: str, new: File) -> None:
+        if self._pattern.temporary_name(old_path):  # that name has had its own warning
+            return
+        problem = f"looks like {_shown(old_path)}, which already had a run, and gets another"
+        self._warn("moved", new, f"{problem}; add the archive folder or the sender's temporary names to `exclude`")
 
     def _check_replaced(self, version: bytes, old: File, new: File) -> None:
         if not self._pattern.protocol and (old.size, old.modified_s) == (new.size, new.modified_s):
             problem = "counts as a new version, although its size and modification time are the same"
             self._warn("metadata", new, f"{problem}; `chmod`, `chown` and `ln` cause this, so move loaded files away")
             return
-        run = self._watcher.outside.request("watch/run", {"epoch": self._watcher.epoch, "key": old.event_key(version)})
+        event = {"epoch": self._watcher.epoch, "key": old.event_key(version)}
+        try:
+            run = self._watcher.outside.request("watch/run", event)
+        except RequestFailed as error:
+            if error.status == _NO_ROUTE:
+                return
+            raise
         changed_s_ago = max(0.0, self._now_s() - new.unchanged_since_s)
         if run["run"] and (run["ended_s_ago"] is None or run["ended_s_ago"] < changed_s_ago):
             problem = f"changed before the end of run {run['run']}, which may have read a newer or incomplete version"
@@ -63,10 +76,9 @@ class FileWarnings:
     def check_names(self, files: Iterable[File]) -> None:
         """Warn about the files with temporary names among those that are about to get a run."""
         for file in files:
-            if found := self._pattern.temporary_name(file.path):
-                name, writer = found
-                problem = f"gets a run, but {_shown(name)} looks like a temporary name from {writer}"
-                self._warn("temporary", file, f"{problem}; add it to `exclude`, or set an `edition` to ignore it")
+            if name := self._pattern.temporary_name(file.path):
+                problem = f"gets a run, but looks like a temporary file from {TEMPORARY[name]}"
+                self._warn("temporary", file, f'{problem}; add "{name}" to `exclude`, or set an `edition` to ignore it')
 
     def check_old_files(self, files: Sequence[File]) -> None:
         """Warn about the files that `since` hides, if they have arrived after the previous listing."""

@@ -251,6 +251,22 @@ def test_a_change_before_the_end_of_a_files_run_is_reported_before_it_settles(ru
     assert len(inbox.shelf.lines) == warned
 
 
+def test_an_agent_of_the_previous_release_costs_only_that_warning() -> None:
+    inbox = Inbox()
+    inbox.shelf.run = None
+    for tag in "ab":
+        inbox.put("a", tag)
+        assert (inbox.check(), inbox.warned()) == (["a"], {})
+
+
+def test_the_rename_of_a_temporary_file_is_not_also_reported_as_a_move() -> None:
+    inbox = Inbox()
+    inbox.put("s3://drop/a.partial")
+    inbox.check()
+    inbox.files = {"a": inbox.files["s3://drop/a.partial"]._replace(path="s3://drop/a")}
+    assert (inbox.check(), [*inbox.warned()]) == (["s3://drop/a"], ["temporary"])
+
+
 def test_a_change_of_only_a_local_files_metadata_is_reported() -> None:
     inbox = Inbox("/inbox", settle_s=0)
     inbox.put("a")

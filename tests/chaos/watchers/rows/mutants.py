@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Final
 
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.mistakes import events
+from agent.jobspec.errors import Problem
 from agent.jobspec.files import edition
 from agent.worker.event_files import EventFiles
 from prime._file_events import FileEvents
@@ -44,20 +48,27 @@ def _without_the_edition(files: FileEvents, *arguments: Any, **settings: Any) ->
     _INIT(files, *arguments, **settings | {"ignores_temporary": False})
 
 
+def _unnamed_if_overlapping(check: Check, *texts: str) -> Problem:
+    """Hide the warning about overlapping runs from the oracle, which knows a warning by its name."""
+    return replace(advisory(check, *texts), check="" if check is Check.OVERLAPPING_RUNS else check)
+
+
 def _mutant(check: str, seed: int, *patches: Patch) -> Mutant:
     return Mutant(patches, check, seed, outcome_of, SEEDS_MAX)
 
 
 _UNCHECKED_START: Final = (EventFiles, "warnings", _no_warnings)
+_NO_LIMIT: Final = (edition, "_with_serial_runs", lambda job: job)
+_NO_OVERLAP_WARNING: Final = (events, "advisory", _unnamed_if_overlapping)
 _NO_EXCLUDE: Final = (Pattern, "exclusions", lambda *_arguments: PathPatterns([("nothing",)]))
 
 MUTANTS: Final = {
-    "followers-overlap": _mutant(WRONG_ROWS, 4, (edition, "_with_serial_runs", lambda job: job)),
+    "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT, _NO_OVERLAP_WARNING),
     "changes-unreported": _mutant(WRONG_ROWS, 27, _UNCHECKED_START, _without_warning("changed")),
     "start-unchecked": _mutant(WRONG_ROWS, 77, _UNCHECKED_START),
     "archive-loaded-again": _mutant(WRONG_ROWS, 2, _NO_EXCLUDE, _without_warning("moved")),
     "exclude-ignored": _mutant(NEEDLESS_WARNING, 27, _NO_EXCLUDE),
-    "temporary-name-unreported": _mutant(WRONG_ROWS, 17, _without_warning("temporary")),
+    "temporary-name-unreported": _mutant(WRONG_ROWS, 6, _without_warning("temporary")),
     "edition-ignored": _mutant(NEEDLESS_WARNING, 4, (FileEvents, "__init__", _without_the_edition)),
     "old-arrival-unreported": _mutant(WRONG_ROWS, 9, _without_warning("before_since")),
     "chmod-unreported": _mutant(WRONG_ROWS, 16, _without_warning("metadata")),

@@ -113,7 +113,7 @@ def plan_of(seed: int) -> Plan:
         has_since=rng.random() < 0.3,
         archives_below=job is Job.ARCHIVE and rng.random() < 0.6,
         excludes=rng.random() < 0.5,
-        limits_follower=not has_edition or rng.random() < 0.3,
+        limits_follower=rng.random() < 0.3,
         deliveries=deliveries,
     )
 
