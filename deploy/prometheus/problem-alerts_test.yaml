@@ -12,6 +12,10 @@ tests:
       - {series: 'prime_problems{cluster="PrimeDataGaps",kind="uncovered"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="doubtful"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeRowCountsLow",kind="doubtful"}', values: 1+0x400}
+      - {series: 'prime_problems{cluster="well",kind="failing_jobs"}', values: 0+0x390 1+0x9}
+      - {series: 'prime_problems{cluster="PrimeJobsFailing",kind="failing_jobs"}', values: 1+0x400}
+      - {series: 'prime_watcher_blocked_seconds{cluster="well",project="p",job_name="load"}', values: 0+0x345 0+60x54}
+      - {series: 'prime_watcher_blocked_seconds{cluster="PrimeWatcherBlocked",project="p",job_name="load"}', values: 0+60x400}
       - {series: 'prime_problems{cluster="well",kind="failed_events"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeEventRunsFailed",kind="failed_events"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="deadlocks"}', values: 0+0x390 1+0x9}
@@ -30,6 +34,8 @@ tests:
           - {labels: '{alertname="PrimeModelsOutdated",cluster="PrimeModelsOutdated"}', value: 1}
           - {labels: '{alertname="PrimeDataGaps",cluster="PrimeDataGaps"}', value: 1}
           - {labels: '{alertname="PrimeRowCountsLow",cluster="PrimeRowCountsLow"}', value: 1}
+          - {labels: '{alertname="PrimeJobsFailing",cluster="PrimeJobsFailing"}', value: 1}
+          - {labels: '{alertname="PrimeWatcherBlocked",cluster="PrimeWatcherBlocked"}', value: 1}
           - {labels: '{alertname="PrimeEventRunsFailed",cluster="PrimeEventRunsFailed"}', value: 1}
           - {labels: '{alertname="PrimeTasksDeadlocked",cluster="PrimeTasksDeadlocked"}', value: 1}
           - {labels: '{alertname="PrimeCallbacksFailed",cluster="PrimeCallbacksFailed"}', value: 1}
