@@ -46,7 +46,7 @@ from executors.local.supervisor_checks import CHECK_S, connection, until_hung
 from executors.local.supervisor_order import Order
 from executors.pidfd import open_pidfd, send_signal
 from executors.privileges import User, check_capabilities, look_up, share, user_of_namespace
-from executors.process_state import RECORD, STOP
+from executors.process_state import RECORD, STOP, UNWATCHED
 from executors.supervisor import DECIDED, DISK_FULL, UNABLE
 from executors.supervisor_client import SupervisorClient
 
@@ -255,6 +255,7 @@ class ProcessExecutor(LocalExecutor):
             if end is None:
                 if record is None:
                     raise StateLost(f"{name}: it was never started, or {self.state(name)} is missing")
+                self._watch_again(record)
                 what = "ended before its attempt" if await self._follow(record) else "did not respond"
                 end = load(End, self.state(name), name) or await self._end(
                     record,
@@ -262,6 +263,12 @@ class ProcessExecutor(LocalExecutor):
                     f"the supervisor {what}; the remaining processes have been killed",
                 )
             return memory_guard.explained(end.outcome(), self.state(name))
+
+    def _watch_again(self, record: Record) -> None:
+        """Note that an attempt has survived an orderly stop of its agent, which therefore explains no later loss."""
+        unwatched = self.state(record.name) / UNWATCHED
+        if unwatched.exists() and self._is_supervised(record):
+            unwatched.unlink(missing_ok=True)
 
     def trouble_with(self, name: str) -> str:
         """See `Troubled.trouble_with`."""
@@ -382,18 +389,31 @@ class ProcessExecutor(LocalExecutor):
                     raise ExecutorError(f"{name} is running; stop it before it is removed")
             await asyncio.to_thread(remove_state, state)
 
+    def _is_supervised(self, record: Record) -> bool:
+        with connection(self.state(record.name)) if record.shared else _pidfd(record) as fd:
+            return fd is not None
+
     def _is_running(self, record: Record | None, marks: procfs.Marks) -> bool:
         if record is not None:
-            with connection(self.state(record.name)) if record.shared else _pidfd(record) as fd:
-                if fd is not None:
-                    return True
+            if self._is_supervised(record):
+                return True
             if record.boot_id != boot_id():
                 return False
         return bool(procfs.marked(marks))
 
     async def close(self) -> None:
-        """Leave the supervisors. Running attempts continue."""
+        """Leave the supervisors. Running attempts continue, unless the agent's container ends with the agent."""
+        try:
+            await asyncio.to_thread(self._mark_unwatched)
+        except (OSError, ExecutorError) as error:
+            _log.warning("the orderly stop could not be recorded", extra={"error": str(error)})
         await asyncio.gather(*(supervisors.close() for supervisors in self._supervisors.values()))
+
+    def _mark_unwatched(self) -> None:
+        for file in self._states.glob(f"[!.]*/{RECORD}"):
+            record = load_if_valid(Record, file.parent, file.parent.name)
+            if record is not None and self._is_supervised(record):
+                file.with_name(UNWATCHED).touch()
 
 
 def create(config: Mapping[str, str]) -> ProcessExecutor:

@@ -10,6 +10,7 @@ or rewrites all its files therefore cannot destroy the proof that it is running 
     start
     exit.json        `End`: how it ended. Its processes are gone and its output is in the log
     guarded.json     why `memory_guard.py` killed it, written before the kill
+    unwatched        empty: the agent stopped in an orderly way, and no agent has found the attempt running since
     socket           only while it runs, see `attempt_socket.py`
 
 Within one boot all readers see these files, synced or not. Across a loss of power the agent's journal is the proof: it
@@ -40,6 +41,7 @@ RECORD: Final = "supervisor.json"
 STOP: Final = "stop.json"
 EXIT: Final = "exit.json"
 GUARDED: Final = "guarded.json"
+UNWATCHED: Final = "unwatched"
 SOCKET: Final = "socket"
 
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})

@@ -466,6 +466,25 @@ class TestDeaths:
             assert await executor.start(spec) == await executor.attach(spec.name, spec.directory)
             assert shell_starts(spec) == 1
 
+    @pytest.mark.parametrize("is_found_running", [False, True])
+    @in_loop
+    async def test_an_attempt_that_dies_after_an_orderly_stop_of_its_agent_is_not_lost_abruptly(
+        self, processes: Processes, is_found_running: bool
+    ) -> None:
+        async with processes.executor() as executor:
+            spec = processes.spec(f"echo ready\n{AT_GATE}")
+            await executor.start(spec)
+            await until_seen(executor, spec, b"ready")
+        supervisor = supervisor_pid(spec)
+        async with processes.executor() as executor:
+            waiting = [asyncio.create_task(executor.wait(spec.name, spec.directory))] if is_found_running else []
+            await asyncio.sleep(0)
+            os.kill(supervisor, signal.SIGKILL)
+            await asyncio.to_thread(until, lambda: procfs.start_ticks(supervisor) is None, "the supervisor has died")
+            await asyncio.gather(*waiting)
+            outcome = await executor.wait(spec.name, spec.directory)
+        assert (outcome.reason, "lost" in outcome.facts) == ("agent_lost", is_found_running)
+
     @in_loop
     async def test_a_task_without_its_environment_ends_as_soon_as_the_agent_sees_its_supervisor_dead(
         self, processes: Processes

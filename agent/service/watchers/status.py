@@ -9,7 +9,7 @@ from enum import StrEnum
 import msgspec
 
 from agent.runtable.rows.audit import BY_WATCHER
-from agent.runtable.rows.model import Origin, Run
+from agent.runtable.rows.model import Attempt, Origin, Reason, Run
 from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
@@ -154,5 +154,11 @@ def _state(row: Triggered, run: Run | None, current: Reported) -> WatcherState:
     if current.has_checked:
         return WatcherState.WATCHING
     task = None if run is None else run.instances[0]
-    has_ended_attempt = task is not None and any(attempt is not task.open_attempt for attempt in task.attempts)
-    return WatcherState.FAILING if row.failures or row.obstacle or has_ended_attempt else WatcherState.STARTING
+    ended = [] if task is None else [attempt for attempt in task.attempts if attempt is not task.open_attempt]
+    has_failed_attempt = not all(map(_was_interrupted, ended))
+    return WatcherState.FAILING if row.failures or row.obstacle or has_failed_attempt else WatcherState.STARTING
+
+
+def _was_interrupted(attempt: Attempt) -> bool:
+    """Return whether an attempt ended because its agent was drained or restarted in an orderly way."""
+    return attempt.reason is Reason.AGENT_LOST and not attempt.was_lost_abruptly
