@@ -26,6 +26,7 @@ from agent.days.problems.survey.root_causes import general_cause
 from agent.days.problems.survey.survey import Survey, total
 from agent.days.problems.survey.wait_graph import WaitGraph, open_below
 from agent.days.problems.tick_ranges import Ticks
+from agent.days.problems.wait_notes import jobs_without_agent
 from agent.lineage.job_keys import job_of, record_of
 from agent.runtable.rows.notification_rows import Announcement, Told
 from agent.runtable.ticks import job_names
@@ -66,17 +67,20 @@ class MissingSource(Source[_Missing]):
                     nodes_by_cause.setdefault((group.alert_id, graph.path_of(number)), []).append(number)
                 yield
         found = []
+        without_agent = yield from jobs_without_agent(self._finder.table)
         for (cause, root), nodes in nodes_by_cause.items():
             group = self._survey.group_of[nodes[0]]
             jobs = yield from affected_jobs(graph, group, nodes)
             days = {root: day_sets.of_ticks(self._finder.timelines, graph.ticks_of(nodes))}
             finding = _Missing(cause=cause, root=root, jobs=jobs, wrong=days, idle=days, group=group.id, nodes=nodes)
-            finding.is_expired = general_cause(graph, nodes[0]).cause is Cause.GONE
+            endings = [general_cause(graph, number) for number in nodes]
+            finding.is_expired = endings[0].cause is Cause.GONE or any(ending.lacks_log for ending in endings)
             never_ran = group.kind in (OpenKind.UPSTREAM_FAILED, OpenKind.MISSED)
             hides_its_blocker = group.kind == OpenKind.BLOCKED and graph.is_hidden_from_caller(root)
             may_await = never_ran or hides_its_blocker
             awaits_input = may_await and reads_any(self._finder, root, days[root], repaired_ticks)
-            is_rebuilding = never_ran and self._is_rebuilding(root, max(map(graph.last_ms, nodes)))
+            may_rebuild = never_ran and root not in without_agent
+            is_rebuilding = may_rebuild and self._is_rebuilding(root, max(map(graph.last_ms, nodes)))
             if awaits_input or is_rebuilding or all(map(self._finder.superseding_repair, graph.ticks_of(nodes))):
                 finding.patience_ms = PATIENCE_MS
             found.append(finding)

@@ -65,6 +65,18 @@ def waiting_runs(table: Table, absent: Mapping[str, Agent]) -> Steps[dict[str, s
     return waiting
 
 
+def jobs_without_agent(table: Table) -> Steps[set[str]]:
+    """Return the jobs with a waiting instance that no live agent fits."""
+    live = [agent for agent in table.rows.agents.values() if not agent.lost]
+    jobs: set[str] = set()
+    for need, queues in list(table.waiting.needs.items()):
+        if not any(fits(agent, need) for agent in live):
+            run_ids = (run_id for queue in queues.values() for run_id, _instance in queue.keys)
+            jobs.update(path_in(run) for run in map(table.rows.runs.get, run_ids) if run is not None)
+        yield
+    return jobs
+
+
 def upstream_notes(table: Table, scope: Scope, reach: Reach) -> Steps[list[str]]:
     """Return a note for each deleted or unscheduled job, with the selected jobs that ran after it."""
     jobs_by_cause = yield from stranded_by_cause(table, scope, reach)

@@ -101,6 +101,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         shut_by: the gate that has ended the run.
         in_batch: it failed as part of a batch. has_written: one of its steps or items succeeded.
         lacked_input: an upstream run had no outputs for it, because that run was deleted, imported or marked.
+        lacks_log: only its log says why it failed, and that log could not be read.
     """
 
     why: str = ""
@@ -129,6 +130,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     group_line: str = ""
     why_text: str = ""
     lacked_input: bool = False
+    lacks_log: bool = False
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
@@ -294,7 +296,9 @@ class Endings:
         except (Refusal, LogsError, OSError, TimeoutError) as error:
             log.debug("a last line is not available", extra={"run": run.id, "error": str(error)})
             is_gone = isinstance(error, Refusal) and error.status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}
-            return replace(ending.with_lines(_recorded_lines(run)), read_again_at_s=None if is_gone else later_s)
+            ending = ending.with_lines(_recorded_lines(run))
+            lacks_log = ending.output_explains and not ending.output
+            return replace(ending, lacks_log=lacks_log, read_again_at_s=None if is_gone else later_s)
 
     async def _find_run(self, wanted: EndedRun) -> Run | None:
         """Return a run from memory or from the history, or None if neither has it."""
