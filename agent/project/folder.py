@@ -23,8 +23,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from agent.jobspec.check_names import Check, advisory
-from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Position, Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
@@ -667,6 +665,9 @@ def _load_presets(folder: Folder) -> None:
 
 def _item_warnings(jobs_file: str, file: JobOnDisk, job: jobs_files.Defined) -> list[Problem]:
     """Return the warnings about a Python job's items, unless the job or a `this.yaml` above it allows them."""
+    from agent.jobspec.check_names import Check, advisory
+    from agent.jobspec.checks.review import review
+
     if not job.item_warnings or file.parsed.job is None:
         return []
     warnings = (advisory(Check.UNCONVERTED_ITEM, "", text) for text in job.item_warnings)
