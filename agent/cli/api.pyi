@@ -291,6 +291,11 @@ class ChangedModelView(TypedDict, closed=True):
     id: str
     cause: OutdatedCause
 
+class ChangedRuleView(TypedDict, closed=True):
+    name: str
+    applies: bool
+    text: str
+
 class ChangesAnswer(TypedDict, closed=True):
     changes: list[AuditView]
     meta: MetaView
@@ -649,6 +654,7 @@ class FailedEventView(TypedDict, closed=True):
     command: str
     exception: str
     why_text: str
+    later_run: str | None
 
 class FailedJobView(TypedDict, closed=True):
     project: str
@@ -1484,6 +1490,7 @@ class PlannedJobView(TypedDict, closed=True):
     old_models: OldModelsView | None
     warnings: list[str]
     preview: str
+    rules: list[ChangedRuleView]
 
 class PlannedModelView(TypedDict, closed=True):
     project: str

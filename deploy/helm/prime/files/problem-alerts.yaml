@@ -39,12 +39,30 @@ groups:
           description: >-
             Check the source. `prime problems` shows how to reload these days or accept their row counts.
           runbook: docs/reference/metrics.md#alerts
+      - alert: PrimeJobsFailing
+        expr: max without (instance, pod) (prime_problems{kind="failing_jobs"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Watchers or continuous jobs are failing ({{ $value }})"
+          description: >-
+            A failing watcher starts no runs for new files or messages. `prime problems` shows the errors.
+          runbook: docs/reference/metrics.md#alerts
+      - alert: PrimeWatcherBlocked
+        expr: max without (instance, pod) (prime_watcher_blocked_seconds) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "An event for {{ $labels.project }}/{{ $labels.job_name }} has waited {{ $value | humanizeDuration }} for its run"
+          description: >-
+            Later files and messages are waiting too. `prime job list --watchers` shows what blocks the watcher, such as a
+            full backlog or a failed event.
+          runbook: docs/reference/metrics.md#alerts
       - alert: PrimeEventRunsFailed
         expr: max without (instance, pod) (prime_problems{kind="failed_events"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Runs started by webhooks or tasks failed ({{ $value }})"
+          summary: "Runs started by triggers or tasks failed ({{ $value }})"
           description: >-
             No schedule will rerun them. `prime problems` shows how to retry or dismiss them.
           runbook: docs/reference/metrics.md#alerts
