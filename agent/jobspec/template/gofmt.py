@@ -18,6 +18,7 @@ from agent.jobspec.template.literals import RUNE_MAX, Escapes, as_bytes, can_bac
 from agent.jobspec.template.values import (
     Byte,
     Month,
+    Omitted,
     Real,
     Value,
     Weekday,
@@ -136,7 +137,7 @@ class _BadVerb(Exception):
 
 def format_value(value: Value, verb: str, flags: _Flags, depth: int = 0) -> str:
     """Format one value with one verb. A verb that does not fit gives Go's mark, %!d(string=x)."""
-    if value is None:
+    if value is None or isinstance(value, Omitted):
         return _format_nil(verb, flags, depth)
     if depth == 0 and verb == "T":
         return flags.pad(_truncate(type_name(value), flags))

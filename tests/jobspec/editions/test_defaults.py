@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.jobspec.files.job import dump_job, parse_job
-from agent.jobspec.render.notifications import targets_of
-from tests.jobspec.editions.jobs import parsed
+from agent.jobspec.render.notifications import targets_of, unresolved
+from tests.jobspec.editions.jobs import bundle, parsed
 
 SUCCESS = {"success": ["load"]}
 PROBLEM = {
@@ -55,3 +55,15 @@ def test_an_on_demand_job_sends_its_failures_to_its_problem_endpoints():
 def test_other_jobs_keep_their_subscriptions(keys):
     old, new = (parsed(edition, **{"behavior": PROBLEM, **keys}).job for edition in (None, 2027))
     assert events(old) == events(new)
+
+
+@pytest.mark.parametrize(
+    ("text", "warned"),
+    [
+        ("{{ .event.problem.why }}", ["behavior.webhook[0].endpoints[0]"]),
+        ("{{ with .event.problem }}{{ .why }}{{ else }}{{ .event.summary }}{{ end }}", []),
+    ],
+)
+def test_a_body_that_needs_a_problem_gets_a_warning_in_an_on_demand_job(text, warned):
+    behavior = {"webhook": [{"on": "problem", "endpoints": [{"url": "http://alerts.test/", "body": {"text": text}}]}]}
+    assert [problem.key for problem in unresolved(bundle(2027, behavior=behavior), {}, "job.yaml")] == warned
