@@ -1,14 +1,16 @@
-"""The large values on this agent's disk, within `values-max` and `values-keep` (docs/design/data.md#values)."""
+"""The large values on this agent's disk, kept within the disk budget (docs/design/data.md#values)."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterable, Callable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Final
+from functools import partial
+from typing import Final, Protocol
 
 import msgspec
 
@@ -16,9 +18,10 @@ from agent.jobspec.timing import duration
 from agent.replication.replica import Replica
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.dependencies import JobKey
+from agent.store import disk_budget
+from agent.store.disk_budget import MIB, Demand, DemandOf, Folder, Limit, Needs, Plan, Snapshot, total_size
 from agent.store.errors import NoRoom
 from agent.store.upload_uses import UploadUses
-from agent.store.value_eviction import Demand, DemandOf, Needs, Rank, demands, evicted, rank_of, surplus
 from agent.store.values import Opener, ValueStore, crc32c_of
 from agent.util.notify import Notify
 from agent.util.pacing import in_slices
@@ -26,18 +29,31 @@ from agent.util.value_file import Held, Kind
 
 log = logging.getLogger(__name__)
 
-
-MIB: Final = 1024 * 1024
 CHECK_S: Final = 2.0  # between two checks of the limits
-RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
-SPARE_MAX: Final = 5000  # P12: spare files can be tiny, and `ListValues` names every file
-ARTIFACTS_MAX: Final = 10_000  # values, each with the files of one attempt
-UPLOADS_MAX: Final = 10_000  # of finished runs
-UNCLAIMED_MS: Final = 3_600_000  # how long an upload waits for a run that names it
 CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
 CURE: Final = "raise that, lower the --parallel of a backfill, or give the job a store"
-ARTIFACT_LIMITS: Final = f"within the limits for artifacts (half of values-max, and {ARTIFACTS_MAX} attempts)"
-UPLOAD_LIMITS: Final = f"within the limits for uploads (half of values-max, and {UPLOADS_MAX} files)"
+WORKSPACE: Final = "workspace"
+KINDS: Final = (*Kind, WORKSPACE)  # of the data in the disk budget
+_LIMIT_TEXTS: Final = {
+    Limit.DISK: "on the disk of an agent",
+    Limit.VALUES_MAX: "in values-max ({bytes_max} bytes)",
+    Limit.ARTIFACTS: f"within the limits for artifacts (half of values-max, and {disk_budget.ARTIFACTS_MAX} attempts)",
+    Limit.UPLOADS: f"within the limits for uploads (half of values-max, and {disk_budget.UPLOADS_MAX} files)",
+}
+
+
+class WorkspaceStore(Protocol):
+    """The workspaces that share the disk with the values (`worker/workspaces.py`)."""
+
+    @property
+    def folders(self) -> list[Folder]:
+        """The workspaces, as last measured."""
+
+    async def refresh(self) -> None:
+        """Delete the workspaces that are due, and measure the others."""
+
+    async def evict(self, folders: Sequence[Folder]) -> list[Folder]:
+        """Delete workspaces early, unless a run uses them again. Return those that were deleted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +79,8 @@ class LocalValues:
         sizes: by project and job, that of the largest result that this agent has had or was offered.
         demand: returns how much a value is still wanted.
         upload_uses: finds the uploads of unfinished runs. None until the worker sets it.
+        workspaces: None until the worker sets them.
+        evictions: how many values and workspaces were deleted early since the agent started, by kind.
     """
 
     def __init__(self, store: ValueStore, stored: Sequence[Held], replica: Replica, limits: ValueLimits) -> None:
@@ -72,6 +90,7 @@ class LocalValues:
         self.held: dict[str, Held] = {}
         self.of_jobs: dict[JobKey, dict[str, Held]] = {}
         self.changes = ChangeList()
+        self._changed = Notify()
         for held in stored:
             self._add(held)
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
@@ -80,7 +99,8 @@ class LocalValues:
         self.demand: DemandOf = _unknown_demand
         self.upload_uses: UploadUses | None = None
         self.causes: dict[str, str] = {}
-        self._changed = Notify()
+        self.workspaces: WorkspaceStore | None = None
+        self.evictions = Counter(dict.fromkeys(KINDS, 0))
         self._evicting = asyncio.Lock()
 
     def _add(self, held: Held) -> None:
@@ -89,6 +109,7 @@ class LocalValues:
         if held.kind is Kind.RESULT:
             self.of_jobs.setdefault((held.project, held.job), {})[held.id] = held
             self.changes.add(f"{held.project}/{held.job}")
+        self._changed.notify()
 
     def _drop(self, value_id: str) -> bool:
         """Forget a value, and return whether it was here."""
@@ -135,7 +156,6 @@ class LocalValues:
                 with suppress(OSError):  # the next start deletes it
                     await asyncio.to_thread(self._store.remove, [held.id])
             self._coming.pop(held.id, None)
-            self._changed.notify()
         return held
 
     async def _write(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None) -> Held:
@@ -209,14 +229,17 @@ class LocalValues:
 
     def has_expired(self, held: Held) -> bool:
         """Return whether a value is too old to be kept, unless an unfinished run needs it."""
-        if held.is_unclaimed:
-            return held.at_ms < self._replica.clock_ms() - UNCLAIMED_MS
-        return held.at_ms < self.oldest_ms
+        return disk_budget.has_expired(held, self._replica.clock_ms(), round(self.limits.keep_s * 1000))
 
     async def spare_bytes(self) -> int:
         """Return the free space of the disk beyond what the log and the history get first. Raises OSError."""
-        free, size = await asyncio.to_thread(self._store.disk)
-        return free - min(max(size // 20, RESERVE_BYTES[0]), RESERVE_BYTES[1])
+        return disk_budget.spare_bytes(*await asyncio.to_thread(self._store.disk))
+
+    async def snapshot(self) -> Snapshot:
+        """Return the state of the disk, without what runs need. Raises OSError."""
+        free_bytes, disk_bytes = await asyncio.to_thread(self._store.disk)
+        folders = [] if self.workspaces is None else self.workspaces.folders
+        return Snapshot(self.limits.bytes_max, free_bytes, disk_bytes, self.stored, [*self._coming.values()], folders)
 
     async def needs(self) -> Needs:
         """Return what the unfinished runs need."""
@@ -231,16 +254,9 @@ class LocalValues:
             await self.upload_uses.add_to(needs, possible_users)
         return needs
 
-    async def _evicted(self, size: int, demand: DemandOf, new: Held | None = None) -> list[Held]:
-        if size <= 0:
-            return []
-        if new is not None and rank_of(new) is Rank.ARTIFACT:  # it displaces nothing that a run could need
-            return evicted(self.held.values(), size, Needs(), new)
+    async def _wanted(self, size: int, demand: DemandOf) -> dict[str, Demand]:
         needs = await self.needs()
-        if new is not None and new.is_unclaimed:
-            return evicted(self.held.values(), size, needs, new)
-        wanted = await demands((held for held in self.held.values() if not needs(held)), size, demand)
-        return evicted(self.held.values(), size, await self.needs(), new, wanted)  # runs have begun meanwhile
+        return await disk_budget.demands((held for held in self.held.values() if not needs(held)), size, demand)
 
     async def displaced(self, size: int, is_awaited: Callable[[Held], bool]) -> list[Held]:
         """Return those of some awaited values that would give way to new ones of a size, in `values-max`."""
@@ -248,107 +264,135 @@ class LocalValues:
         async def demand(held: Held) -> Demand:
             return Demand.AWAITED if is_awaited(held) else await self.demand(held)
 
-        found = await self._evicted(self.used_bytes + size - self.limits.bytes_max, demand)
+        beyond_max = self.used_bytes + size - self.limits.bytes_max
+        if beyond_max <= 0:
+            return []
+        wanted = await self._wanted(beyond_max, demand)
+        needs = await self.needs()
+        found = disk_budget.evicted(self.stored, beyond_max, needs, None, wanted)
         return [held for held in found if held.kind is Kind.RESULT and is_awaited(held)]
 
-    def _surplus_artifacts(self, *new: Held) -> list[Held]:
-        """Return the artifacts that exceed the limits of their class. Those in `new` can be among them."""
-        pool = [held for held in (*self.held.values(), *new) if held.kind is Kind.ARTIFACT]
-        coming = [held for held in self._coming.values() if held.kind is Kind.ARTIFACT]
-        return surplus(pool, coming, self.limits.bytes_max // 2, ARTIFACTS_MAX)
+    async def _snapshot_to_fit(self, size: int) -> Snapshot:
+        """Return the state of the disk, with what runs need if there is no room for so many bytes. Raises OSError."""
+        snapshot = await self.snapshot()
+        if self.workspaces is not None and snapshot.disk_shortage(size) > 0:
+            await self.workspaces.refresh()
+            snapshot = await self.snapshot()
+        if snapshot.shortage(size) <= 0:
+            return snapshot
+        wanted = await self._wanted(snapshot.shortage(size), self.demand)
+        needs = await self.needs()  # runs may have begun meanwhile
+        return replace(snapshot, values=self.stored, coming=[*self._coming.values()], needs=needs, wanted=wanted)
 
-    async def _surplus_uploads(self) -> list[Held]:
-        """Return the uploads of finished runs that exceed the limits of their class."""
-        claimed = [held for held in self.held.values() if held.kind is Kind.UPLOAD and not held.is_unclaimed]
-        limits = self.limits.bytes_max // 2, UPLOADS_MAX
-        if not surplus(claimed, (), *limits):
-            return []
-        needs = await self.needs()
-        return surplus([held for held in claimed if not needs(held)], (), *limits)
-
-    async def _surplus_spent(self, new: Held) -> list[Held]:
-        """Return the spent values that keep artifacts and new uploads out of the last tenth of `values-max`.
-
-        Spent values stay until their room is needed, so a busy cluster's store is full of them most of the time.
-        """
-        values = [*self.held.values(), *self._coming.values(), new]
-        higher = [held for held in values if rank_of(held) > Rank.UNCLAIMED]
-        beyond_max = sum(held.size for held in values) - self.limits.bytes_max
-        size = min(beyond_max, sum(held.size for held in higher) - self.limits.bytes_max * 9 // 10)
-        if size <= 0 or len(higher) == len(values):
-            return []
-        needs = await self.needs()
-        wanted = await demands((held for held in self.held.values() if not needs(held)), size, self.demand)
-        spent = [held for held in self.held.values() if wanted.get(held.id) is Demand.SPENT]
-        return evicted(spent, size, await self.needs(), None, wanted)  # runs have begun meanwhile
+    async def _carry_out(self, make_plan: Callable[[Snapshot], Plan], size: int) -> Limit | None:
+        """Delete what a plan for so many bytes says, and return its refusal. Needs `_evicting`; raises OSError."""
+        tried = set[str]()
+        while True:
+            snapshot = await self._snapshot_to_fit(size)
+            folders = [folder for folder in snapshot.folders if folder.name not in tried]
+            plan = make_plan(replace(snapshot, folders=folders))
+            if not plan.folders:
+                await self._evict(plan.values, snapshot.wanted)
+                return plan.refusal
+            tried.update(folder.name for folder in plan.folders)
+            await self._evict_folders(plan.folders)
 
     async def _make_room(self, new: Held) -> None:
-        """Delete values so that a new one fits. Raises NoRoom if that cannot make enough room, and OSError."""
-        if new.kind is Kind.ARTIFACT:
-            if new in (too_many := self._surplus_artifacts(new)):
-                raise NoRoom(f"there was no room for its {new.size} bytes {ARTIFACT_LIMITS}")
-            await self.remove(too_many, f"it was deleted to make room {ARTIFACT_LIMITS}")
-        if self.used_bytes + new.size > self.limits.bytes_max:
-            await self.remove(await self._surplus_spent(new), "it was deleted to make room in values-max")
-        coming = sum(held.size for held in self._coming.values())
-        on_disk = coming + new.size - await self.spare_bytes()
-        beyond_max = self.used_bytes + new.size - self.limits.bytes_max
-        if (size := max(on_disk, beyond_max)) <= 0:
-            return
-        found = await self._evicted(size, self.demand, new)
-        limit = "on the disk of an agent" if on_disk > beyond_max else f"in values-max ({self.limits.bytes_max} bytes)"
-        if new in found or sum(held.size for held in found) < size:
+        """Delete data so that a new value fits. Raises NoRoom if that cannot make enough room, and OSError."""
+        if refusal := await self._carry_out(partial(disk_budget.plan_for_value, new=new), new.size):
             cure = f"; {CURE}" if new.kind is Kind.RESULT else ""
-            raise NoRoom(f"there was no room for its {new.size} bytes {limit}{cure}")
-        awaited = [held for held in found if held.kind is Kind.RESULT and await self.demand(held) is Demand.AWAITED]
-        await self.remove(awaited, f"the values that wait for their readers did not all fit {limit}; {CURE}")
-        await self.remove(found, f"it was deleted to make room {limit}")
+            raise NoRoom(f"there was no room for its {new.size} bytes {self._limit_text(refusal)}{cure}")
+
+    async def make_room_to_pack(self, artifacts: Held) -> None:
+        """Make room on the disk for the temporary file of new artifacts, if they would be stored. Raises OSError."""
+        if await self.spare_bytes() < artifacts.size:
+            async with self._evicting:
+                await self._carry_out(partial(disk_budget.plan_for_value, new=artifacts), artifacts.size)
 
     async def give_way(self, size: int = 0) -> None:
-        """Delete values until the disk has room for so many bytes, and `values-max` holds. Raises OSError.
-
-        Those that unfinished runs need stay, unless the log is about to lack space.
-        """
+        """Delete data until the disk has room for inputs of so many bytes, and `values-max` holds. Raises OSError."""
         async with self._evicting:
-            on_disk = size - await self.spare_bytes()
-            beyond_max = self.used_bytes - self.limits.bytes_max
-            if max(on_disk, beyond_max) <= 0 or not self.held:
+            await self._carry_out(partial(disk_budget.plan_for_limits, input_bytes=size), size)
+
+    async def make_room_for_runs(self, has_room: Callable[[], bool]) -> None:
+        """Delete data until the agent can accept runs, ending with resumable workspaces. Raises OSError.
+
+        has_room: checks the disk. It blocks.
+        """
+        await self.give_way()
+        if self.workspaces is None:
+            return
+        await self.workspaces.refresh()
+        for folder in disk_budget.folders_for_runs(self.workspaces.folders):
+            if await asyncio.to_thread(has_room):
                 return
-            cause = "it was deleted to make room"
-            await self.remove(await self._evicted(beyond_max, self.demand), f"{cause} in values-max")
-            lacking = size - await self.spare_bytes()
-            found = await self._evicted(lacking, self.demand)
-            if sum(held.size for held in found) < lacking:  # deleting them would not let these bytes fit
-                found = await self._evicted(lacking - size, self.demand)
-            await self.remove(found, f"{cause} on the disk of an agent")
-            lacking = RESERVE_BYTES[0] - (await asyncio.to_thread(self._store.disk))[0]
-            await self.remove(evicted(self.held.values(), lacking, Needs()), f"{cause} on the disk of an agent")
+            await self._evict_folders([folder])
 
     async def expire(self) -> None:
         """Delete the expired values that no unfinished run needs, and surplus files. Raises OSError."""
-        spare = sorted((held for held in self.held.values() if held.spare), key=lambda held: held.at_ms)
-        await self.remove(spare[:-SPARE_MAX], f"the agents keep only the newest {SPARE_MAX} such files")
-        if uploads := await self._surplus_uploads():
+        surplus_uploads = partial(disk_budget.surplus_uploads, values_max=self.limits.bytes_max)
+        if surplus_uploads(self.stored, is_needed=Needs()):
             async with self._evicting:
-                unchanged = [held for held in uploads if self.held.get(held.id) is held]  # no run has claimed it again
-                await self.remove(unchanged, f"it was deleted to make room {UPLOAD_LIMITS}")
-        oldest_ms = self.oldest_ms
-        suspects = (held for held in self.held.values() if held.at_ms < oldest_ms or not held.run)
-        if old := [*filter(self.has_expired, suspects)]:
+                needs = await self.needs()
+                await self._evict(dict.fromkeys(surplus_uploads(self.stored, is_needed=needs), Limit.UPLOADS), {})
+        now_ms = self._replica.clock_ms()
+        keep_ms = round(self.limits.keep_s * 1000)
+        old = [held for held in self.held.values() if disk_budget.has_expired(held, now_ms, keep_ms)]
+        spare = disk_budget.surplus_spare(self.held.values())
+        if not (old or spare):
+            return
+        async with self._evicting:  # the same upload may arrive again while its file is deleted
             needs = await self.needs()
-            old = [held for held in old if not needs(held)]
-            async with self._evicting:  # the same upload may arrive again while its file is deleted
-                old = [held for held in old if self.held.get(held.id) is held]
-                await self.remove([held for held in old if held.is_unclaimed], "no run used it within an hour")
-                await self.remove([held for held in old if not held.is_unclaimed], self.expiry)
+            causes = dict.fromkeys(spare, f"the agents keep only the newest {disk_budget.SPARE_MAX} such files")
+            for held in old:
+                if self.held.get(held.id) is held and not needs(held):
+                    causes[held] = "no run used it within an hour" if held.is_unclaimed else self.expiry
+            if deleted := await self._delete(causes):
+                log.info("expired values were deleted", extra={"count": len(deleted), "bytes": total_size(deleted)})
+
+    def _limit_text(self, limit: Limit) -> str:
+        return _LIMIT_TEXTS[limit].format(bytes_max=self.limits.bytes_max)
+
+    async def _evict(self, limits: Mapping[Held, Limit], wanted: Mapping[str, Demand]) -> None:
+        """Delete values early, each for a limit. Raises OSError."""
+        causes = {}
+        for held, limit in limits.items():
+            where = self._limit_text(limit)
+            if wanted.get(held.id) is Demand.AWAITED:
+                causes[held] = f"the values that wait for their readers did not all fit {where}; {CURE}"
+            else:
+                causes[held] = f"it was deleted to make room {where}"
+        self._report_evictions((held, limits[held]) for held in await self._delete(causes))
+
+    async def _evict_folders(self, folders: Sequence[Folder]) -> None:
+        assert self.workspaces is not None
+        self._report_evictions((folder, Limit.DISK) for folder in await self.workspaces.evict(folders))
+
+    def _report_evictions(self, evicted: Iterable[tuple[Held | Folder, Limit]]) -> None:
+        """Count early evictions, and log a warning for each job, kind and limit."""
+        sizes = defaultdict[tuple[str, str, str, str, Limit], list[int]](list)
+        for item, limit in evicted:
+            kind = item.kind if isinstance(item, Held) else WORKSPACE
+            sizes[item.project, item.namespace, item.job, kind, limit].append(item.size)
+            self.evictions[kind] += 1
+        for (project, namespace, job, kind, limit), found in sizes.items():
+            owner = {"project": project, "namespace": namespace, "job": job}
+            amount = {"kind": str(kind), "count": len(found), "bytes": sum(found), "limit": str(limit)}
+            log.warning("a job's data was evicted early to make room", extra=owner | amount)
 
     async def remove(self, values: Sequence[Held], cause: str) -> None:
-        """Delete values, and remember why. Raises OSError."""
-        if not (ids := [held.id for held in values if self._drop(held.id)]):
-            return
-        log.info("values are deleted", extra={"count": len(ids), "why": cause})
-        self.remember(ids, cause)
-        await asyncio.to_thread(self._store.remove, ids)
+        """Delete values that are damaged or could not be replicated, and remember why. Raises OSError."""
+        if deleted := await self._delete(dict.fromkeys(values, cause)):
+            log.info("values are deleted", extra={"count": len(deleted), "why": cause})
+
+    async def _delete(self, causes: Mapping[Held, str]) -> list[Held]:
+        """Delete values, remember the cause for each, and return those that were here. Raises OSError."""
+        deleted = [held for held in causes if self._drop(held.id)]
+        for held in deleted:
+            self.remember([held.id], causes[held])
+        if deleted:
+            await asyncio.to_thread(self._store.remove, [held.id for held in deleted])
+        return deleted
 
     def remember(self, ids: Sequence[str], cause: str) -> None:
         """Note why some values are not here."""

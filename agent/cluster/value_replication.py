@@ -16,12 +16,12 @@ import msgspec
 from agent.cluster.blob_replication import PIECE_BYTES as PART_BYTES
 from agent.cluster.blob_replication import PIECES_AT_ONCE as PARTS_AT_ONCE
 from agent.cluster.blob_replication import SPREAD_S, is_majority
-from agent.cluster.local_values import MIB, RESERVE_BYTES, LocalValues, ValueLimits
+from agent.cluster.local_values import LocalValues, ValueLimits
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
+from agent.store.disk_budget import MIB, RESERVE_BYTES, Needs
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
-from agent.store.value_eviction import Needs
 from agent.store.values import Opener, ValueStore, crc32c_of, is_intact
 from agent.util.notify import Notify
 from agent.util.value_file import PIECE_BYTES, Header, Held, Kind, blob_of, hash_of, header_of, span_of

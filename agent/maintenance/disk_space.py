@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -25,6 +25,7 @@ NEEDED_BYTES: Final = SEGMENT_BYTES + ROOM_BYTES  # for the next segment of the 
 NEEDED_INODES: Final = 48
 HYSTERESIS: Final = 4 / 3
 """A full disk counts as usable again only with this multiple of the needed space. It avoids rapid changes."""
+Evict = Callable[[Callable[[], bool]], Awaitable[None]]
 
 
 def shortage(folder: Path, factor: float = 1.0) -> str:
@@ -38,19 +39,33 @@ def shortage(folder: Path, factor: float = 1.0) -> str:
 
 
 class DiskSpaceMonitor:
-    """The monitor of one disk's free space. has_space: whether there was enough at the last check."""
+    """The monitor of one disk's free space.
 
-    def __init__(self, data_dir: Path, python_cache: Path) -> None:
+    Attributes:
+        has_space: whether there was enough at the last check.
+        evict: deletes data of the disk budget until its argument returns True. It raises OSError.
+    """
+
+    def __init__(self, data_dir: Path, python_cache: Path, evict: Evict | None = None) -> None:
         self._data_dir = data_dir
         self._python_cache = python_cache
+        self.evict = evict
         self.has_space = True
 
     async def watch_forever(self, changed: Callable[[], None]) -> None:
         """Check at intervals and call `changed` after a change. Ends when cancelled."""
         while True:
             with suppress(OSError):  # the log reports a failed disk
-                self._note(await asyncio.to_thread(self._shortage), changed)
+                self._note(await self._shortage_after_evictions(), changed)
             await asyncio.sleep(CHECK_S)
+
+    async def _shortage_after_evictions(self) -> str:
+        lack = await asyncio.to_thread(self._shortage)
+        if not lack or self.evict is None:
+            return lack
+        with suppress(OSError):  # a failed deletion must not hide the shortage
+            await self.evict(lambda: not shortage(self._data_dir, HYSTERESIS))
+        return await asyncio.to_thread(self._shortage)
 
     def _shortage(self) -> str:
         """Return what the disk lacks after the cache of Python tasks has made room. Blocks; raises OSError."""

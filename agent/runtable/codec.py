@@ -74,6 +74,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     22: (c.SubmitWithCode, c.SubmitCorrecting, c.DismissGaps),
     24: (c.StartRepairBatch,),
     25: (c.StartTriggered,),
+    26: (c.EvictWorkspaces,),
 }
 LEVELS: Final = {command: level for level, added in _ADDED.items() for command in added}
 

@@ -12,14 +12,15 @@ from agent.lineage import job_links
 from agent.lineage.builds import newest_tick
 from agent.lineage.readers import upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import RUN_SUCCESSFUL
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_data import is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.catalog import Catalog
+from agent.store.disk_budget import Demand
 from agent.store.errors import BlobError
-from agent.store.value_eviction import Demand
 from agent.util.value_file import Held
 
 AHEAD_MS: Final = 400 * 86_400_000  # after a tick, in which its readers are sought
@@ -48,14 +49,27 @@ class ValueReaders:
         if (state := state_of(table, *tick)) is TickState.MARKED_FAILED:
             return Demand.SPENT
         if state is not TickState.SUCCESS:  # a repair keeps the values of successful steps
-            return Demand.AWAITED if any(claimants(table, *tick)) else Demand.OPEN
+            if any(claimants(table, *tick)):
+                return Demand.AWAITED
+            return Demand.NO_READER if self._is_on_demand_result(held, tick) else Demand.OPEN
         key = held.project, job
         if job_links.may_be_build(table, key) and newest_tick(table, key, timeline_of(table, *key)) == held.tick_ms:
             return Demand.AWAITED  # it stands for all earlier ticks
         if tick not in known:
             with suppress(Refusal, BlobError, ValueError):  # its readers are unknown, and it is neither first nor last
                 known[tick] = await self._readers(key, held.tick_ms)
-        return max(map(self._demand_of, known.get(tick, ())), default=Demand.OPEN)
+        if tick not in known:
+            return Demand.OPEN
+        return max(map(self._demand_of, known[tick]), default=Demand.NO_READER)
+
+    def _is_on_demand_result(self, held: Held, tick: _Tick) -> bool:
+        """Return whether a value comes from a run without a tick, and neither its retry nor a pipeline may read it."""
+        table = self._catalog.table
+        row = table.rows.finished.get(held.run)
+        if row is None:
+            return state_of(table, *tick) is TickState.NONE
+        has_readers = bool(row.pipeline) and any(job_links.downstreams(table, tick[:2]))
+        return row.state in RUN_SUCCESSFUL and not has_readers
 
     async def _readers(self, key: JobKey, tick_ms: int) -> list[_Tick]:
         table = self._catalog.table

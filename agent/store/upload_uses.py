@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.file_params import files_in
 from agent.runtable.rows.model import Run
+from agent.store.disk_budget import Needs
 from agent.store.errors import BlobError
-from agent.store.value_eviction import Needs
 
 
 class UploadUses:

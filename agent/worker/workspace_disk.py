@@ -14,12 +14,14 @@ Only the agent's user can enter `NAME`, and the executor `process` lets the user
 from __future__ import annotations
 
 import contextlib
+import os
 from pathlib import Path
 from typing import Final
 
 from agent.util.files import ignore_umasks, remove_tree, sync_file_system
 
 OLD: Final = ".old"
+BLOCK_BYTES: Final = 512  # the unit of `st_blocks`
 
 
 def volumes_beside(files: Path) -> Path:
@@ -75,6 +77,25 @@ class WorkspaceDisk:
             new = files.with_name("run.new")
             new.write_text(run_id)
             new.replace(files.with_name("run"))
+
+    def size(self, name: str) -> int | None:
+        """Return the disk space of a workspace, as far as the agent can read it; None if it is on another disk."""
+        try:
+            device = self._root.parent.stat().st_dev
+            if (self._root / name).stat().st_dev != device:
+                return None
+        except OSError:
+            return 0
+        size = 0
+        folders = [str(self._root / name)]
+        while folders:
+            with contextlib.suppress(OSError), os.scandir(folders.pop()) as entries:  # a task may change them meanwhile
+                for entry in entries:
+                    status = entry.stat(follow_symlinks=False)
+                    if status.st_dev == device:
+                        size += status.st_blocks * BLOCK_BYTES
+                        folders += [entry.path] if entry.is_dir(follow_symlinks=False) else []
+        return size
 
     def sync(self, name: str) -> None:
         """Write the files to disk, so that a power cut cannot undo a successful instance. Raises OSError."""

@@ -5,11 +5,11 @@ import hashlib
 
 import pytest
 
-from agent.cluster import local_values
-from agent.cluster.local_values import MIB, UNCLAIMED_MS, ValueLimits
+from agent.cluster.local_values import ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
+from agent.store import disk_budget
+from agent.store.disk_budget import MIB, UNCLAIMED_MS, Demand, Needs, evicted, evicted_artifacts
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
-from agent.store.value_eviction import Demand, Needs, evicted, evicted_artifacts
 from agent.store.values import ValueStore
 from agent.util.value_file import Held, Kind
 from tests.cluster.replicas import cluster
@@ -60,7 +60,7 @@ def test_the_job_with_the_most_artifacts_loses_its_oldest_successes_first_and_it
 @pytest.mark.parametrize(("size", "kept"), [(100, 4), (1, 7)])
 @in_virtual_time
 async def test_a_frequent_job_evicts_only_its_own_artifacts(tmp_path, monkeypatch, size, kept):
-    monkeypatch.setattr(local_values, "ARTIFACTS_MAX", 8)
+    monkeypatch.setattr(disk_budget, "ARTIFACTS_MAX", 8)
     async with cluster(tmp_path, 1) as one:
         values = values_of(one.members[1], bytes_max=1000)
         others = [value("returned", 300, 99, "a"), value("sql", 50, 99, "b", spare=True), artifact("r", 90, 99, "c")]
@@ -98,7 +98,7 @@ async def test_spent_values_leave_a_tenth_of_a_full_store_to_artifacts_and_uploa
 @pytest.mark.parametrize(("size", "kept"), [(100, 4), (1, 7)])
 @in_virtual_time
 async def test_the_uploads_of_finished_runs_are_bounded(tmp_path, monkeypatch, size, kept):
-    monkeypatch.setattr(local_values, "UPLOADS_MAX", 8)
+    monkeypatch.setattr(disk_budget, "UPLOADS_MAX", 8)
     async with cluster(tmp_path, 1) as one:
         values = values_of(one.members[1], bytes_max=1000)
         other = await put(values, value("monthly", 1, 99, "other", kind=Kind.UPLOAD))
@@ -138,7 +138,7 @@ async def test_a_late_agent_fetches_the_newest_artifacts_and_does_not_hold_up_a_
     async with cluster(tmp_path) as one:
         first, late, _third = (values_of(member, bytes_max=99 * MIB) for member in one.up)
         stored = [await put(first, artifact(str(age), age_ms=age)) for age in range(4)]
-        monkeypatch.setattr(local_values, "ARTIFACTS_MAX", 2)
+        monkeypatch.setattr(disk_budget, "ARTIFACTS_MAX", 2)
         await asyncio.wait_for(late.fetch_all(), 60)
         assert late.local.stored == stored[:2]
         assert await first.unknown_to([2]) == []

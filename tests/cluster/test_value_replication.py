@@ -15,8 +15,8 @@ from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
 from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
+from agent.store.disk_budget import Demand, Needs, demands, evicted
 from agent.store.errors import BlobMissing, ValueGone
-from agent.store.value_eviction import Demand, Needs, demands, evicted
 from agent.store.values import ValueStore
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of
 from tests.cluster.replicas import cluster

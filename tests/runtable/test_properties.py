@@ -703,13 +703,16 @@ class RunTableMachine(RuleBasedStateMachine):
     def agent_lost(self, name: str, epoch: int | None) -> None:
         self.driver.lose(self._agent(name), epoch)
 
-    @rule(name=AGENTS, what=st.sampled_from(["drain", "go on", "remove", "change the terms", "assume"]))
+    @rule(name=AGENTS, what=st.sampled_from(["drain", "go on", "remove", "change the terms", "assume", "evict"]))
     def someone_runs_the_cluster(self, name: str, what: str) -> None:
         now_ms, name = self.driver.now_ms, self._agent(name)
         if what == "remove":
             self.driver.say(c.AgentRemoved(now_ms, name))
         elif what == "assume":
             self.driver.say(c.AssumeStopped(now_ms, name, 1))
+        elif what == "evict":
+            folders = (run.workspace for run in self.driver.table.rows.runs.values())
+            self.driver.say(c.EvictWorkspaces(now_ms, name, ("old", *(folder.name for folder in folders if folder))))
         elif what == "change the terms":
             self.driver.say(c.SetLeaseTerms(now_ms, LeaseTerms(1000)))
         else:

@@ -26,6 +26,7 @@ class Agent(Row):
         ephemeral: it never votes, keeps no data, and is removed when it is lost. Fixed at its first registration.
         election_ms: its election time, if that is raised; 0 = the default.
         memory_bytes: how much memory its attempts may reserve in total; 0 = no limit.
+        evicted_workspaces: the names of the last workspaces that it deleted early, oldest first.
     """
 
     id: str
@@ -46,6 +47,7 @@ class Agent(Row):
     ephemeral: bool = False
     election_ms: Count = 0
     memory_bytes: Count = 0
+    evicted_workspaces: tuple[str, ...] = ()
 
 
 class Removed(FrozenRow, frozen=True):

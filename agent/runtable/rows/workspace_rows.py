@@ -7,6 +7,7 @@ from typing import Final
 from agent.runtable.rows.base_row import Count, FrozenRow
 
 KEEP_MS: Final = 86_400_000  # how long the folder of an unsuccessful run is kept
+EVICTED_MAX: Final = 1000  # evicted workspaces that the table remembers for each agent (P12)
 
 
 class Workspace(FrozenRow, frozen=True):

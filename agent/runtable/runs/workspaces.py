@@ -11,7 +11,15 @@ from agent.runtable.assignment.placement import fits
 from agent.runtable.indexes.ready_queue import SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.messages import AnyMessage, Message
-from agent.runtable.rows.model import Instance, InstancePlan, InstanceState, OnAgentLost, Reason, Run
+from agent.runtable.rows.model import (
+    INSTANCE_SUCCESSFUL,
+    Instance,
+    InstancePlan,
+    InstanceState,
+    OnAgentLost,
+    Reason,
+    Run,
+)
 from agent.runtable.rows.workspace_rows import KEEP_MS, Workspace
 from agent.runtable.table import Table
 
@@ -60,6 +68,12 @@ def cleared(table: Table, run: Run) -> None:
 def has_worked(instance: Instance) -> bool:
     """Return whether later instances may rely on files that this one has written."""
     return instance.plan.needs_files and not instance.dropped and bool(instance.kept or instance.current)
+
+
+def completed_steps(run: Run) -> list[str]:
+    """Return the instances whose files a retry keeps, and which it must therefore repeat without the workspace."""
+    worked = filter(has_worked, run.instances)
+    return [instance.plan.name for instance in worked if instance.state in INSTANCE_SUCCESSFUL]
 
 
 def _start_over(table: Table, run: Run, workspace: Workspace) -> None:
@@ -139,4 +153,6 @@ def is_unusable(table: Table, workspace: Workspace | None, ended_ms: int | None,
     if workspace is None or not workspace.agent:
         return False
     expired = ended_ms is not None and now_ms >= ended_ms + KEEP_MS
-    return expired or workspace.gone or _is_away(table, workspace)
+    if expired or workspace.gone or _is_away(table, workspace):
+        return True
+    return workspace.name in table.rows.agents[workspace.agent].evicted_workspaces

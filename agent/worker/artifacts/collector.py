@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import IO, Final
 
@@ -35,7 +36,7 @@ from agent.security.keyring import SecretError
 from agent.store.errors import StoreError
 from agent.util.files import open_if
 from agent.util.value_file import Held, Kind
-from agent.worker.artifacts.packer import Packer, packed
+from agent.worker.artifacts.packer import BYTES_MAX, FILES_MAX, Packer, packed
 from agent.worker.artifacts.search import Match, Root, Search, SearchCutShort, State
 from agent.worker.attempt import LocalAttempt
 from agent.worker.start.preparation import Settings
@@ -144,7 +145,8 @@ class ArtifactCollector:
         def changed(check: Callable[[], None]) -> Iterator[Match]:
             return _changed(Search(patterns, user, check).matches(roots), before)
 
-        if await asyncio.to_thread(_is_empty, changed(_Clock().check)):
+        expected_bytes = await asyncio.to_thread(_expected_bytes, changed(_Clock().check))
+        if expected_bytes is None:
             return None, Collected()
         own_secrets = await self._secrets(attempt, run)
         workspace = self._workspaces.folder_of(run)
@@ -154,6 +156,7 @@ class ArtifactCollector:
 
         with tempfile.TemporaryFile(dir=self._settings.attempts.parent) as pack:
             async with self._packing:
+                await self._values.local.make_room_to_pack(msgspec.structs.replace(new, size=expected_bytes))
                 clock = _Clock()
                 room_bytes = await self._values.local.spare_bytes()
                 new_packer = partial(Packer, pack, user=user, room_bytes=room_bytes, check=clock.check)
@@ -252,11 +255,17 @@ def _changed(matches: Iterator[Match], before: Mapping[str, State]) -> Iterator[
             yield match
 
 
-def _is_empty(matches: Iterator[Match]) -> bool:
+def _expected_bytes(matches: Iterator[Match]) -> int | None:
+    """Return the size of the files that a pack would keep; None if nothing matches."""
+    size = None
     try:
-        return next(matches, None) is None
+        for match in islice(matches, FILES_MAX):
+            size = size or 0
+            if not match.obstacle and size + match.status.st_size <= BYTES_MAX:
+                size += match.status.st_size
     except SearchCutShort:  # the packing meets the same limit, and warns
-        return False
+        return size or 0
+    return size
 
 
 def _reader(pack: IO[bytes]) -> Callable[[int, int], bytes]:

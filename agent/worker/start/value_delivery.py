@@ -9,10 +9,10 @@ import shutil
 from collections.abc import AsyncIterable, Callable, Mapping, Sequence
 from typing import IO, TypeVar
 
-from agent.cluster.local_values import RESERVE_BYTES
 from agent.cluster.value_replication import Values
 from agent.jobspec.file_params import FileValue, path_of
 from agent.store.blobs import BlobStore
+from agent.store.disk_budget import RESERVE_BYTES
 from agent.store.errors import ValueGone
 from agent.util.value_file import BYTES_MAX, gone_value, header_of, span_of
 from agent.worker.results.output_collector import VALUE

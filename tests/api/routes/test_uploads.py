@@ -8,8 +8,9 @@ import time
 
 import pytest
 
-from agent.cluster.local_values import UNCLAIMED_MS, ValueLimits
+from agent.cluster.local_values import ValueLimits
 from agent.service.submit import uploads
+from agent.store.disk_budget import UNCLAIMED_MS
 from prime._contract import VALUE_BYTES_MAX
 from tests.api.harness import in_loop, job_yaml, prime, refusal
 from tests.api.teams import SHOP, teams

@@ -41,6 +41,10 @@ class MemoryDisk(WorkspaceDisk):
         self._runs[name], self._users[name] = run_id, user
         self._files.setdefault(self.files(name), set())
 
+    def size(self, name: str) -> int | None:
+        """See WorkspaceDisk."""
+        return None
+
     def sync(self, name: str) -> None:
         """See WorkspaceDisk."""
         if name not in self._runs:

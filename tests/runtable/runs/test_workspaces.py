@@ -18,7 +18,7 @@ from agent.runtable.rows.model import (
     RunState,
     TriggerRule,
 )
-from agent.runtable.rows.workspace_rows import KEEP_MS, Workspace
+from agent.runtable.rows.workspace_rows import EVICTED_MAX, KEEP_MS, Workspace
 from agent.runtable.runs import workspaces
 from agent.runtable.table import Table
 from agent.runtable.views.statistics import instances_ready
@@ -301,3 +301,24 @@ def test_a_clear_of_all_work_starts_over_with_another_folder() -> None:
     clear(driver, "get", "load")
     assert workspace(driver) == Workspace(("mock",))
     assert not workspaces.is_missing(driver.table, driver.run(), driver.now_ms)
+
+
+def test_an_evicted_workspace_is_missing_unless_an_unfinished_run_has_it() -> None:
+    driver = fetched()
+    run, name = driver.run("r1"), workspace(driver).name
+    assert workspaces.completed_steps(run) == ["get"]
+    assert driver.say(c.EvictWorkspaces(driver.now_ms, "a1", (name,))).ok
+    assert not workspaces.is_missing(driver.table, run, driver.now_ms)
+    driver.say(c.CancelRun(driver.now_ms, "r1", "me", "a1"))
+    assert not workspaces.is_missing(driver.table, run, driver.now_ms)
+    assert driver.say(c.EvictWorkspaces(driver.now_ms, "a1", (name,))).ok
+    driver.up("a1", 2)
+    assert workspaces.is_missing(driver.table, run, driver.now_ms)
+
+
+def test_the_table_remembers_only_the_newest_evicted_workspaces_p12() -> None:
+    driver = cluster()
+    names = tuple(map(str, range(EVICTED_MAX + 1)))
+    driver.say(c.EvictWorkspaces(driver.now_ms, "a1", (*names, names[-1])))
+    assert driver.table.rows.agents["a1"].evicted_workspaces == names[1:]
+    assert driver.say(c.EvictWorkspaces(driver.now_ms, "a9", names)).code == "unknown_agent"
