@@ -19,7 +19,8 @@ from agent.project.children import ChildFailed
 
 PIPENV: Final = "Pipfile.lock"
 POETRY: Final = "poetry.lock"
-_EXPORTS: Final = {PIPENV: "pipenv requirements > requirements.txt", POETRY: "poetry export -o requirements.txt"}
+POETRY_EXPORT: Final = "poetry self add poetry-plugin-export && poetry export -o requirements.txt"
+_EXPORTS: Final = {PIPENV: "pipenv requirements > requirements.txt", POETRY: POETRY_EXPORT}
 _PYPI: Final = frozenset({"pypi.org", "pypi.python.org", "www.pypi.org"})
 _PYTHON_CLAUSE: Final = re.compile(r"(\^|~=?|[<>=!]=?)?\s*(\d+)(?:\.(\d+))?(\.\d+)?(?:\.\*)?")
 _Table = Mapping[str, Any]

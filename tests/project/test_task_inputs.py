@@ -10,7 +10,9 @@ import pytest
 from agent.jobspec.errors import Problem, Severity
 from agent.plugins import shipped, shipped_files
 from agent.project.checks.offline_checks import validate
+from agent.project.checks.package_files import package_warnings
 from agent.project.folder import load_folder
+from prime._contract import CALL
 from tests.project.trees import write
 
 PROJECT = "version: 1\nproject: {name: shop}\nnamespaces: [{name: main, job: {path: jobs}}]\n"
@@ -155,3 +157,10 @@ def test_a_script_is_told_that_it_lacks_the_packages_of_functions(
     write(tmp_path, {"optimus.yaml": project, "jobs/a/job.yaml": job, "jobs/a/main.py": script, "r.txt": ""})
     found = [(one.severity, "REQUIREMENTS" in one.message) for one in validate(load_folder(tmp_path)).problems]
     assert found == ([(Severity.WARNING, True)] if warns else [])
+
+
+def test_a_function_in_a_poetry_project_is_told_to_name_the_lock_file(tmp_path: Path) -> None:
+    write(tmp_path, {"pyproject.toml": "[project]", "poetry.lock": ""})
+    config = {"REQUIREMENTS": "pyproject.toml", CALL: "{}"}
+    ((_key, message),) = package_warnings("python", config, {"pyproject.toml": tmp_path})
+    assert "job.requirements" in message

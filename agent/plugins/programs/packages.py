@@ -113,7 +113,8 @@ def unused(settings: Mapping[str, str], request: Request, script: Path | None) -
     if request.source.endswith("pyproject.toml") and not re.search(_DECLARES, _text(Path(request.source))):
         yield (
             f"no packages are installed, because {request.source} has no [project] table; "
-            "export them to a requirements file, as `poetry export` does, and set REQUIREMENTS to that file"
+            "export them to a requirements file, as `poetry export` does with poetry-plugin-export, "
+            "and set REQUIREMENTS to that file"
         )
     yield from (f"{name} is ignored; {remedy}" for name, remedy in IGNORED.items() if settings.get(name))
 

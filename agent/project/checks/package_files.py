@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from agent.project.lock_files import POETRY, POETRY_EXPORT
 from prime._contract import CALL
 
 _PROJECT_FILES: Final = ("pyproject.toml", "uv.lock")
@@ -15,7 +16,7 @@ _OTHER_LOCKS: Final = ("poetry.lock", "pdm.lock")
 _EXPORTS: Final = {  # for each file that uv cannot read, the command that converts it
     "Pipfile": "pipenv requirements > requirements.txt",
     "Pipfile.lock": "pipenv requirements > requirements.txt",
-    "poetry.lock": "poetry export -o requirements.txt",
+    POETRY: POETRY_EXPORT,
     "pdm.lock": "pdm export -o requirements.txt",
 }
 _SCRIPT_BLOCK: Final = b"# /// script"
@@ -36,7 +37,7 @@ def package_warnings(plugin: str, config: Mapping[str, str], sent: Mapping[str, 
             cure = f"run `{export}`, and name that file in REQUIREMENTS and `files`"
             yield key, f"uv cannot read {declaration}, so the task will fail; {cure}"
         elif declaration in sent:
-            yield from ((key, message) for message in _of_uv(declaration, sent))
+            yield from ((key, message) for message in _of_uv(declaration, sent, is_function=CALL in config))
     if plugin == "dbt":
         named = config.get("DIR", "").strip()
         projects = [posixpath.normpath(named)] if named else [".", *sorted({path.partition("/")[0] for path in sent})]
@@ -67,7 +68,7 @@ def script_paths(file: str) -> list[str]:
     return [f"{above}{module}{end}" for above in ("", "src/") for end in (".py", "/__main__.py")]
 
 
-def _of_uv(declaration: str, sent: Mapping[str, Path]) -> Iterator[str]:
+def _of_uv(declaration: str, sent: Mapping[str, Path], *, is_function: bool) -> Iterator[str]:
     base = sent[declaration]
     name = posixpath.basename(declaration)
     is_project = name in _PROJECT_FILES
@@ -78,7 +79,10 @@ def _of_uv(declaration: str, sent: Mapping[str, Path]) -> Iterator[str]:
     if is_project and _beside(declaration, "uv.lock") not in sent:
         for path in (_beside(declaration, other) for other in _OTHER_LOCKS):
             if os.path.isfile(base / path):  # noqa: PTH113
-                yield f"uv does not read {path}; export it to a requirements file and set REQUIREMENTS to that file"
+                cure = "export it to a requirements file and set REQUIREMENTS to that file"
+                if is_function and posixpath.basename(path) == POETRY:
+                    cure = f"to install its locked versions, name {path} in `job.requirements` in the project file"
+                yield f"uv does not read {path}; {cure}"
 
 
 def _of_dbt(project: str, sent: Mapping[str, Path]) -> Iterator[str]:
