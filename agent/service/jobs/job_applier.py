@@ -34,6 +34,7 @@ from agent.service import family_hints, unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, not_found
+from agent.service.event_room import open_failure
 from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dag_datings import ending_datings
@@ -55,10 +56,11 @@ from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.notes.volume_notes import volume_notes
-from agent.service.jobs.notes.waiting_runs import still_waiting_notes, waiting_notes
+from agent.service.jobs.notes.waiting_runs import continuous_notes, still_waiting_notes, waiting_notes
 from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.jobs.publisher_checks import refuse_reading
 from agent.service.jobs.unchanged_jobs import kept_warnings
+from agent.service.queries import Queries
 from agent.service.schedules.changes import schedule_changes
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
@@ -73,9 +75,10 @@ _WINDOW_BOUND: Final = re.compile(rb"\b(DSTART|DEND|START_DATE|END_DATE)\b")
 class JobApplier:
     """The changes of the applied jobs. `Catalog` reads them."""
 
-    def __init__(self, context: Context, catalog: Catalog) -> None:
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
         self._context = context
         self._catalog = catalog
+        self._queries = queries
         self.checker = JobChecker(context, catalog)
         self._ticks = TickFinder()
 
@@ -177,6 +180,7 @@ class JobApplier:
         notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
         notes += (
+            *continuous_notes(self._table, project, changed),
             *_window_notes(empty),
             *await memory_notes(self._table, scope, blobs),
             *await volume_notes(self._table, scope, blobs),
@@ -211,6 +215,7 @@ class JobApplier:
         before = self._defined_below(project, families.sample(self._table.rows, project, name))
         deleted = families.expanded(self._table.rows, project, [name])
         unused = [one for member in deleted for one in unused_state.of_deletion(self._table, project, member)]
+        failed = await open_failure(self._table, self._queries, project, name) if spec and spec.trigger else None
         applied = await self._context.propose(c.DeleteJob(now_ms, project, namespace, name, by, window))
         after = self._defined_below(project, name)  # without those that read what it wrote
         notes = [one.note for one in unused]
@@ -220,6 +225,9 @@ class JobApplier:
             notes.append(f"applied jobs still have it in `trigger.success`: {listed(started, NAMED_MAX)}")
         if readers := [relative_name(project, key) for key in before if key not in after]:
             notes.append(f"new runs of jobs that read its tables will not wait for it: {listed(readers, NAMED_MAX)}")
+        if failed is not None:
+            cure = f"dismiss each one, as in `prime problems dismiss --run {failed.id} --reason TEXT`"
+            notes.append(f"its failed events stay in `prime problems`, although their alerts may be resolved; {cure}")
         notes += await still_waiting_notes(
             self._table, (project, name), Reach.of(caller.rights), self._context.blobs, self._catalog.windows
         )

@@ -70,3 +70,33 @@ async def test_a_trigger_is_checked_against_the_applied_jobs_and_follows_renames
         for query in ("", "?job=dawn&downstream=true"):
             (edge,) = (await agent.ok("GET", f"/api/v1/projects/p/graph{query}"))["edges"]
             assert (edge["job"], edge["on"], edge["trigger"], edge["awaited"]) == ("p/report", "p/dawn", True, False)
+
+
+@in_loop
+async def test_changing_a_running_continuous_job_names_the_run_that_keeps_the_old_version(tmp_path: Path) -> None:
+    def poll(version: str) -> dict[str, Any]:
+        text = job_yaml("poll", MOCK_DURATION_MS="gate", VERSION=version) + CONTINUOUS
+        return {"specs": [{"path": "poll/job.yaml", "yaml": text}]}
+
+    async with prime(tmp_path) as agent:
+        await agent.ok("POST", JOBS, poll("1"))
+        runs = agent.replica.table.rows.runs
+        await agent.until(lambda: any(not run.only_waits for run in runs.values()))
+        (run_id,) = runs
+        for version, is_noted in (("1", False), ("2", True)):
+            notes = (await agent.ok("POST", JOBS, poll(version)))["notes"]
+            assert any(f"prime run cancel {run_id}" in note for note in notes) is is_noted
+
+
+@in_loop
+async def test_deleting_a_job_says_how_to_dismiss_its_failed_events(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("POST", JOBS, specs(early=""))
+        text = job_yaml("report", MOCK_EXIT_CODE="1") + "trigger: {success: [early]}"
+        await agent.ok("POST", JOBS, {"specs": [{"path": "report/job.yaml", "yaml": text}]})
+        await agent.submit("early")
+        (failed,) = await ended_runs(agent, "report", 1)
+        (note,) = (await agent.ok("DELETE", f"{JOBS}/report"))["notes"]
+        assert f"--run {failed['id']}" in note
+        await agent.ok("POST", "/api/v1/problems/dismiss", {"runs": [failed["id"]], "reason": "retired"})
+        assert (await agent.ok("GET", "/api/v1/problems?consistent=true"))["failed_events"] == []

@@ -1,9 +1,9 @@
-"""The notes about waiting runs that keep an older spec, or still wait for a deleted job."""
+"""The notes about unfinished runs that keep an older spec, or still wait for a deleted job."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -41,6 +41,16 @@ async def waiting_notes(
     if any(run.origin in TICK_ORIGINS for run in runs):
         text += "; `prime repair` updates those that are waiting for a missing day; add --include for the others"
     return (text,)
+
+
+def continuous_notes(table: Table, project: str, changed: Iterable[str]) -> Iterator[str]:
+    """Yield a note for each continuous job among these that is running. A run that loops never gets the change."""
+    for name in changed:
+        row = table.rows.triggered.get(f"{project}/{name}")
+        run = table.rows.runs.get(row.run) if row is not None and row.starts.continuous else None
+        if run is not None and not run.only_waits:
+            cure = f"to start the new one now, run `prime run cancel {run.id}`"
+            yield f"{name} keeps running its previous version until the current run ends; {cure}"
 
 
 async def still_waiting_notes(
