@@ -1,0 +1,36 @@
+"""The apply tells a job's author about the params that the job's operators cannot set."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from tests.api.harness import Prime, in_loop, prime
+
+PARAMS = {"title": {"default": "x"}, "mode": {"choices": ["a", "b"]}, "rows": {"type": "integer"}}
+
+
+async def warnings(agent: Prime, **keys: object) -> list[Any]:
+    task = {"name": "container", "executor": "mock", "config": {"IMAGE": "none"}}
+    job = {"version": 3, "name": "load", "owner": "me", "task": task, "params": PARAMS, **keys}
+    spec = {"path": "load/job.yaml", "yaml": json.dumps(job)}
+    return (await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]}))["warnings"]
+
+
+@in_loop
+async def test_free_text_gets_a_warning_only_if_the_namespace_has_operators(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        others = (["viewer@p"], ["operator@q"], ["operator@p/other"], ["operator@p", "user@p/n"])
+        for number, grants in enumerate(others):
+            await agent.ok("POST", "/api/v1/tokens", {"name": f"other-{number}", "grants": grants})
+        assert await warnings(agent) == []
+
+        await agent.ok("POST", "/api/v1/tokens", {"name": "omar", "grants": ["operator@p"]})
+        (warning,) = await warnings(agent, description="changed")
+        assert (warning["key"], warning["advisory"]) == ("params.title", True)
+        assert warning["message"].endswith("[allow: locked_params]")
+        assert await warnings(agent, allow=["locked_params"]) == []
+        assert await warnings(agent, params={"title": {"pattern": "[a-z]+"}}) == []
+        webhook = {"webhook": {"secret": "HOOK"}}
+        assert [one for one in await warnings(agent, params={}, trigger=webhook) if "locked" in one["message"]] == []

@@ -1,0 +1,27 @@
+"""Which jobs hide ticks and windows."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.jobspec.editions import hides_ticks
+from agent.jobspec.files.job import dump_job, parse_job
+from tests.jobspec.editions.jobs import parsed, shell
+
+STEPS = {"task": None, "steps": {"load": {"task": "shell", "config": {"SCRIPT": "true"}}}}
+
+
+@pytest.mark.parametrize(
+    ("edition", "keys", "hides"),
+    [
+        (2027, {}, True),
+        (2027, STEPS, True),
+        (2027, {"task": shell("true", window={"size": "1d"})}, False),
+        (None, {}, False),
+    ],
+)
+def test_a_hidden_window_is_omitted_from_a_dump_that_still_describes_the_job(edition, keys, hides):
+    job = parsed(edition, **keys).job
+    assert hides_ticks(job) == hides
+    assert ("window" not in dump_job(job)) == hides
+    assert parse_job(dump_job(job), "job.yaml").job == job
