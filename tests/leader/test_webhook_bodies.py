@@ -11,6 +11,7 @@ import hmac
 import json
 import re
 import textwrap
+from dataclasses import replace
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -45,6 +46,7 @@ def notice(kind: EventKind, example: str, error: str = ERROR) -> Notice:
     rule = NotificationTarget(on="problem", place="p", webhook=EndpointSpec(**entry["endpoints"][0]))
     day = DataDays("2026-03-01", date(2026, 3, 1), date(2026, 3, 1))
     cause = Cause(error, data=day, tables=("a",), table_count=1, batch=Batch(2, day), run_name="acme")
+    cause = replace(cause, event_file="/inbox/a.csv", event_key="order-12")
     return Notice(event, rule, NotificationAddress("http://h", {}), LINK, cause)
 
 
@@ -79,7 +81,9 @@ async def test_both_examples_apply_without_a_warning_and_the_signature_is_of_the
         examples = {"teams": TEAMS, "discord": DISCORD}
         for name, example in examples.items():
             await secret(agent, f"{name.upper()}_URL", f"{server.url}/{name}")
-            assert await apply(agent, job(name, example)) == []
+            scheduled = job(name, example)
+            scheduled["yaml"] += "schedule: {start_date: '2200-01-01', interval: '@daily'}\n"
+            assert await apply(agent, scheduled) == []
             assert await apply(agent, job(name, example.replace("on: problem", "on: failure"), code="3")) == []
             await run(agent, name)
         await agent.until(lambda: not waiting(agent))

@@ -77,7 +77,7 @@ from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.progress import Progress
 from agent.util.collector import rare_collections
 from agent.util.sizes import memory_text
-from agent.util.wording import worded
+from agent.util.wording import choose_wording, is_plain, shown_variables, worded
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -690,6 +690,7 @@ def compile_(
 
     Pass the same options as `job run` to preview that run's inputs.
     """
+    from agent.jobspec.editions import hides_ticks
     from agent.jobspec.instances import tasks_of
     from agent.jobspec.render.resources import run_resources, with_declared
     from agent.jobspec.render.template_context import rfc3339
@@ -698,7 +699,8 @@ def compile_(
 
     folder, job, bundle = local_run(name, since, until, asset, config, param, upload)
     has_at = click.get_current_context().get_parameter_source("at") is click.core.ParameterSource.COMMANDLINE
-    if not has_at and day is None and bundle.interval is None:
+    choose_wording(plain=hides_ticks(bundle.job) and bundle.interval is None)
+    if not has_at and day is None and bundle.interval is None and not is_plain():
         fail("expected --day DAY, --at TIME, or a data window with --from and --to", USAGE)
     moment = local_time(bundle, at, day)
     data = local_data(bundle, moment)
@@ -726,8 +728,10 @@ def compile_(
         )
         return
     window = f"window {rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
-    click.echo(f"data for {data['label']}, {window}" if data else window)
-    formatting.table(["NAME", "VALUE"], [*compiled.environment.items(), *((key, MASK) for key in compiled.secrets)])
+    if not is_plain():
+        click.echo(f"data for {data['label']}, {window}" if data else window)
+    variables = shown_variables(compiled.environment)
+    formatting.table(["NAME", "VALUE"], [*variables.items(), *((key, MASK) for key in compiled.secrets)])
     for path, text in texts.items():
         formatting.exact(f"\n--- {path}\n{formatting.file_text(text)}")
     for entry, one in packed.items():

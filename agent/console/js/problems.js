@@ -432,7 +432,8 @@ function retryEvent(one) {
     word: "Retry",
     body: check({ name: "latest" }, "Use the current job definition", "A new run receives the same event"),
     effect: async () =>
-      `Reruns the job for ${one.event}.${one.later_run ? " A later run has already loaded this file, so it may be loaded twice." : ""}`,
+      `Reruns the job for ${one.event}.` +
+      (one.later_run ? " A later run has already loaded this file, so it may be loaded twice." : ""),
     act: async (form) => {
       await postOnce(`/runs/${one.run}/retry`, { latest: form.latest.checked });
       session.refresh();

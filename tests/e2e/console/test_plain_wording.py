@@ -106,6 +106,7 @@ def test_everyday_output_has_no_jargon(agent: AgentProcess, page: Page, slack: R
     assert "applied 6 jobs" in walk.run("job apply")
     walk.run("job run yearly --follow", "job run adhoc --wait", "job list", "job graph", "job next yearly")
     walk.run("job show export", "job show report", "job show adhoc", "schedule list")
+    assert "SCRIPT" in walk.run("job exec yearly", "job compile yearly")
 
     walk.runs("audit", "upstream_failed", 2)
     walk.run("job disable export mail audit --reason maintenance")
