@@ -200,7 +200,7 @@ class Case:
         argument = f"'{self.value.template}'" if self.value and self.value.channel == "argument" else ""
         if self.kind == "python":
             return "python", {"FILE": f"{self.name}/run.py", "ARGS": argument}
-        here = f"$PWD/{self.name}" if starts_beside_files else f"$JOB_DIR/in/{self.name}"
+        here = self.name if starts_beside_files else f"$JOB_DIR/in/{self.name}"
         if self.kind == "shell":
             return "shell", {"SCRIPT": f'sh "{here}/run.sh" {argument}'}
         return "shell", {"SCRIPT": f'HERE="{here}"\nset -- {argument}\n{self.shell_script()}'}
