@@ -390,7 +390,8 @@ class _Frame:
         if is_omitted(receiver, name):
             if self._run.dialect.reads_omitted:
                 return Omitted(name)
-            cure = f"the param is optional, so read it with (index .params {go_quote(name)}), or give it a default"
+            guarded = f"{{{{ with index .params {go_quote(name)} }}}}{{{{ . }}}}{{{{ end }}}}"
+            cure = f"the param is optional, so read it with index, as in {guarded}, or give it a default"
             raise self._error(f"map has no entry for key {go_quote(name)}; {cure}", key=name)
         if name not in receiver:
             # Other mappings, such as secrets, must not be asked for their keys.
