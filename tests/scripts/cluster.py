@@ -61,20 +61,19 @@ class Cluster:
             "PRIME_TASK_NICE": "0",
         }
 
-    def command(self, *words: str, folder: Path) -> tuple[bool, str]:
-        """Return whether a command has succeeded, and all that it has printed."""
+    def command(self, *words: str, folder: Path) -> tuple[bool, str, str]:
+        """Return whether a command has succeeded, its stdout and its stderr."""
         done = subprocess.run(
             (*self.program, "--host", self.url, *words),
             cwd=folder,
             env=self.environment,
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
+            capture_output=True,
             text=True,
             timeout=LIMIT_S,
             check=False,
         )
-        return done.returncode == 0, done.stdout
+        return done.returncode == 0, done.stdout, done.stderr
 
     def request(self, path: str, body: Any = None) -> Any:
         """Return the JSON answer to a GET, or to a POST of bytes or JSON. A refusal raises HTTPError."""
@@ -126,6 +125,15 @@ def _free_port() -> int:
         return int(listener.getsockname()[1])
 
 
+def _warnings_in(document: Any) -> Iterator[str]:
+    """Yield the warnings anywhere in a command's JSON output."""
+    if isinstance(document, dict) and {"file", "key", "message"} <= document.keys():
+        yield f"{document['file']}: warning: {document['key']}: {document['message']}; {document.get('hint', '')}"
+    elif isinstance(document, dict | list):
+        for item in document.values() if isinstance(document, dict) else document:
+            yield from _warnings_in(item)
+
+
 class Batch:
     """The cases that share a project."""
 
@@ -155,12 +163,14 @@ class Batch:
 
     def _say(self, *words: str, about: Case | None = None) -> tuple[bool, list[str]]:
         """Run a command, and give each of its messages to the cases that it names."""
-        succeeded, output = self._cluster.command(*words, folder=self._folder)
-        messages = [found[0] for found in _MESSAGE.finditer(output)]
+        succeeded, output, errors = self._cluster.command(*words, folder=self._folder)
+        messages = [found[0] for found in _MESSAGE.finditer(errors)]
+        if succeeded and "json" in words:  # as text, equal warnings about several jobs are printed only once
+            messages += _warnings_in(json.loads(output))
         for message in messages:
             for name in [about.name] if about else self._outcomes.keys() & _JOB.findall(message):
                 self._outcomes[name].messages.append(message)
-        assert succeeded or messages or about, output
+        assert succeeded or messages or about, errors
         return succeeded, messages
 
     def _import_secrets(self) -> None:
@@ -176,7 +186,7 @@ class Batch:
         for case in cases:
             write(self._folder, case.project_files(self._outside(case)))
         while self._cases:
-            succeeded, messages = self._say("job", "apply")
+            succeeded, messages = self._say("job", "apply", "-o", "json")
             if succeeded:
                 return
             errors = (message for message in messages if "error:" in message)
@@ -245,7 +255,7 @@ class Batch:
         succeeded, messages = self._say("repair", case.name, "--day", DAY, "--stale", "--yes", "--wait", about=case)
         outcome.runs.append(Run(succeeded, take_sent(outside)))
         if suggested := re.search(r"`prime (run retry [^`]*)`", "\n".join(messages)):
-            accepted, output = self._cluster.command(*shlex.split(suggested[1]), "-o", "json", folder=self._folder)
-            run_id = re.search(r'"id": *"([^"]+)"', output)
-            succeeded = accepted and run_id is not None and self._wait(run_id[1], outcome)
+            words = (*shlex.split(suggested[1]), "-o", "json")
+            accepted, output, _errors = self._cluster.command(*words, folder=self._folder)
+            succeeded = accepted and self._wait(json.loads(output)["run"]["id"], outcome)
             outcome.after_advice = Run(succeeded, take_sent(outside))

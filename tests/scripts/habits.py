@@ -258,7 +258,7 @@ def has_a_failing_command(rng: Random) -> Habit:
     command = rng.choice(["cat missing.csv", "cat missing.csv | sort", "set -e; cat missing.csv"])
     return Habit(
         topic="after-failure",
-        about=("exit",),
+        about=("set -e",),
         shell=f"{command}\nsend after-failure reached",
         python=f'subprocess.run("{command}", shell=True, check={"set -e" in command})\n'
         'send("after-failure", "reached")',
@@ -327,11 +327,12 @@ def takes_an_optional_filter(rng: Random) -> Habit:
             as_text='customer or ""',
             given=given,
         )
-        return _receives(value, r"no value|missing|omit|optional")
+        return _receives(value, "customer|<no value>", "no value|missing value|omit|optional")
 
     careful = replace(spelled(f"{{{{ with {read} }}}}{{{{ . }}}}{{{{ end }}}}"), is_harmless=True)
-    naive = spelled(rng.choice([f"{{{{ {read} }}}}", f"{{{{ {read} }}}}", "{{ .params.customer }}"]))
-    return rng.choice([careful, replace(naive, remedies={r"\bwith\b": careful})])
+    indexed = spelled(f"{{{{ {read} }}}}")
+    naive = rng.choice([indexed, indexed, spelled("{{ .params.customer }}")])
+    return rng.choice([careful, replace(naive, remedies={r"\{\{ with\b": careful, r"\(index \.params": indexed})])
 
 
 def takes_a_list(rng: Random) -> Habit:
@@ -349,7 +350,7 @@ def takes_a_list(rng: Random) -> Habit:
             as_text='",".join(regions)',
             given=["eu", "us"],
         )
-        return _receives(value, r"\blist\b")
+        return _receives(value, "regions", r"\ba list\b")
 
     if channel == "sql":
         naive, advice, call = "'{{ .params.regions }}'", "sqlQuote", "sqlQuote"
