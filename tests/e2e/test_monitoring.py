@@ -107,6 +107,18 @@ def test_what_is_scraped_is_what_is_documented(watched: Watched) -> None:
         assert {name for name in names if not name.startswith("process_")} == set(MEASURES)
 
 
+@pytest.fixture
+def _watcher(watched: Watched, tmp_path: Path) -> Iterator[None]:
+    """A watcher for one test. It would outlive its agent, so it is stopped afterwards."""
+    client = watched.cluster.client()
+    watched.cluster.members[0].apply("ingest", "true", extra=f"trigger: {{files: '{tmp_path}/*.csv'}}\n")
+    yield
+    client.post(path("projects", "p", "schedules", "disable"), {"jobs": ["ingest"], "reason": "the test has ended"})
+    for run in client.get(path("runs"), project="p", job="ingest--watch", consistent=True)["runs"]:
+        wait_final(client, run["id"])
+
+
+@pytest.mark.usefixtures("_watcher")
 def test_all_targets_are_up_and_every_query_of_the_dashboard_and_the_alerts_has_data(watched: Watched) -> None:
     server, client = watched.prometheus, watched.cluster.client()
     shown = {one.replace("$__rate_interval", "1m").replace("$cluster", ".*") for one in QUERIES}
