@@ -98,6 +98,12 @@ EXAMPLES: Final = {
         "prime access apply access.yaml --dry-run",
         "prime access apply access.yaml --client-secret staff=secret.txt",
     ),
+    "install": (
+        "prime install --dry-run",
+        "prime install --user deploy       # run jobs as an existing user",
+        "prime install --address 10.0.0.1  # the first host of a cluster",
+        "prime install --address 10.0.0.2 --join 10.0.0.1 < cluster.key",
+    ),
     "context add": ("prime context add production 10.0.0.1:9100 --token-file token",),
     "test": ("prime test", "prime test jobs/load"),
 }

@@ -69,6 +69,7 @@ SECTIONS: Final = {
         "audit": ("agent.cli.commands.audit:audit", "Audit log: who changed what"),
     },
     "Operate a cluster": {
+        "install": ("agent.cli.commands.install:install", "Set up an agent as a systemd service"),
         "agent": ("agent.cli.commands.agent:agent", "Run an agent"),
         "cluster": ("agent.cli.commands.cluster:cluster", "Agents, limits, snapshots and the cluster key"),
         "config": ("agent.cli.commands.config:config", "Agent settings"),

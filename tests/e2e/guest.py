@@ -59,22 +59,27 @@ def debian() -> Path:
     return root
 
 
+def build_wheel(folder: Path) -> Path:
+    """Build this clone's wheel in an empty folder."""
+    source = folder / "source"  # a build leaves files in its source folder
+    source.mkdir(parents=True)
+    _run("sh", "-c", _COPY_SOURCE, ROOT, source)
+    _run(*_PIP, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder, source)
+    (wheel,) = folder.glob("*.whl")
+    return wheel
+
+
 def install_prime(root: Path) -> None:
     """Install this clone's wheel in /opt/prime. Dependencies that an earlier call has installed are kept."""
     wheels = root / "wheels"
     shutil.rmtree(wheels, ignore_errors=True)
-    source = wheels / "source"  # a build leaves files in its source folder
-    source.mkdir(parents=True)
-    _run("sh", "-c", _COPY_SOURCE, ROOT, source)
-    _run(*_PIP, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", wheels, source)
-    (wheel,) = wheels.glob("*.whl")
+    wheel = build_wheel(wheels)
     installed = root / "opt" / "prime" / "pyproject.toml"
     if not installed.exists() or installed.read_text() != (ROOT / "pyproject.toml").read_text():
         _run(*_PIP, "download", "--python-version", _PYTHON, "--only-binary=:all:", "--dest", wheels, wheel)
     _chroot(root, *_GUEST_PIP, "--force-reinstall", "--no-deps", f"/wheels/{wheel.name}")
     _chroot(root, *_GUEST_PIP, "--find-links=/wheels", "prime-engine")
     shutil.copy(ROOT / "pyproject.toml", installed)
-    shutil.copytree(ROOT / "deploy", root / "root" / "deploy", dirs_exist_ok=True)
     shutil.rmtree(wheels)
 
 

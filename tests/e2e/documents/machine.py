@@ -11,13 +11,17 @@ import secrets
 import signal
 import subprocess
 import sys
+import sysconfig
+import tempfile
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, NoReturn
 
 import pytest
+from uv import find_uv_bin
 
+from tests.e2e.guest import build_wheel
 from tests.framework.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
@@ -99,6 +103,21 @@ class Machine:
         self.run("mkdir", "-p", drop_in)
         self.run("sh", "-c", f"printf '[Service]\\nProtectHome=read-only\\n' > {drop_in}/clone.conf")
 
+    def install_wheel(self) -> None:
+        """Install the clone's wheel in /opt/prime, where `prime install` accepts it, with the clone's dependencies."""
+        python = Path(sys.executable).resolve()
+        if sys.base_prefix != "/usr":  # this Python may be in a home folder
+            self.run("sh", "-c", 'cp -r "$0" /opt/python && chmod -R go=rX /opt/python', sys.base_prefix)
+            python = Path("/opt/python", python.relative_to(Path(sys.base_prefix).resolve()))
+        self.run("chmod", "755", "/opt", "/usr/local", "/usr/local/bin")
+        self.run(str(python), "-m", "venv", "--without-pip", "/opt/prime")
+        self.run("mount", "--mkdir", "--bind", sysconfig.get_path("purelib"), "/opt/dependencies")
+        self.run("sh", "-c", "cd /opt/prime/lib/*/site-packages && echo /opt/dependencies > dependencies.pth")
+        (self.files / "run" / _wheel()[0]).write_bytes(_wheel()[1])
+        options = ("--no-index", "--no-deps", "--no-cache", "--compile-bytecode", "--python", "/opt/prime")
+        self.run(find_uv_bin(), "pip", "install", *options, f"/run/{_wheel()[0]}")
+        self.run("ln", "-s", "/opt/prime/bin/prime", "/usr/local/bin/prime")
+
     def prepare_service(self) -> None:
         """Make what docs/install.md has as a service, but its settings; it is not started."""
         self.install()
@@ -138,6 +157,14 @@ class Machine:
         for group in Path("/sys/fs/cgroup").rglob(self._name):
             for folder, _below, _files in os.walk(group, topdown=False):
                 until(partial(_removed, folder), f"{folder} is empty")
+
+
+@cache
+def _wheel() -> tuple[str, bytes]:
+    """Return the name and content of the clone's wheel."""
+    with tempfile.TemporaryDirectory() as folder:
+        wheel = build_wheel(Path(folder))
+        return wheel.name, wheel.read_bytes()
 
 
 def _removed(folder: str) -> bool:

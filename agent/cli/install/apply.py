@@ -1,0 +1,152 @@
+"""Carries out the steps of a plan, as root. A rerun completes a step that was interrupted at any point."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from agent.cli.install import plan
+from agent.cli.install.errors import StepFailed
+from agent.cli.install.plan import AdminToken, Command, File, Folder, Step
+from agent.cli.terminal import formatting
+from agent.client.client import Client
+from agent.client.errors import ClientError, suppress_refused
+from agent.util.files import closing_fd, sync_directory, write_all
+
+COMMAND_S: Final = 180
+PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+RERUN: Final = "then run the same command again to finish the installation"
+
+
+def carry_out(step: Step) -> None:
+    """Carry out one step. Raises StepFailed."""
+    try:
+        match step:
+            case Folder():
+                _create(step)
+            case File():
+                _write(step)
+            case Command():
+                _run(step)
+            case AdminToken():
+                _save_admin_token(step)
+    except (OSError, ClientError) as error:
+        raise StepFailed(f"could not {step}: {error}", f"fix the cause, {RERUN}") from error
+
+
+def _create(folder: Folder) -> None:
+    account = pwd.getpwnam(folder.owner)
+    folder.path.mkdir(mode=0o700, exist_ok=True)
+    folder.path.chmod(folder.mode)
+    os.chown(folder.path, account.pw_uid, account.pw_gid)
+
+
+def _write(file: File) -> None:
+    """Write a file that gets its name only when it is complete. Its folder may be a user's, so no link is followed."""
+    account = pwd.getpwnam(file.owner)
+    temporary = file.path.with_name(f".{file.path.name}.tmp")
+    temporary.unlink(missing_ok=True)
+    try:
+        with closing_fd(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)) as descriptor:
+            write_all(descriptor, file.text.encode())
+            os.fchmod(descriptor, file.mode)
+            os.fchown(descriptor, account.pw_uid, account.pw_gid)
+            os.fsync(descriptor)
+        temporary.rename(file.path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    sync_directory(file.path.parent)
+
+
+def _run(command: Command, stdin: str = "") -> None:
+    """Run a command without the caller's terminal or PRIME_ variables, and pass on its warnings."""
+    account = pwd.getpwnam(command.user)
+    try:
+        done = subprocess.run(
+            command.words,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=COMMAND_S,
+            check=False,
+            cwd="/",
+            env=_environment(account),
+            user=account.pw_uid,
+            group=account.pw_gid,
+            extra_groups=os.getgrouplist(account.pw_name, account.pw_gid),
+            start_new_session=True,
+        )
+    except subprocess.TimeoutExpired as error:
+        message = f"could not {command}: it did not finish within {COMMAND_S} seconds"
+        raise StepFailed(message, f"{command.hint}, {RERUN}") from error
+    if done.returncode:
+        message = f"could not {command}: it exited with {done.returncode}"
+        raise StepFailed(message, f"{command.hint}, {RERUN}", details=(done.stdout + done.stderr).strip())
+    for line in done.stderr.splitlines():
+        if line.startswith("warning: "):
+            formatting.note(line)
+
+
+def _environment(account: pwd.struct_passwd) -> dict[str, str]:
+    environment = {"PATH": PATH, "HOME": account.pw_dir, "USER": account.pw_name, "LOGNAME": account.pw_name}
+    if account.pw_uid == 0:  # the context belongs where the caller's own commands look for it
+        environment |= {name: os.environ[name] for name in ("HOME", "XDG_CONFIG_HOME") if name in os.environ}
+    elif plan.CACHE.stat().st_uid == account.pw_uid:
+        environment["CACHE_DIRECTORY"] = str(plan.CACHE)  # the standalone binary unpacks there, as under systemd
+    return environment
+
+
+def _save_admin_token(step: AdminToken) -> None:
+    """Create the token and hand it over. It ends the bootstrap token's validity, so it stays on disk until then."""
+    is_unfinished = plan.UNSAVED_TOKEN.exists()
+    token = _read_token(plan.UNSAVED_TOKEN) if is_unfinished else ""
+    if not token:
+        client = Client([plan.API], token=_read_token(plan.BOOTSTRAP_TOKEN), limit_s=COMMAND_S)
+        if not _has_admin(client):
+            token = _create_token(client, step.name)
+        elif is_unfinished:
+            message = "the first admin token was lost before it could be saved, so nobody can use this new cluster"
+            raise StepFailed(message, "start over: see docs/install.md#uninstall")
+        else:
+            return
+    for command in step.commands:
+        _run(command, stdin=token)
+    plan.UNSAVED_TOKEN.unlink()
+
+
+def _has_admin(client: Client) -> bool:
+    """Return whether the cluster has a valid admin token. client: one with the bootstrap token."""
+    with suppress_refused("bootstrap_over"):
+        client.get(("me",))
+        return False
+    return True
+
+
+def _create_token(client: Client, name: str) -> str:
+    with _uninterrupted():
+        _write(File(plan.UNSAVED_TOKEN, plan.ROOT, "", is_secret=True))
+        token: str = client.post(("tokens",), {"name": name, "role": "admin"})["token"]
+        _write(File(plan.UNSAVED_TOKEN, plan.ROOT, token, is_secret=True))
+    return token
+
+
+def _read_token(path: Path) -> str:
+    with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), errors="replace") as file:
+        return file.read().strip()
+
+
+@contextmanager
+def _uninterrupted() -> Iterator[None]:
+    """Delay Ctrl-C, `kill` and the end of an SSH session until the end of the block."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
