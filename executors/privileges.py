@@ -22,6 +22,8 @@ _PR_SET_DUMPABLE: Final = 4
 _PR_SET_NO_NEW_PRIVS: Final = 38
 _PR_CAP_AMBIENT: Final = 47
 _PR_CAP_AMBIENT_CLEAR_ALL: Final = 4
+_CAPABILITY_VERSION_3: Final = 0x20080522
+_INHERITABLE: Final = 2  # among the words of capget(2): effective, permitted and inheritable, for bits 0 to 31
 PASSABLE: Final = 0o711  # the mode of a folder that all users may pass through, and none may list
 _UID_MAX: Final = 2**31 - 1  # of container engines
 CAPABILITIES: Final = {
@@ -41,9 +43,13 @@ _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 def prctl(option: int, value: int) -> None:
     """Call prctl(2). Raises OSError."""
-    if _libc.prctl(option, ctypes.c_ulong(value), 0, 0, 0) != 0:
+    _check(_libc.prctl(option, ctypes.c_ulong(value), 0, 0, 0), f"prctl({option})")
+
+
+def _check(result: int, call: str) -> None:
+    if result != 0:
         code = ctypes.get_errno()
-        raise OSError(code, f"prctl({option}): {os.strerror(code)}")
+        raise OSError(code, f"{call}: {os.strerror(code)}")
 
 
 def keep_no_copy(*, plain: bool = False) -> None:
@@ -126,6 +132,22 @@ def _lacking() -> list[str]:
     status = Path("/proc/self/status").read_text(encoding="utf-8", errors="replace")
     held = int(status.partition(line)[2].split()[0], 16)
     return [name for name, bit in CAPABILITIES.items() if not held >> bit & 1]
+
+
+def withhold_capabilities() -> None:
+    """Keep the capabilities for switching users from all programs that this process starts. Raises OSError.
+
+    The process itself can still use them. Call it before starting a thread, because each thread has its own.
+
+    An agent that holds only some of them cannot switch users, so they were granted for its tasks, and are passed on.
+    """
+    if os.geteuid() == 0 or _lacking():
+        return
+    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
+    sets = (ctypes.c_uint32 * 6)()
+    _check(_libc.capget(header, sets), "capget")
+    sets[_INHERITABLE] &= ~sum(1 << bit for bit in CAPABILITIES.values())  # the kernel then lowers the ambient ones
+    _check(_libc.capset(header, sets), "capset")
 
 
 def check_way(user: User, target: Path, folders: Iterable[Path]) -> None:

@@ -156,6 +156,43 @@ def test_an_agent_that_is_not_root_needs_capabilities_and_names_them(root: Path,
         assert "CAP_DAC_OVERRIDE" not in answer
 
 
+SHOW_CAPABILITIES = """
+import asyncio, sys
+from pathlib import Path
+from executors.base import AttemptSpec
+from executors.process import create
+
+async def main(root):
+    attempt = root / "attempts" / "run" / "task" / "1"
+    attempt.mkdir(parents=True)
+    spec = AttemptSpec("prime-test-1", attempt, root / "logs", ("sh", "-c", "cat /proc/self/status > status"))
+    async with create({"attempts_root": str(root / "attempts")}) as executor:
+        await executor.start(spec)
+        await executor.wait(spec.name, attempt)
+    print((attempt / "status").read_text())
+
+asyncio.run(main(Path(sys.argv[1])))
+"""
+BITS = CAPABILITIES | {"CAP_NET_BIND_SERVICE": 10}
+ALL_BUT_SETUID = [name for name in BITS if name != "CAP_SETUID"]
+
+
+@pytest.mark.parametrize(("held", "kept"), [(list(BITS), ["CAP_NET_BIND_SERVICE"]), (ALL_BUT_SETUID, ALL_BUT_SETUID)])
+def test_tasks_of_the_agents_own_user_lose_only_the_capabilities_for_switching_users(root, held, kept):
+    user = look_up(WHO)
+    os.chown(root, user.uid, user.gid)
+    granted = ",".join(f"+{name.removeprefix('CAP_').lower()}" for name in held)
+    command = [
+        *("setpriv", f"--reuid={user.uid}", f"--regid={user.gid}", "--clear-groups"),
+        *(f"--inh-caps={granted}", f"--ambient-caps={granted}"),
+        *(sys.executable, "-c", SHOW_CAPABILITIES, str(root)),
+    ]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120, check=True)
+    status = dict(line.split(":", 1) for line in done.stdout.splitlines() if line)
+    sets = {int(status[name], 16) for name in ("CapInh", "CapPrm", "CapEff", "CapAmb")}
+    assert sets == {sum(1 << BITS[name] for name in kept)}
+
+
 def test_a_process_that_keeps_no_copy_of_itself_has_no_core_and_no_reader_of_its_own_user() -> None:
     script = (
         "import os, subprocess, resource; from executors.privileges import keep_no_copy; keep_no_copy();"
