@@ -41,6 +41,16 @@ signal.pidfd_send_signal(os.pidfd_open(child.pid), signal.SIGKILL)
 print(child.wait())
 os.pidfd_open(child.pid)
 """
+EXTENSION = """
+#include <Python.h>
+static PyModuleDef module = {PyModuleDef_HEAD_INIT, "fast"};
+PyMODINIT_FUNC PyInit_fast(void) { return PyModule_Create(&module); }
+"""
+COMPILE_COMMAND = """
+import sysconfig
+assert sysconfig.get_config_var("INCLUDEPY") == sysconfig.get_path("include")
+print(*sysconfig.get_config_vars("LDSHARED", "CFLAGS", "CCSHARED"), "-I" + sysconfig.get_path("include"))
+"""
 OPENSSL_SETTINGS = """
 config_diagnostics = 1
 openssl_conf = start
@@ -159,6 +169,14 @@ def test_tasks_have_the_calls_of_linux_and_the_settings_of_openssl(host: BareHos
     settings.parent.mkdir(exist_ok=True)
     settings.write_text(OPENSSL_SETTINGS)
     assert host.python("import ssl; print(ssl.create_default_context().maximum_version.name)").stdout == "TLSv1_2\n"
+
+
+def test_the_python_of_tasks_builds_and_imports_c_code(host, tmp_path):
+    python = host.unpacked() / "bin" / "python3"  # on this machine, because the bare one has no compiler
+    (tmp_path / "fast.c").write_text(EXTENSION)
+    compiler = subprocess.check_output([python, "-c", COMPILE_COMMAND], text=True).split()
+    subprocess.run([*compiler, "fast.c", "-o", "fast.so"], cwd=tmp_path, check=True)
+    subprocess.run([python, "-c", "import fast"], cwd=tmp_path, check=True)
 
 
 def test_commands_and_tasks_trust_the_certificates_of_the_host(host: BareHost) -> None:

@@ -213,6 +213,7 @@ def program(tmp_path: Path) -> Path:
             one.size, one.mode = len(text), 0o755
             archive.addfile(one, io.BytesIO(text.encode()))
     launcher = (ROOT / "scripts" / "launcher").read_text().replace("@RELEASE@", "r1")
+    launcher = launcher.replace("/var/cache/prime", str(tmp_path / "service-cache"))
     path.write_bytes(launcher.encode() + packed.getvalue())
     path.chmod(0o755)
     return path
@@ -234,6 +235,23 @@ def test_the_binary_unpacks_itself_once_and_becomes_its_interpreter(program: Pat
     )
     (place / "bin" / "prime-python").write_text("#!/bin/sh\necho again\n")
     assert start(program, HOME=str(home)).stdout == "again\n"
+
+
+def test_the_user_of_the_service_shares_the_agents_copy_of_the_binary(program, tmp_path):
+    cache = tmp_path / "service-cache"
+    home = "/proc/not-created-yet"
+    assert f"install -d -o {os.geteuid()} -g {os.getegid()} {cache}\n" in start(program, HOME=home).stderr
+    cache.mkdir()
+    as_command, as_service = start(program, HOME=home), start(program, HOME=home, CACHE_DIRECTORY=str(cache))
+    assert as_command.stdout == as_service.stdout == f"{cache}/r1/bin/prime-python -I -S {cache}/r1/bin/prime\n"
+    assert start(program, PRIME_UNPACK=str(tmp_path / "chosen")).stdout.startswith(f"{tmp_path}/chosen/r1/")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a folder to somebody else")
+def test_other_users_do_not_use_the_cache_of_the_service(program, tmp_path):
+    (tmp_path / "service-cache").mkdir()
+    os.chown(tmp_path / "service-cache", 10001, 10001)
+    assert start(program, HOME=str(tmp_path)).stdout.startswith(f"{tmp_path}/.cache/prime/r1/")
 
 
 def test_tasks_of_another_user_can_reach_the_python_of_the_binary(program: Path, tmp_path: Path) -> None:
