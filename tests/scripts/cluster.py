@@ -27,6 +27,7 @@ from tests.scripts.checkout import Run, make_outside, make_repository, take_sent
 
 LIMIT_S: Final = 120.0  # for the agent's start, a command or a run
 _MESSAGE: Final = re.compile(r"^(\S.*)?\b(warning|error):.*(\n *hint:.*)?", re.MULTILINE)
+_GROUPED: Final = "times in total"
 _JOB: Final = re.compile(r"job\d+[a-z]*")
 _WARNING_FACTS: Final = ("deleted_files", "warnings")
 
@@ -125,15 +126,6 @@ def _free_port() -> int:
         return int(listener.getsockname()[1])
 
 
-def _warnings_in(document: Any) -> Iterator[str]:
-    """Yield the warnings anywhere in a command's JSON output."""
-    if isinstance(document, dict) and {"file", "key", "message"} <= document.keys():
-        yield f"{document['file']}: warning: {document['key']}: {document['message']}; {document.get('hint', '')}"
-    elif isinstance(document, dict | list):
-        for item in document.values() if isinstance(document, dict) else document:
-            yield from _warnings_in(item)
-
-
 class Batch:
     """The cases that share a project."""
 
@@ -163,15 +155,23 @@ class Batch:
 
     def _say(self, *words: str, about: Case | None = None) -> tuple[bool, list[str]]:
         """Run a command, and give each of its messages to the cases that it names."""
-        succeeded, output, errors = self._cluster.command(*words, folder=self._folder)
+        succeeded, _output, errors = self._cluster.command(*words, folder=self._folder)
         messages = [found[0] for found in _MESSAGE.finditer(errors)]
-        if succeeded and "json" in words:  # as text, equal warnings about several jobs are printed only once
-            messages += _warnings_in(json.loads(output))
+        if succeeded and _GROUPED in errors:
+            messages += self._repetitions(errors)
         for message in messages:
             for name in [about.name] if about else self._outcomes.keys() & _JOB.findall(message):
                 self._outcomes[name].messages.append(message)
         assert succeeded or messages or about, errors
         return succeeded, messages
+
+    def _repetitions(self, printed: str) -> Iterator[str]:
+        """Yield a printed warning for each job that has it. The apply prints it once, and names only a few places."""
+        report = json.loads(self._cluster.command("job", "validate", "-o", "json", folder=self._folder)[1])
+        for warning in (*report["warnings"], *report.get("advisories", ())):
+            text = warning["message"].partition(" (in the job ")[0]
+            if text.partition("; ")[0] in printed:
+                yield f"{warning['file']}: warning: {warning['key']}: {text}"
 
     def _import_secrets(self) -> None:
         lines = [case.named(habit.dotenv) for case in self._cases.values() for habit in case.habits if habit.secrets]
@@ -186,7 +186,7 @@ class Batch:
         for case in cases:
             write(self._folder, case.project_files(self._outside(case)))
         while self._cases:
-            succeeded, messages = self._say("job", "apply", "-o", "json")
+            succeeded, messages = self._say("job", "apply")
             if succeeded:
                 return
             errors = (message for message in messages if "error:" in message)
