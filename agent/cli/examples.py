@@ -17,6 +17,11 @@ EXAMPLES: Final = {
     "init": ("prime init shop", "prime init shop --with python,sql,dbt", "prime init --ci gitlab"),
     "help": ("prime help", "prime help tutorial", "prime help docs/reference/job.md", "prime help job run"),
     "schema": ("prime schema", "prime schema test", "prime schema --save"),
+    "cron import": (
+        "prime cron import",
+        "prime cron import --notify mail://ops@example.com --out ~/jobs",
+        "prime cron import - --user deploy --home /home/deploy < saved.cron",
+    ),
     "job run": (
         "prime job run load --follow",
         "prime job run load --day 2026-01-04 --wait",

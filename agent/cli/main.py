@@ -56,6 +56,7 @@ SECTIONS: Final = {
         "plugin": ("agent.cli.commands.catalog:plugin", "Plugins for tasks and hooks"),
         "pool": ("agent.cli.commands.pool:pool", "Pools: concurrency limits shared between jobs"),
         "schema": ("agent.cli.commands.schema:schema", "Print the JSON Schema of job files, for editors"),
+        "cron": ("agent.cli.cron.command:cron", "Move from cron; `cron import` converts a crontab"),
         "capture": ("agent.cli.commands.capture:capture", "Print the script that reads a running Airflow"),
         "replay": ("agent.cli.commands.replay:replay", "Rerun a job for past ticks"),
     },

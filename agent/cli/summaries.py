@@ -156,6 +156,9 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
         "show": "Show each setting and its source",
         "sample": "Print a settings file with every setting",
     },
+    "cron": {
+        "import": "Convert a crontab to a project",
+    },
     "wal": {
         "inspect": "Show the identity, segments and snapshots of a log",
         "verify": "Check every record, snapshot and vote of a log",

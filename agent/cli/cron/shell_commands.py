@@ -1,0 +1,114 @@
+"""Reads the shell command of a crontab entry: what cron passes to the shell, and whether a task can do the same."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator
+from itertools import dropwhile, pairwise
+from typing import Final
+
+from agent.cli.cron.errors import StaysInCron
+from agent.jobspec.checks.mistakes.shell_parts import shell_code
+
+WRAPPERS: Final = frozenset({
+    *("env", "exec", "command", "time", "nice", "ionice", "chrt", "taskset", "stdbuf", "timeout", "xargs"),
+    *("flock", "run-one", "chronic", "cronic", "systemd-cat", "xvfb-run"),
+})  # fmt: skip
+"""Programs that run another program, which is among their arguments."""
+_KEYWORDS: Final = frozenset({"if", "then", "elif", "else", "while", "until", "do", "!", "{", "}"})
+_OTHER_USER: Final = frozenset({"sudo", "su", "doas", "runuser", "pkexec"})
+_DETACHING: Final = frozenset(
+    {"nohup", "screen", "tmux", "setsid", "disown", "daemon", "daemonize", "start-stop-daemon", "pm2", "autossh"}
+)
+_STOPPING_HOST: Final = frozenset({"reboot", "shutdown", "poweroff", "halt"})
+_MAILERS: Final = frozenset({"mail", "mailx", "s-nail", "mutt", "sendmail"})
+_TOKEN: Final = re.compile(
+    r"""(?P<comment>\#.*)
+    | (?P<redirection>[0-9]*&?[<>]+[&|]?)
+    | (?P<operator>[;&|()`])
+    | (?P<word>(?:\\.|"(?:\\.|[^"\\])*+"|'[^']*'|[^\s;&|()`<>\\"'])++)""",
+    re.VERBOSE,
+)
+_ASSIGNMENT: Final = re.compile(r"\w+=")
+_COMMAND_OPTION: Final = re.compile(r"-[a-z]*c|--command")
+_SUBSTITUTION: Final = re.compile(r"\$\(([^()]*)\)|`([^`]*)`")
+_BACKGROUND: Final = re.compile(r"(?<![&|<>])&(?![&>])")
+_DEPTH_MAX: Final = 3  # of `sh -c` within `sh -c`
+
+
+def unescaped(text: str) -> str:
+    r"""Return the command that cron passes to the shell, in which `\%` and `\\` lose a backslash."""
+    if "%" in re.sub(r"\\.", "", text):
+        hint = r"write \% for a percent sign, or pipe the input into the command"
+        raise StaysInCron("cron ends the command at the first %, and sends the rest to its standard input", hint)
+    return re.sub(r"\\([%\\])", r"\1", text)
+
+
+def check_command(command: str, shell: str) -> None:
+    """Raise StaysInCron if a command would behave differently in a task. shell: the name of cron's shell."""
+    if re.sub(r"\\.", "", command).endswith("\\"):
+        raise StaysInCron("it ends with a backslash, but cron does not join lines", "put the command on one line")
+    if not simple_commands(command):
+        raise StaysInCron("it has no command")
+    for script, script_shell in _scripts(command, shell, _DEPTH_MAX):
+        _check_programs(script)
+        code = shell_code(script, keep_text=False)
+        if "&>" in code and script_shell != "bash":
+            raise StaysInCron("sh reads &> as &, and runs the command in the background", "write > FILE 2>&1")
+        if _BACKGROUND.search(code):
+            raise StaysInCron("prime stops background processes when the command ends", "remove the &")
+
+
+def simple_commands(script: str) -> list[list[str]]:
+    """Return the unquoted words of each command in a line, without keywords, assignments and redirections."""
+    commands: list[list[str]] = [[]]
+    is_redirected = False
+    for token in _TOKEN.finditer(script):
+        if token["operator"]:
+            commands.append([])
+        elif token["word"] and not is_redirected:
+            commands[-1].append("".join(shlex.split(token["word"])))
+        is_redirected = bool(token["redirection"])
+    return [words for command in commands if (words := list(dropwhile(_precedes_program, command)))]
+
+
+def _precedes_program(word: str) -> bool:
+    return word in _KEYWORDS or bool(_ASSIGNMENT.match(word))
+
+
+def _programs(words: list[str]) -> list[str]:
+    """Return the names that may be programs in a simple command."""
+    names = [posixpath.basename(word) for word in words]
+    return names if names[0] in WRAPPERS or "-exec" in words else names[:1]
+
+
+def _scripts(script: str, shell: str, depth: int) -> Iterator[tuple[str, str]]:
+    """Yield a script and those quoted inside it, as in `bash -c '...'`, each with the name of its shell."""
+    yield script, shell
+    if depth == 0:
+        return
+    for words in simple_commands(script):
+        shells = [name for name in _programs(words) if name in ("sh", "dash", "bash", "zsh", "flock")]
+        for option, word in pairwise(["", *words]):
+            if shells and _COMMAND_OPTION.fullmatch(option):
+                yield from _scripts(word, shell if shells[-1] == "flock" else shells[-1], depth - 1)
+            for substitution in _SUBSTITUTION.finditer(word):
+                yield from _scripts(substitution[1] or substitution[2] or "", shell, depth - 1)
+
+
+def _check_programs(script: str) -> None:
+    for words in simple_commands(script):
+        for name in _programs(words):
+            if name in _OTHER_USER:
+                hint = "leave it in cron, or change it to run without other privileges"
+                raise StaysInCron(f"it uses {name}, and prime cannot stop another user's processes", hint)
+            if name in _DETACHING:
+                hint = "run the program in the foreground, or make it a systemd service"
+                raise StaysInCron(f"it uses {name}, and prime stops background processes when the command ends", hint)
+            if name in _STOPPING_HOST:
+                raise StaysInCron(f"{name} needs root, and would stop the agent during the run", "leave it in cron")
+            if name in _MAILERS:
+                hint = "remove it, and import with --notify mail://ADDRESS to hear of failures"
+                raise StaysInCron(f"{name} may deliver in the background, where prime would stop it", hint)

@@ -1,0 +1,314 @@
+"""`prime cron import` converts each line without changing its meaning, or leaves it in cron."""
+
+from __future__ import annotations
+
+import codecs
+import subprocess
+from datetime import UTC, datetime
+
+import pytest
+import yaml
+
+from agent.cli.commands.catalog import secrets_in
+from agent.cli.cron.crontab import read_crontab
+from agent.cli.cron.host import Cron, Owner, find_cron
+from agent.cli.cron.jobs import convert
+from agent.cli.cron.names import job_name
+from agent.cli.cron.schedules import split_entry
+from agent.cli.cron.secrets import has_password
+from agent.jobspec.template import render
+from tests.cli.terminal import UNUSED_URL, prime
+
+DEBIAN = Cron("Europe/Berlin", {"PATH": "/usr/bin:/bin", "SHELL": "/bin/sh"}, accounts=frozenset({"www-data"}))
+CRONIE = Cron("UTC", DEBIAN.variables, is_cronie=True)
+CRONTAB = """\
+# Nightly export
+30 2 * * * cd app && ./export.sh >> export.log 2>&1
+@reboot ./serve.sh
+REGION = eu west
+*/5 * * * * ./poll.sh
+"""
+
+
+def converted(text, cron=DEBIAN, user="deploy"):
+    return convert(read_crontab(text.encode()).entries, Owner(user, "/home/deploy"), cron)
+
+
+@pytest.fixture
+def run_import(tmp_path):
+    """Imports a crontab on a host whose agent runs as deploy."""
+    settings = tmp_path / "prime.toml"
+    settings.write_text('labels = ["host=web1-3fa2", "user=deploy"]\nslots = 2\n')
+
+    def run(crontab, *options, **environment):
+        words = ["cron", "import", "--user", "deploy", "--home", tmp_path, *options]
+        if crontab is not None:
+            (tmp_path / "saved").write_bytes(crontab if isinstance(crontab, bytes) else crontab.encode())
+            words.append("saved")
+        return prime(*words, folder=tmp_path, env={"PRIME_CONFIG": str(settings), **environment})
+
+    return run
+
+
+def project_in(tmp_path, folder="crontab"):
+    return yaml.safe_load((tmp_path / folder / "prime.yaml").read_text())
+
+
+def test_an_import_writes_a_valid_private_project_and_both_crontabs(run_import, tmp_path):
+    result = run_import(CRONTAB, "--notify", "slack://#ops")
+    folder = tmp_path / "crontab"
+    assert result.code == 0
+    assert folder.stat().st_mode & 0o777 == 0o700
+    assert (folder / "before.cron").read_text() == CRONTAB
+    assert [entry.text for entry in read_crontab((folder / "after.cron").read_bytes()).entries] == [
+        "@reboot ./serve.sh"
+    ]
+    assert "  # Nightly export\n  export:\n" in (folder / "prime.yaml").read_text()
+
+    export, poll = project_in(tmp_path)["jobs"].values()
+    assert export["run"] == f"#!/bin/sh\ncd {tmp_path} || exit\ncd app && ./export.sh >> export.log 2>&1\n"
+    assert ("REGION" in export["env"], poll["env"]["REGION"]) == (False, "eu west")
+    assert poll["metadata"]["scheduler"]["constraints"] == {"host": "web1-3fa2", "user": "deploy"}
+    assert poll["notify"] == ["slack://#ops"]
+    behavior = {"starts_disabled": True, "needs_ticks": "latest", "start_within": "2m", "on_agent_lost": "fail"}
+    assert (poll["behavior"], export["behavior"]) == (behavior, behavior | {"start_within": "5m"})
+    validation = prime("--host", UNUSED_URL, "job", "validate", folder=folder)
+    assert (validation.code, validation.err) == (0, "")
+    assert (
+        result.out.index("secret set NOTIFY_SLACK") < result.out.index("job enable") < result.out.index("job disable")
+    )
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        codecs.BOM_UTF8 + CRONTAB.encode(),
+        CRONTAB.replace("\n", "\r\n").encode(),
+        CRONTAB.replace("\n", "\r\n").encode("utf-16"),
+        CRONTAB.removesuffix("\n").encode(),
+        CRONTAB.replace("* ", "*\t ").replace("\n", "\n\n  ").encode(),
+        b"# caf\xe9\n@reboot true\n" + CRONTAB.encode(),
+    ],
+    ids=["bom", "crlf", "utf-16", "no-last-newline", "spacing", "latin-1"],
+)
+def test_a_crontab_gives_the_same_jobs_however_it_was_saved(run_import, tmp_path, saved):
+    assert run_import(CRONTAB, "--out", "clean").code == run_import(saved).code == 0
+    assert project_in(tmp_path) == project_in(tmp_path, "clean")
+    assert (tmp_path / "crontab/before.cron").read_bytes() == saved
+    assert (tmp_path / "crontab/after.cron").read_bytes().endswith(b"\n")
+
+
+@pytest.mark.parametrize(
+    ("crontab", "options", "code"),
+    [
+        ("", (), 1),
+        ("@reboot ./serve.sh\n", (), 1),
+        (CRONTAB, ("--user", "root"), 1),
+        (CRONTAB + "#" * (1 << 20), (), 2),
+        (CRONTAB + "\0", (), 2),
+        (CRONTAB * 300, (), 2),
+        (CRONTAB, ("--notify", "ops@example.com"), 2),
+        (CRONTAB, ("--home", "deploy"), 2),
+        (CRONTAB, ("--out", "saved/below"), 2),
+        (CRONTAB, ("--out", "."), 2),
+    ],
+    ids=range(10),
+)
+def test_a_failed_import_writes_nothing(run_import, tmp_path, crontab, options, code):
+    assert run_import(crontab, *options).code == code
+    assert {path.name for path in tmp_path.iterdir()} == {"prime.toml", "saved"}
+
+
+def test_the_installed_crontab_is_only_listed(run_import, tmp_path):
+    program = tmp_path / "bin/crontab"
+    program.parent.mkdir()
+    program.write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/calls\necho "@daily ./report.sh"\n')
+    program.chmod(0o755)
+    assert run_import(None, PATH=str(program.parent)).code == 0
+    assert list(project_in(tmp_path)["jobs"]) == ["report"]
+    assert (tmp_path / "calls").read_text() in ("-u deploy -l\n", "-l\n")
+
+
+def test_without_an_agent_the_switch_is_not_offered(run_import):
+    result = run_import(CRONTAB, PRIME_CONFIG="")
+    assert (result.code, "prime install --user deploy" in result.out, "job enable" in result.out) == (0, True, False)
+
+
+def test_a_second_import_gets_its_own_project(run_import, tmp_path):
+    run_import(CRONTAB, "--out", "first")
+    run_import((tmp_path / "first/after.cron").read_text() + "@daily ./export.sh\n")
+    assert project_in(tmp_path, "first")["project"] == "cron-web1-3fa2-deploy"
+    assert project_in(tmp_path)["project"] == "cron-web1-3fa2-deploy-2"
+
+
+def test_text_stays_text(run_import, tmp_path):
+    variables = "A='{{ .x }}: # y'\nB=$HOME/it's\nDSTART=010\nC=~/x\nNO=yes\n"
+    command = (
+        r"""printf '\%s|' "$A" "$B" "$DSTART" "$C" "$NO" "$DEND" "$PROJECT" '{{{.Names}}' 'a\\b\n' "$PWD" # x: y"""
+    )
+    assert run_import(f"{variables}@daily {command}\n").code == 0
+    (job,) = project_in(tmp_path)["jobs"].values()
+    environment = {"DEND": "prime's", **{name: render(value, {}) for name, value in job["env"].items()}}
+    printed = subprocess.check_output(["/bin/sh", "-c", render(job["run"], {})], env=environment, text=True)
+    expected = ["{{ .x }}: # y", "$HOME/it's", "010", "~/x", "yes", "", "", "{{{.Names}}", r"a\b\n", str(tmp_path), ""]
+    assert printed.split("|") == expected
+    assert prime("--host", UNUSED_URL, "job", "validate", folder=tmp_path / "crontab").code == 0
+
+
+def test_passwords_in_variables_become_secrets(run_import, tmp_path):
+    crontab = r"""# DB_PASSWORD=sesame0
+DB_PASSWORD=se'sa\me1 #$x
+URL=postgresql://etl:sesame2@db/shop
+PRIME_TOKEN=sesame3\
+PGPASSFILE=/etc/pgpass
+@daily ./first.sh
+DB_PASSWORD=sesame4
+@daily ./second.sh
+"""
+    result = run_import(crontab)
+    assert "sesame" not in (tmp_path / "crontab/prime.yaml").read_text() + result.out + result.err
+    with (tmp_path / "crontab/secrets.env").open("rb") as file:
+        assert secrets_in(file) == {
+            "DB_PASSWORD": r"se'sa\me1 #$x",
+            "URL": "postgresql://etl:sesame2@db/shop",
+            "CRON_PRIME_TOKEN": "sesame3\\",
+            "DB_PASSWORD_2": "sesame4",
+        }
+    first, second = project_in(tmp_path)["jobs"].values()
+    assert (first["secrets"], first["env"]["PGPASSFILE"]) == (["DB_PASSWORD", "URL", "CRON_PRIME_TOKEN"], "/etc/pgpass")
+    assert 'export DB_PASSWORD="$DB_PASSWORD_2"\n' in second["run"]
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("mysqldump -u etl -psesame shop", True),
+        ("PGPASSWORD=sesame pg_dump shop", True),
+        ("curl -u etl:sesame https://example.com", True),
+        ("curl 'https://example.com/run?token=sesame'", True),
+        ('mysqldump -u etl -p"$DB_PASSWORD" shop', False),
+        ('curl -H "Authorization: Bearer $TOKEN" https://example.com', False),
+        ("mkdir -p out && ./keys.sh --key=/etc/key.pem", False),
+    ],
+)
+def test_passwords_in_commands_are_noticed(command, expected):
+    assert has_password(command) is expected
+
+
+@pytest.mark.parametrize(
+    ("crontab", "subject"),
+    [
+        ("@daily mysqldump -psesame shop", "password"),
+        ("@daily ./load.sh || true", "exits with 0"),
+        ("MAILTO=ops@example.com\n@daily ./load.sh", "MAILTO"),
+        ("PATH=$PATH:/opt/bin\n@daily ./load.sh", "PATH"),
+        ("TZ=Pacific/Chatham\n@daily ./load.sh", "TZ"),
+        ("@daily ./load.sh\n" * 3, "slots"),
+        ("@daily ./load.sh\r\n", "Windows"),
+        ("@daily ./load.sh > load.log", "redirections"),
+    ],
+)
+def test_what_remains_different_is_reported(run_import, crontab, subject):
+    assert subject not in run_import("@daily ./load.sh 2>&1", "--notify", "slack://#ops", "--out", "plain").err
+    assert subject in run_import(crontab, "--notify", "slack://#ops").err
+
+
+@pytest.mark.parametrize(
+    "crontab",
+    [
+        *(f"{schedule} ./load.sh" for schedule in ("0 5 */2 * 1", "0 5 1 * */2", "0 22-2 * * *", "0 0 * * fri-mon")),
+        *(f"{schedule} ./load.sh" for schedule in ("0 0 30 2 *", "0 0 * * 1#2", "5/15 * * * *", "0 0 L * *")),
+        *(f"{schedule} ./load.sh" for schedule in ("0~30 * * * *", "*/0 * * * *", "60 * * * *", "0 0 * *")),
+        *(f"{schedule} ./load.sh" for schedule in ("@reboot", "@quarterly", "@DAILY", "0 0 * * monday")),
+        *(f"@daily {command}" for command in ("date +%F", "echo '5%'", r"echo \\%", "./load.sh \\", "# nothing")),
+        *(f"@daily {command}" for command in ("sudo ./a", "cd x; A=1 /bin/su -c a", "nice -n 5 sudo a", "reboot")),
+        *(f"@daily {command}" for command in ("./a &", "./a & ./b", "./a &> log", "bash -c './a &'", "nohup ./a")),
+        *(f"@daily {command}" for command in ("screen -dm ./a", "./a | mail ops", 'echo "$(sudo a)"', "./a\u00a0b")),
+        *(f"@daily {user} ./load.sh" for user in ("root", "deploy", "www-data")),
+        *(f"{variable}\n@daily ./load.sh" for variable in ("SHELL=/bin/zsh", "RANDOM_DELAY=5", "HOME=app")),
+        *(f"{variable}\n@daily ./load.sh" for variable in ("export A=1", 'A="1" # one', "SHELL=/bin/bash\nBASH_ENV=a")),
+    ],
+)
+def test_a_line_that_would_change_its_meaning_stays(crontab):
+    conversion = converted(crontab)
+    assert conversion.jobs == []
+    assert crontab.count("\n") + 1 in conversion.staying
+
+
+@pytest.mark.parametrize(
+    "crontab",
+    [
+        "@daily ./a && ./b >> log 2>&1 || ./c >&2",
+        "@daily curl 'https://example.com/?a=1&b=2' \\& > /var/log/mail",
+        "@daily ./manage.py mail # with sudo & nohup",
+        "@daily ssh web2 sudo ./a",
+        "@daily bash -lc './a &> log'",
+        "SHELL=/bin/bash\n@daily ./a &> log |& cat",
+    ],
+)
+def test_a_line_that_only_looks_risky_becomes_a_job(crontab):
+    assert converted(crontab).staying == {}
+
+
+@pytest.mark.parametrize(
+    ("schedule", "expression", "start_within"),
+    [
+        ("0 5 */1 * 1", "0 5 * * 1", 5),
+        ("0 5 1,* * 1", "0 5 * * *", 5),
+        ("0 5 1-31 * mon", "0 5 * * *", 5),
+        ("0 5 */2 * 0-6", "0 5 */2 * *", 5),
+        ("0 5 1,15 * mon-fri", "0 5 1,15 * mon-fri", 5),
+        ("5-5,9 * * * 7-7", "5,9 * * * 7", 2),
+        ("0,59 0,23 * * *", "0,59 0,23 * * *", 1),
+        ("@hourly", "@hourly", 5),
+    ],
+)
+def test_a_schedule_keeps_its_times(schedule, expression, start_within):
+    (job,) = converted(f"{schedule} ./load.sh").jobs
+    assert (job.schedule.expression, job.start_within_minutes) == (expression, start_within)
+
+
+def test_a_time_in_the_changing_hour_differs_twice_a_year():
+    def differences(line):
+        year = datetime(2026, 1, 1, tzinfo=UTC), datetime(2027, 1, 1, tzinfo=UTC)
+        found = split_entry(line)[0].clock_differences("Europe/Berlin", *year)
+        return [f"{time:%m-%d %H:%M}" for _change, in_cron, in_prime in found for time in (*in_cron, *in_prime)]
+
+    assert differences("30 2 * * * a") == ["03-29 01:00", "03-29 01:30", "10-25 00:30", "10-25 01:30"]
+    assert differences("30 4 * * * a") == differences("*/5 * * * * a") == []
+
+
+def test_only_cronie_schedules_in_cron_tz():
+    crontab = "CRON_TZ=Asia/Tokyo\n@daily ./load.sh"
+    zones = [converted(crontab, cron).jobs[0].settings.timezone for cron in (DEBIAN, CRONIE)]
+    assert zones == ["Europe/Berlin", "Asia/Tokyo"]
+
+
+def test_the_host_gives_the_time_zone_and_variables(tmp_path):
+    (tmp_path / "etc/default").mkdir(parents=True)
+    (tmp_path / "etc/localtime").symlink_to("../usr/share/zoneinfo/America/New_York")
+    (tmp_path / "etc/environment").write_text('# A=1\nPATH="/opt/bin:/bin"\nexport EDITOR=vi\n')
+    (tmp_path / "etc/default/locale").write_text("LANG=de_DE.UTF-8\n")
+    cron = find_cron(tmp_path)
+    assert cron.zone == "America/New_York"
+    assert cron.variables == {**DEBIAN.variables, "EDITOR": "vi", "LANG": "de_DE.UTF-8"}
+
+    (tmp_path / "lib/systemd/system").mkdir(parents=True)
+    (tmp_path / "lib/systemd/system/cron.service").write_text("ExecStart=/usr/sbin/cron -f -P $EXTRA_OPTS\n")
+    assert find_cron(tmp_path).variables["PATH"] == "/opt/bin:/bin"
+
+
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("cd app && . ./.env && .venv/bin/python -u scripts/Export.py >> log", "export"),
+        ("flock -n /tmp/a.lock timeout 5m php artisan schedule:run", "schedule-run"),
+        ("cd /srv/billing; python3 main.py", "billing"),
+        ("bash -lc 'cd app && bundle exec rake cleanup'", "rake-cleanup"),
+        ("curl -fsS https://example.com/ping/1234", "curl-example-com"),
+        ("df", "df-job"),
+        ("./\u65e5\u5831.sh", "job"),
+    ],
+)
+def test_a_job_is_named_after_what_it_runs(command, name):
+    assert job_name(command) == name

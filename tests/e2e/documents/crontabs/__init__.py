@@ -1,0 +1,1 @@
+"""Imported crontabs, compared with Debian's own cron on machines of their own."""
