@@ -70,6 +70,8 @@ watchers: setup ## simulate watchers under faults, and look for lost or doubled 
 	.venv/bin/python -m tests.chaos.watchers --first-seed $${FIRST:-0} --count $${COUNT:-500} $(ARGS)
 scripts-search: setup ## run random scripts in a checkout and through an agent, and compare the results: FIRST=0 COUNT=300 ARGS="--prime PROGRAM"
 	.venv/bin/python -m tests.scripts --first-seed $${FIRST:-0} --count $${COUNT:-300} $(ARGS)
+disk-search: setup ## let random teams fill a disk, and check each eviction: FIRST=0 COUNT=5000
+	.venv/bin/python -m tests.store.budget --first-seed $${FIRST:-0} --count $${COUNT:-5000} $(ARGS)
 warehouse: setup ## simulate weeks of a project that uses every feature: BUDGET=60m JOBS=2 FIRST=0
 	.venv/bin/python -m tests.days.warehouse --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0}
 warehouse-mutants: setup ## remove each known fix in turn, and check that the warehouse simulation notices: FIRST=1000

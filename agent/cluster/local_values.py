@@ -19,7 +19,7 @@ from agent.replication.replica import Replica
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.dependencies import JobKey
 from agent.store import disk_budget
-from agent.store.disk_budget import MIB, Demand, DemandOf, Folder, Limit, Needs, Plan, Snapshot, total_size
+from agent.store.disk_budget import MIB, Demand, DemandOf, Folder, Limit, Needs, Plan, Snapshot
 from agent.store.errors import NoRoom
 from agent.store.upload_uses import UploadUses
 from agent.store.values import Opener, ValueStore, crc32c_of
@@ -348,7 +348,8 @@ class LocalValues:
                 if self.held.get(held.id) is held and not needs(held):
                     causes[held] = "no run used it within an hour" if held.is_unclaimed else self.expiry
             if deleted := await self._delete(causes):
-                log.info("expired values were deleted", extra={"count": len(deleted), "bytes": total_size(deleted)})
+                why = "; ".join(sorted({*causes.values()}))
+                log.info("values are deleted", extra={"count": len(deleted), "why": why})
 
     def _limit_text(self, limit: Limit) -> str:
         return _LIMIT_TEXTS[limit].format(bytes_max=self.limits.bytes_max)

@@ -190,14 +190,17 @@ def plan_for_value(snapshot: Snapshot, new: Held) -> Plan:
         if new in too_many:
             return Plan(refusal=Limit.ARTIFACTS)
         planner.take(too_many, Limit.ARTIFACTS)
+    if planner.shortage <= 0:
+        return planner.plan
     planner.take(planner.surplus_spent(), Limit.VALUES_MAX)
     planner.take_folders(planner.unresumable(planner.on_disk))
     if new.is_unclaimed and not planner.can_free(planner.shortage):  # without its upload, a run is rejected
         planner.take_folders(planner.resumable_for_upload(new))
     limit = Limit.DISK if planner.on_disk > planner.beyond_max else Limit.VALUES_MAX
-    if not planner.can_free(planner.shortage):
+    victims = planner.victims(planner.shortage)
+    if not planner.frees(victims, planner.shortage):
         return Plan(planner.plan.folders, refusal=limit)
-    planner.take(planner.victims(planner.shortage), limit)
+    planner.take(victims, limit)
     return planner.plan
 
 
@@ -206,6 +209,8 @@ def plan_for_limits(snapshot: Snapshot, input_bytes: int = 0) -> Plan:
 
     input_bytes: the size of the files that an attempt needs before it can start.
     """
+    if snapshot.shortage(input_bytes) <= 0:
+        return Plan()
     planner = _Planner(snapshot, ())
     planner.take(planner.victims(planner.beyond_max + total_size(snapshot.coming)), Limit.VALUES_MAX)
     planner.take_folders(planner.unresumable(planner.on_disk + input_bytes))
@@ -285,40 +290,46 @@ class _Planner:
 
     def can_free(self, size: int) -> bool:
         """Return whether values of this size can give way."""
-        found = self.victims(size)
-        return self._new not in found and total_size(found) >= size
+        return self.frees(self.victims(size), size)
+
+    def frees(self, victims: Sequence[Held], size: int) -> bool:
+        """Return whether some victims make room of this size for the new value."""
+        return self._new not in victims and total_size(victims) >= size
 
     def victims(self, size: int) -> list[Held]:
         """Return the values that give way for so many bytes, or all that may.
 
-        They go by rank, unless that costs a smaller namespace its artifacts or a new upload. The largest namespace's
+        They go by rank, unless that costs a smaller namespace an artifact or an upload. The largest namespace's
         results without a reader then go instead, until the files of the smaller ones have a tenth of `values-max`.
         """
         if size <= 0:
             return []
         by_rank = self._by_rank(self._values, size)
-        everything = [*self._values, *self._incoming]
-        use = _use_by_scope(everything)
-        if not use:
-            return []
-        largest = max(use, key=use.__getitem__)
-        files = {
-            held.id: held for held in everything if held.kind is not Kind.RESULT and use[held.scope] < use[largest]
-        }
-        affected = {*by_rank, self._new} if self._new and total_size(by_rank) < size else {*by_rank}
-        lost = [held for held in affected if held.id in files and rank_of(held) <= Rank.UNCLAIMED]
-        beyond_tenth = max(0, total_size(files.values()) - self._snapshot.values_max // 10)
-        if total_size(lost) <= beyond_tenth:
+        largest, protected = self._files_of_smaller_namespaces()
+        if not self.frees(by_rank, size) and self._new not in protected:
             return by_rank
-        found = [held for held in _without(by_rank, lost) if held is not self._new]
-        unread = _without(self._results_without_reader(largest), found)
-        found += _enough(unread, size - total_size(found) - beyond_tenth)
+        found = _without(by_rank, protected)
+        if len(found) == len(by_rank) and self.frees(by_rank, size):
+            return by_rank
+        claim = size - total_size(found)  # the bytes that the smaller namespaces would lose or lack
+        beyond_tenth = max(0, total_size(protected) - self._snapshot.values_max // 10)
+        if beyond_tenth and claim <= beyond_tenth:
+            return by_rank
+        found += _enough(_without(self._results_without_reader(largest), found), claim - beyond_tenth)
         return found + self._by_rank(_without(self._values, found), size - total_size(found))
+
+    def _files_of_smaller_namespaces(self) -> tuple[Scope | None, list[Held]]:
+        """Return the namespace with the most bytes of values, and the uploads and artifacts of the smaller ones."""
+        values = [*self._values, *self._incoming]
+        use = _use_by_scope(values)
+        largest = max(use, key=use.__getitem__, default=None)
+        most = max(use.values(), default=0)
+        return largest, [held for held in values if held.kind is not Kind.RESULT and use[held.scope] < most]
 
     def _by_rank(self, values: Sequence[Held], size: int) -> list[Held]:
         return evicted(values, size, self._snapshot.needs, self._new, self._snapshot.wanted)
 
-    def _results_without_reader(self, scope: Scope) -> list[Held]:
+    def _results_without_reader(self, scope: Scope | None) -> list[Held]:
         """Return the results of a namespace that no known reader will read: spent ones first, then the oldest."""
         wanted = self._snapshot.wanted
         unread = [held for held in self._values if wanted.get(held.id) in (Demand.SPENT, Demand.NO_READER)]

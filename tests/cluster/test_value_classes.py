@@ -2,8 +2,10 @@
 
 import asyncio
 import hashlib
+from contextlib import suppress
 
 import pytest
+from msgspec.structs import replace
 
 from agent.cluster.local_values import ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
@@ -14,6 +16,7 @@ from agent.store.values import ValueStore
 from agent.util.value_file import Held, Kind
 from tests.cluster.replicas import cluster
 from tests.framework.virtual_time import in_virtual_time
+from tests.framework.waiting import async_until
 from tests.runtable.builders import START_MS
 
 
@@ -142,3 +145,37 @@ async def test_a_late_agent_fetches_the_newest_artifacts_and_does_not_hold_up_a_
         await asyncio.wait_for(late.fetch_all(), 60)
         assert late.local.stored == stored[:2]
         assert await first.unknown_to([2]) == []
+
+
+@pytest.mark.parametrize(("demand", "kept"), [(Demand.NO_READER, 5), (Demand.OPEN, 0)])
+@in_virtual_time
+async def test_results_without_a_reader_leave_a_tenth_to_a_smaller_namespace(tmp_path, caplog, demand, kept):
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1], bytes_max=1000)
+        values.local.demand = lambda _held: asyncio.sleep(0, demand)
+        exports = [await put(values, value(f"export {age}", 20, age, "export")) for age in range(50, 0, -1)]
+        for number in range(9):
+            with suppress(NoRoom):
+                await put(values, replace(artifact(str(number), 20, -number, "report"), namespace="small"))
+        assert [held for held in values.local.stored if held.kind is Kind.RESULT] == exports[kept:]
+        assert sum(held.kind is Kind.ARTIFACT for held in values.local.stored) == kept
+        assert [record.job for record in caplog.records if record.levelname == "WARNING"][:kept] == ["export"] * kept
+
+
+@in_virtual_time
+async def test_a_lone_upload_expires_in_an_idle_store_and_a_sweep_logs_one_line(tmp_path, caplog):
+    caplog.set_level("INFO", "agent.cluster.local_values")
+    async with cluster(tmp_path, 1) as one:
+        local = (values := values_of(one.members[1], keep_s=60)).local
+        keeping = asyncio.create_task(local.run_forever())
+        await asyncio.sleep(0)
+        staged = await put(values, value("staged", run="", kind=Kind.UPLOAD))
+        await local.rename(staged, value("upload", age_ms=2 * UNCLAIMED_MS, run="", kind=Kind.UPLOAD))
+        await async_until(lambda: not local.held)
+        keeping.cancel()
+        await put(values, value("unclaimed", age_ms=2 * UNCLAIMED_MS, run="", kind=Kind.UPLOAD))
+        await put(values, value("result", age_ms=UNCLAIMED_MS))
+        caplog.clear()
+        await local.expire()
+        assert [(record.levelname, record.count) for record in caplog.records] == [("INFO", 2)]
+        assert not local.evictions.total()

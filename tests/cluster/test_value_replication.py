@@ -10,12 +10,12 @@ import msgspec
 import pytest
 
 from agent.cluster import local_values
-from agent.cluster.local_values import MIB, ValueLimits
+from agent.cluster.local_values import ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
 from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
-from agent.store.disk_budget import Demand, Needs, demands, evicted
+from agent.store.disk_budget import MIB, Demand, Needs, demands, evicted
 from agent.store.errors import BlobMissing, ValueGone
 from agent.store.values import ValueStore
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of

@@ -1,0 +1,1 @@
+"""A seeded search of the disk budget over teams, sizes, failures and disk limits."""
