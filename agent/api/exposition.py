@@ -18,6 +18,7 @@ from prometheus_client.registry import Collector
 from agent.api.context import ApiContext
 from agent.api.metric_definitions import MEASURES, Kind
 from agent.backup.scheduled import Backups, Cause
+from agent.cluster.storage_reports import StorageReport
 from agent.maintenance.log_archiver import Archiver
 from agent.replication.replica import Replica
 from agent.runtable.assignment.pools import replays_max
@@ -36,6 +37,7 @@ from consensus.messages import NONE
 
 SLICE_RUNS: Final = 250  # counting them takes a millisecond
 TICKS_SHARE: Final = 100  # open ticks are counted anew only so often that it costs 1 % of a processor
+SCOPES_MAX: Final = 100  # namespaces with their own series in `prime_storage_bytes` (P12)
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"  # the format of `generate_latest`
 Values = float | Mapping[Any, float]  # a single value, or values by a tuple of labels
 Measurement = tuple[str, Values]
@@ -52,6 +54,7 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
         ("prime_disk_inodes", size.inodes),
         ("prime_attempt_log_bytes", context.logs.usage.bytes),
     ]
+    storage = await context.worker.values.reports.own()
     replica = context.service.context.replica
     schedules = context.service.schedules.statistics
     tally = await _count_runs(replica)
@@ -67,6 +70,7 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
                 *_watchers(context.service),
                 *ticks,
                 *disk,
+                *(_storage(storage) if storage else ()),
             )
         ]
     )
@@ -289,6 +293,20 @@ def _attempts(context: ApiContext, worker: Worker) -> Iterator[Measurement]:
     yield "prime_attempts_unproven", len(engine_retry.UNPROVEN)
     yield "prime_executor_ready", _by_label({name: int(name in engines.ready) for name in engines.executors})
     yield "prime_executor_errors_total", _by_label({name: engine_retry.ERRORS[name] for name in engines.executors})
+
+
+def _storage(report: StorageReport) -> Iterator[Measurement]:
+    totals = Counter[str]()
+    for row in report.stored:
+        totals[f"{row.project}/{row.namespace}"] += row.size
+    largest = dict(totals.most_common(SCOPES_MAX))
+    sizes = Counter[tuple[str, str]]()
+    for row in report.stored:
+        scope = f"{row.project}/{row.namespace}"
+        sizes[scope if scope in largest else OTHERS, row.kind] += row.size
+    yield "prime_storage_bytes", sizes
+    yield "prime_storage_used_ratio", _by_label(report.ratios)
+    yield "prime_storage_evictions_total", _by_label(report.evictions)
 
 
 def _archived(archive: Archiver) -> Iterator[Measurement]:

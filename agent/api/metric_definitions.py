@@ -2,7 +2,8 @@
 
 Names follow Prometheus' conventions: base units, `_total` for counters. The number of
 label values is bounded: a fixed set, or the agents, executors, pools (`statistics.POOLS_MAX`), namespaces of the
-access file, routes or tables (`tables.SERIES_MAX`). Runs, jobs and addresses are never labels (P12).
+access file, the namespaces that store the most (`exposition.SCOPES_MAX`), routes or tables (`tables.SERIES_MAX`). Runs,
+jobs and addresses are never labels (P12).
 """
 
 from __future__ import annotations
@@ -256,6 +257,24 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
             "prime_executor_errors_total",
             "Requests that the engine did not answer. The agent retries them.",
             ("executor",),
+        ),
+    ),
+    "The disk budget": (
+        Metric(
+            "prime_storage_bytes",
+            "Data on the agent by `project/namespace` and kind: result, upload, artifact, workspace. `*` aggregates "
+            "all but the 100 largest namespaces.",
+            ("scope", "kind"),
+        ),
+        Metric(
+            "prime_storage_used_ratio",
+            "Share of each limit in use: disk, values_max, artifacts, uploads. Data is evicted when one reaches 1.",
+            ("limit",),
+        ),
+        Metric(
+            "prime_storage_evictions_total",
+            "Values and workspaces that the agent deleted before they expired, to make room.",
+            ("kind",),
         ),
     ),
     "With --tls-cert": (

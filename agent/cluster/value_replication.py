@@ -18,6 +18,7 @@ from agent.cluster.blob_replication import PIECES_AT_ONCE as PARTS_AT_ONCE
 from agent.cluster.blob_replication import SPREAD_S, is_majority
 from agent.cluster.local_values import LocalValues, ValueLimits
 from agent.cluster.rpc import Calls, Request, Response, Sender
+from agent.cluster.storage_reports import StorageReports
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.store.disk_budget import MIB, RESERVE_BYTES, Needs
@@ -104,6 +105,7 @@ class Values:
         self, store: ValueStore, stored: Sequence[Held], replica: Replica, calls: Calls | None, limits: ValueLimits
     ) -> None:
         self.local = LocalValues(store, stored, replica, limits)
+        self.reports = StorageReports(self.local, replica, calls)
         self._store = store
         self._replica = replica
         self._calls = calls

@@ -11,3 +11,4 @@ PREVIOUS: Final = 25  # 0.29.0, from which a cluster can be upgraded agent by ag
 NEWEST: Final = 26  # this release
 
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
+DISK_BUDGET: Final = 26  # agents report what they store

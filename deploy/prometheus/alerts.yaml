@@ -174,6 +174,17 @@ groups:
             Free up space or inodes. When the disk is full, tasks wait and output is lost. See docs/install.md for what
             prime stores there and for how long.
           runbook: docs/reference/metrics.md#alerts
+      - alert: PrimeEvictionNear
+        expr: prime_storage_used_ratio > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is about to evict stored data"
+          description: >-
+            The disk budget's `{{ $labels.limit }}` limit is over 80% used. Once it is full, results, uploads, artifacts
+            or workspaces are deleted early. `prime cluster limits` shows which namespace stores the most. Add disk
+            space, raise `values-max` or lower `values-keep`. See docs/reference/disk-budget.md.
+          runbook: docs/reference/metrics.md#alerts
       - alert: PrimeCertificateEnds
         expr: prime_certificate_left_seconds < 7 * 86400
         for: 5m

@@ -30,6 +30,7 @@ tests:
       - {series: 'prime_table_time_ahead_seconds{cluster="well"}', values: 0+0x120}
       - {series: 'prime_disk_free_bytes{cluster="well"}', values: 10+0x120}
       - {series: 'prime_disk_size_bytes{cluster="well"}', values: 100+0x120}
+      - {series: 'prime_storage_used_ratio{cluster="well",limit="disk"}', values: 0.8+0x120}
       - {series: 'prime_certificate_left_seconds{cluster="well"}', values: 604800+0x120}
       - {series: 'prime_table_bytes{cluster="well"}', values: 80+0x120}
       - {series: 'prime_table_limit_bytes{cluster="well"}', values: 100+0x120}
@@ -92,6 +93,7 @@ tests:
       - {series: 'prime_table_time_ahead_seconds{cluster="PrimeTimeAhead"}', values: 91+0x120}
       - {series: 'prime_disk_free_bytes{cluster="PrimeDiskFull"}', values: 9+0x120}
       - {series: 'prime_disk_size_bytes{cluster="PrimeDiskFull"}', values: 100+0x120}
+      - {series: 'prime_storage_used_ratio{cluster="PrimeEvictionNear",limit="values_max"}', values: 0.81+0x120}
       - {series: 'prime_certificate_left_seconds{cluster="PrimeCertificateEnds"}', values: 604799+0x120}
       - {series: 'prime_table_rows{cluster="PrimeLimitNear",kind="runs"}', values: 81+0x120}
       - {series: 'prime_table_rows_limit{cluster="PrimeLimitNear",kind="runs"}', values: 100+0x120}
@@ -138,6 +140,7 @@ tests:
           - {labels: '{alertname="PrimeClockJumped", cluster="PrimeClockJumped"}', value: 1}
           - {labels: '{alertname="PrimeTimeAhead", cluster="PrimeTimeAhead"}', value: 1}
           - {labels: '{alertname="PrimeDiskFull", cluster="PrimeDiskFull"}', value: 1}
+          - {labels: '{alertname="PrimeEvictionNear", cluster="PrimeEvictionNear"}', value: 1}
           - {labels: '{alertname="PrimeCertificateEnds", cluster="PrimeCertificateEnds"}', value: 1}
           - {labels: '{alertname="PrimeLimitNear", cluster="PrimeLimitNear"}', value: 1}
           - {labels: '{alertname="PrimeTicksWait", cluster="PrimeTicksWait"}', value: 1}

@@ -24,12 +24,14 @@ from agent.api.server.routing import (
 )
 from agent.backup import snapshot
 from agent.cluster.membership import Contact
+from agent.cluster.storage_reports import StorageReport
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from agent.runtable.rows.audit import Action
 from agent.runtable.runs.workspaces import count_by_agent
 from agent.runtable.views import statistics
+from agent.service.auth.reach import Reach
 from agent.util.timestamps import moment, timestamp
 
 SILENT_MS: Final = 2_000
@@ -255,7 +257,9 @@ async def _accept_clock(request: web.Request) -> s.AppliedView:
 
 @ROUTES.read("/api/v1/cluster/limits", "limits", Within.ANY)
 async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAnswer:
-    """Get run table limits and usage."""
+    """Get run table limits and usage, and each agent's disk budget."""
+    reports = await context_of(request).worker.values.reports.by_agent()
+    reach = Reach.of(caller(request).rights)
     table = context_of(request).service.context.replica.table
     values = msgspec.structs.asdict(table.rows.limits)
     limits = {name.removesuffix("_ms"): n // 1000 if name.endswith("_ms") else n for name, n in values.items()}
@@ -264,7 +268,16 @@ async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAns
         used=statistics.used(table),
         audit=[views.audit(change) for change in table.rows.changes if change.parse().action == Action.LIMITS],
         meta=views.meta(context_of(request)),
+        storage=[_storage(agent, report, reach) for agent, report in reports.items()],
     )
+
+
+def _storage(agent: str, report: StorageReport, reach: Reach) -> c.StorageView:
+    visible = (row for row in report.stored if reach.has(row.project, row.namespace))
+    stored = [
+        c.StoredView(project=row.project, namespace=row.namespace, kind=row.kind, size=row.size) for row in visible
+    ]
+    return c.StorageView(agent=agent, used=report.ratios, evictions=report.evictions, stored=stored)
 
 
 @ROUTES.admin("PUT", "/api/v1/cluster/limits", "setLimits")

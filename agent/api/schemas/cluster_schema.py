@@ -182,13 +182,40 @@ class LimitsBody(Request, frozen=True):
     mask_secrets: bool | None = None
 
 
+class StoredView(View, frozen=True):
+    """The size in bytes of one kind of data in a namespace. `kind`: result, upload, artifact or workspace."""
+
+    project: str
+    namespace: str
+    kind: str
+    size: int
+
+
+class StorageView(View, frozen=True):
+    """The disk budget of one agent.
+
+    - `used`: the share of each limit in use: disk, values_max, artifacts and uploads. Data is evicted at 1.
+    - `evictions`: by kind, how many values and workspaces the agent has deleted early since it started.
+    - `stored`: the data of the namespaces that the caller may see, largest first.
+    """
+
+    agent: str
+    used: dict[str, float]
+    evictions: dict[str, int]
+    stored: list[StoredView]
+
+
 class LimitsAnswer(View, frozen=True):
-    """The limits, the usage of those that can be counted, and the audit log of their changes."""
+    """The limits, the usage of those that can be counted, and the audit log of their changes.
+
+    - `storage`: the disk budget of each agent that responds.
+    """
 
     limits: LimitsView
     used: dict[str, int]
     audit: list[AuditView]
     meta: MetaView
+    storage: list[StorageView]
 
 
 class ChangesAnswer(View, frozen=True):

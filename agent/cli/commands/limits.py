@@ -1,14 +1,17 @@
-"""`prime cluster limits`: the limits of the run table, and how much of them is used."""
+"""`prime cluster limits`: the limits of the run table and the disk budget, and how much of them is used."""
 
 from __future__ import annotations
 
+import sys
+from collections import defaultdict
 from typing import Any, Final, cast
 
 import click
 
 from agent.cli import api
-from agent.cli.common import USAGE, fail, format_option, online
+from agent.cli.common import USAGE, count, fail, format_option, online
 from agent.cli.terminal import formatting
+from agent.cli.terminal.values import size_text
 from agent.util import booleans
 
 HOUR_S: Final = 3600
@@ -26,6 +29,8 @@ OF: Final = {
     "replay_percent": "share of all slots that replays may take",
     "mask_secrets": "secrets in new logs are shown as ***",
 }
+KINDS: Final = ("result", "upload", "artifact", "workspace")
+BUDGETS: Final = ("disk", "values_max", "artifacts", "uploads")
 
 
 @click.command()
@@ -37,6 +42,8 @@ def limits(client: api.Client, changes: tuple[str, ...]) -> None:
 
     Requests that exceed a limit are rejected with HTTP 429. Give sizes in bytes or with a unit (512Mi), and durations
     with a unit (30d). mask_secrets is on or off.
+
+    On a terminal and in JSON, the output also shows each agent's disk budget, and what each namespace stores.
     """
     index = 0
     if changes:
@@ -50,7 +57,29 @@ def _show_limits(response: api.LimitsAnswer) -> None:
         for name, value in response["limits"].items()
     ]
     formatting.table(["LIMIT", "IS", "USED", "OF"], rows)
+    if sys.stdout.isatty() and response.get("storage"):  # an older agent does not send it
+        _show_storage(response["storage"])
     formatting.show_audit(response["audit"])
+
+
+def _show_storage(agents: list[api.StorageView]) -> None:
+    click.echo("\nDisk budget in use. Data is evicted early when a limit reaches 100%.")
+    rows = [
+        (agent["agent"], *(f"{agent['used'][name]:.0%}" for name in BUDGETS), _evictions(agent)) for agent in agents
+    ]
+    formatting.table(["AGENT", "DISK", "VALUES-MAX", "ARTIFACTS", "UPLOADS", "EVICTED"], rows)
+    sizes = defaultdict[tuple[str, str], dict[str, str]](dict)
+    for agent in agents:
+        for row in agent["stored"]:
+            sizes[agent["agent"], f"{row['project']}/{row['namespace']}"][row["kind"]] = size_text(row["size"])
+    if sizes:
+        click.echo()
+        head = ["AGENT", "NAMESPACE", *(f"{kind.upper()}S" for kind in KINDS)]
+        formatting.table(head, [(*place, *map(by_kind.get, KINDS)) for place, by_kind in sizes.items()])
+
+
+def _evictions(agent: api.StorageView) -> str | None:
+    return ", ".join(count(number, kind) for kind, number in agent["evictions"].items() if number) or None
 
 
 def _change(text: str) -> tuple[str, int]:

@@ -1,6 +1,7 @@
-// The cluster: its agents, notifications that could not be delivered, and the audit log.
+// The cluster: its agents, their disk budgets, notifications that could not be delivered, and the audit log.
 import { get, part, post } from "./api.js";
 import { ask, say } from "./dialogs.js";
+import { diskBudget } from "./disk-budget.js";
 import { el, pageHeading, plainTable, titledSection } from "./dom.js";
 import { bytes, count, rough, now, time } from "./format.js";
 import { guardedButton, lacks, may } from "./rights.js";
@@ -28,14 +29,17 @@ export default function cluster() {
   let data;
   /** @type {Schemas["EventsAnswer"]} */
   let events;
+  /** @type {Schemas["LimitsAnswer"]} */
+  let limits;
   /** @type {Schemas["ChangesAnswer"] | null} */
   let audit = null;
   return {
     title: () => "Cluster",
     async read() {
-      [data, events, audit] = await Promise.all([
+      [data, events, limits, audit] = await Promise.all([
         get("/cluster"),
         get("/events", { limit: 50 }),
+        get("/cluster/limits"),
         may("admin") ? get("/cluster/audit") : null,
       ]);
       session.agent = data.meta.agent;
@@ -92,6 +96,7 @@ export default function cluster() {
                 ? `${count(data.mirror.behind, "run")} behind`
                 : "up to date",
           ),
+        diskBudget(limits.storage ?? []),
         titledSection(
           {
             title: "Undelivered notifications",
