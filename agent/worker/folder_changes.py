@@ -155,8 +155,8 @@ def unread_files(deployed: Collection[str], before: Listing, after: Listing) -> 
     markers, which are used without being read.
     """
     known = {path[:end] for path in deployed for end, character in enumerate(path) if character == "/"}
-    unread = set()
-    used = set()
+    unread: set[str] = set()
+    used: set[str] = set()
     for path, state in after.items():
         if state is None or not state.size or path in deployed:
             continue

@@ -129,9 +129,10 @@ class FileCheck:
     def _in_attempt(self) -> Iterator[_Place]:
         """Yield the changes in `in/`, in the attempt's directory and in its parent."""
         has_copy = self.is_python and os.path.lexists(f"{self.directory}/{COPY_FOLDER}/in")  # the task worked there
-        above = (COPY_FOLDER,) if has_copy else ()
-        top, *below = *above, "in"
-        inputs = Folder(f"{self.directory}/{top}", tuple(below), _IN_INPUTS)
+        if has_copy:
+            inputs = Folder(self.directory, (COPY_FOLDER, "in"), _IN_INPUTS)
+        else:
+            inputs = Folder(f"{self.directory}/in", (), _IN_INPUTS)
         before = self.inputs
         after = inputs.listing() if before else inputs.foreign_entries()
         edited = edits(inputs, self.deployed, before, after)
@@ -142,7 +143,8 @@ class FileCheck:
         download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
         yield _Place(edited, created, words.DELETED_WITH_ATTEMPT, download)
 
-        attempt = Folder(self.directory, above, _IN_HOME if self.has_own_user else _IN_ATTEMPT)
+        is_own = _IN_HOME if self.has_own_user else _IN_ATTEMPT
+        attempt = Folder(self.directory, (COPY_FOLDER,) if has_copy else (), is_own)
         parent = Folder(self.directory.rpartition("/")[0], (), str.isdigit)  # the numbers are the other attempts
         outside = {f"$JOB_DIR/{path}" for path in new_files({}, attempt.foreign_entries(), self.artifacts)}
         outside.update(f"$JOB_DIR/../{path}" for path in new_files({}, parent.foreign_entries()))
