@@ -1,4 +1,4 @@
-"""The shipped systemd unit in a virtual machine: a real reboot, and a real memory shortage. Run by `make reboot`."""
+"""`prime install` in a virtual machine: a real reboot, and a real memory shortage. Run by `make reboot`."""
 
 from __future__ import annotations
 
@@ -13,15 +13,12 @@ from tests.framework.waiting import until
 
 pytestmark = pytest.mark.timeout(3 * PATIENCE_S)
 
-# The commands of docs/install.md, from the link in /usr/local/bin to the unit.
 SETUP: Final = """
 ln -sf /opt/prime/bin/prime /usr/local/bin/prime
-useradd --system --home-dir /var/lib/prime --shell /usr/sbin/nologin prime
-install -d -o prime -g prime -m 750 /etc/prime
-prime config sample > /etc/prime/prime.toml
-install -m 644 deploy/prime.service /etc/systemd/system/prime.service
-systemctl daemon-reload
+useradd --create-home deploy
+prime install --user deploy
 """
+SAVED_TOKEN: Final = r"""$(sed -n 's/.*"token": "\(.*\)".*/\1/p' /home/deploy/.config/prime/contexts.json)"""
 AGENT_READY: Final = """
 until curl --silent --fail 127.0.0.1:9100/readyz; do
   [ "$(systemctl show --value --property NRestarts prime)" = 0 ] || { journalctl --unit prime --lines 50; exit 1; }
@@ -33,7 +30,7 @@ PROJECT: Final = {
     "project": {"name": "shop", "config": {"executor": "process"}},
     "namespaces": [{"name": "main", "job": {"path": "jobs"}}],
 }
-EVIDENCE: Final = "/srv/evidence"
+EVIDENCE: Final = "/home/deploy/evidence"
 TASKS: Final = 20
 # The work cannot finish before the reboot, which empties /run. Afterwards it finishes at once.
 WORK: Final = f"""
@@ -41,6 +38,7 @@ touch {EVIDENCE}/$PRIME_RUN_ID.begun
 while [ -e /run/before-reboot ]; do sleep 3600 & wait; done
 touch {EVIDENCE}/$PRIME_RUN_ID.done
 """
+PROBE: Final = f"echo $(id -un) $(umask) $(nice) $(grep NoNewPrivs /proc/self/status) > {EVIDENCE}/probe"
 GROWS: Final = """exec python3 -c '
 import time
 held = []
@@ -71,14 +69,15 @@ def set_up(guest: Guest) -> None:
     """Install the service, and apply the jobs."""
     assert guest.run("stat --file-system --format %T /sys/fs/cgroup") == "cgroup2fs"
     guest.run(SETUP)
-    guest.run(f"echo 'slots = {TASKS}' >> /etc/prime/prime.toml; install -d -o prime {EVIDENCE}")
-    guest.run("systemctl enable --now prime")
-    guest.write("shop/optimus.yaml", json.dumps(PROJECT))
-    for name, script in {"plain": WORK, "trapping": f"trap 'exit 0' TERM{WORK}", "growing": GROWS}.items():
+    guest.run(f"echo 'slots = {TASKS}' >> /etc/prime/prime.toml; install -d -o deploy {EVIDENCE}")
+    guest.run("systemctl restart prime")
+    guest.write("/srv/shop/optimus.yaml", json.dumps(PROJECT))
+    scripts = {"plain": WORK, "trapping": f"trap 'exit 0' TERM{WORK}", "growing": GROWS, "probe": PROBE}
+    for name, script in scripts.items():
         job = {"version": 3, "name": name, "owner": "me", "task": {"name": "shell", "config": {"SCRIPT": script}}}
-        guest.write(f"shop/jobs/{name}/job.yaml", json.dumps(job))
+        guest.write(f"/srv/shop/jobs/{name}/job.yaml", json.dumps(job))
     wait_for_agent(guest)
-    guest.run("cd shop; prime job apply")
+    guest.run("cd /srv/shop; runuser -u deploy -- prime job apply")
 
 
 def wait_for_agent(guest: Guest) -> None:
@@ -87,7 +86,8 @@ def wait_for_agent(guest: Guest) -> None:
 
 def api(guest: Guest, path: str, options: str = "") -> Any:
     """Call the API. The CLI takes much longer to start on an emulated processor."""
-    return json.loads(guest.run(f"curl --silent --show-error --fail-with-body {options} 127.0.0.1:9100/api/v1/{path}"))
+    curl = f"curl --silent --show-error --fail-with-body --oauth2-bearer {SAVED_TOKEN}"
+    return json.loads(guest.run(f"{curl} {options} 127.0.0.1:9100/api/v1/{path}"))
 
 
 def submit(guest: Guest, job: str) -> str:
@@ -111,6 +111,12 @@ def runs_with(guest: Guest, mark: str) -> set[str]:
     return {name.removesuffix(mark) for name in names if name.endswith(mark)}
 
 
+def test_a_job_runs_in_its_users_home_folder_as_under_cron(guest: Guest) -> None:
+    assert result(guest, submit(guest, "probe")) == ("success", [None])
+    assert guest.run(f"cat {EVIDENCE}/probe") == "deploy 0022 0 NoNewPrivs: 0"
+    assert guest.run("curl --silent --output /dev/null --write-out %{http_code} 127.0.0.1:9100/api/v1/jobs") == "401"
+
+
 def test_a_reboot_reruns_interrupted_tasks_and_passes_no_unfinished_one(guest: Guest) -> None:
     guest.run("touch /run/before-reboot")
     plain = [submit(guest, "plain") for _ in range(TASKS // 2)]
@@ -127,7 +133,7 @@ def test_a_reboot_reruns_interrupted_tasks_and_passes_no_unfinished_one(guest: G
 
 def test_the_memory_guard_stops_a_growing_task_before_the_kernel_kills_its_agent(guest: Guest) -> None:
     guest.write("/etc/systemd/system/prime.service.d/container.conf", CONTAINER)
-    guest.run("echo 'memory-guard = true' >> /etc/prime/prime.toml; systemctl daemon-reload; systemctl restart prime")
+    guest.run("systemctl daemon-reload; systemctl restart prime")
     wait_for_agent(guest)
     assert guest.run(f"cat {CGROUP}/memory.oom.group") == "1"
     agent = guest.run("systemctl show --property MainPID prime")
