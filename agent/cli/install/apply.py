@@ -98,8 +98,6 @@ def _environment(account: pwd.struct_passwd) -> dict[str, str]:
     environment = {"PATH": PATH, "HOME": account.pw_dir, "USER": account.pw_name, "LOGNAME": account.pw_name}
     if account.pw_uid == 0:  # the context belongs where the caller's own commands look for it
         environment |= {name: os.environ[name] for name in ("HOME", "XDG_CONFIG_HOME") if name in os.environ}
-    elif plan.CACHE.stat().st_uid == account.pw_uid:
-        environment["CACHE_DIRECTORY"] = str(plan.CACHE)  # the standalone binary unpacks there, as under systemd
     return environment
 
 

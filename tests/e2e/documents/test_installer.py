@@ -158,9 +158,12 @@ def test_three_hosts_join_and_survive_the_loss_of_the_first(start_machine: Start
     run(second, "prime cluster key new --out /run/other.key")
     refused(second, join, 2)
     refused(second, f"echo password | {join}", 2)
+    run(first, "prime install")
     refused(second, f"{join} < /run/other.key", 3)
-    run(first, "prime install --address 10.0.0.1")
-    refused(second, f"{join} < /run/other.key", 3)
+    run(first, "prime install --address 10.0.0.1", 4)
+    run(first, """echo 'bind = "10.0.0.1:9101"' >> /etc/prime/prime.toml && systemctl restart prime""")
+    run(first, "prime agent ready --wait")
+    assert "key" in refused(second, f"{join} < /run/other.key", 3)
 
     follow(section(document("docs/cluster.md"), "Create a cluster"), first, second, third)
 
@@ -172,6 +175,9 @@ def test_three_hosts_join_and_survive_the_loss_of_the_first(start_machine: Start
     token = run(first, "prime token new survivor --role admin 2> /dev/null").strip()
     for machine in machines:
         assert [secret for secret in secrets(machine) if secret in machine.run("journalctl")] == []
+
+    run(first, "systemctl stop prime && rm -r /var/lib/prime && systemctl start prime && prime agent ready --wait")
+    until(lambda: voters(first) == 3, "the first host has rejoined without its data")
     machines[0].end()
 
     run(second, f"echo {token} | prime context add survivor 127.0.0.1 --token-file -")

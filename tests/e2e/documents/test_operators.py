@@ -26,6 +26,7 @@ def test_a_cluster_is_founded_changed_and_looked_after(start_machine: Start, ope
     machines = hosts(4, start_machine)
     *three, fourth = map(open_terminal, machines)
     text = above(document("docs/cluster.md"), "Scaling on demand")
+    text = text.replace(section(text, "Create a cluster"), "")  # test_installer.py follows it
     founding = section(text, "Three agents")
     follow(founding, *three)
     follow(text.replace(founding, ""), *three, fourth)
