@@ -98,6 +98,8 @@ dbt-preview: setup ## test the `dbt` task on dbt 2's preview, in a network names
 	.venv/bin/python -m tests.plugins.dbt2 $(ARGS)
 helm: setup ## install the Helm chart on real Kubernetes, upgrade it, and restore it after losing all volumes; needs root
 	.venv/bin/pytest -v tests/e2e/documents/test_helm.py
+installer: setup ## run `prime install` on dedicated machines: refusals, interruptions and a three-host cluster; needs root
+	.venv/bin/pytest -v tests/e2e/documents/test_installer.py
 reboot: setup ## reboot a virtual machine while the systemd unit runs 20 tasks, then starve it of memory; needs root
 	.venv/bin/pytest -v -p no:randomly tests/e2e/reboot.py
 macos: ## check the wheels, types, README, demo and a DAG for macOS; on Linux, the Mac is simulated
