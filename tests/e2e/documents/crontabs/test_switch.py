@@ -67,7 +67,7 @@ def test_the_guide_works_and_a_probe_sees_what_it_saw_under_cron(server):
     in_cron = json.loads(server.run("cat seen.json && rm seen.json"))
 
     store_secrets, _switch, _undo = printed_commands(server.run("prime cron import --out probe"))
-    server.run(f"{store_secrets} && prime job apply && prime job run false-job --wait")
+    server.run(f"{store_secrets} && prime job apply && prime job run false --wait")
     in_prime = json.loads(server.run("cat seen.json"))
     for name in in_prime["environment"].keys() - in_cron["environment"].keys():
         if EXTRA.fullmatch(name):
@@ -99,7 +99,7 @@ def test_no_minute_is_lost_or_doubled_by_a_switch_an_undo_and_another_switch(ser
     def expect(*, in_prime):
         assert ("# moved to prime" in server.run("crontab -l")) is in_prime
         (job,) = json.loads(server.run("cd crontab && prime job list -o json"))["jobs"]
-        assert job["enabled"] is in_prime
+        assert (job["paused"] is None) is in_prime
         if takes_minutes:
             earlier = len(minutes())
             until(lambda: len(minutes()) > earlier, "the next minute is written", 90)
