@@ -34,8 +34,9 @@ LOGNAME=other
 PROJECT=shop
 SCRIPT=own
 DB_PASSWORD=it's \a $ecret
-0 0 * * * false | true; cd app && python3 probe.py 5\% 'a\\b\c' '{{ .x }}' "$JOB_DIR" ~ * # a comment
+0 0 * * * false | true; cd app && /usr/bin/python3 probe.py 5\% 'a\\b\c' '{{ .x }}' "$JOB_DIR" ~ * # a comment
 """
+OVERRIDES = f"SHELL=/bin/bash\nPATH=/nowhere\nHOME={HOME}/.\n"
 # The variables that docs/from-cron.md lists.
 EXTRA = re.compile(
     r"JOB_(DIR|LABELS|DESTINATION)|DSTART|DEND|EXECUTION_TIME|(SCHEDULE|INSTANCE_|OPTIMUS_|PRIME_)\w+|PYTHONUNBUFFERED"
@@ -56,24 +57,31 @@ def printed_commands(output):
     return [block for block in output.split("\n\n") if block.startswith("  cd ")]
 
 
-def test_the_guide_works_and_a_probe_sees_what_it_saw_under_cron(server):
-    (server.machine.files / "etc/default/locale").write_text('LANG="C.UTF-8"\n')
-    (server.machine.files / "etc/environment").write_text("PATH=\"/opt/bin:/usr/bin\"\nexport SITE='a b'\nCUT=a#b\n")
-    server.run("mkdir app && cat > app/probe.py", PROBE)
-    server.run("crontab -", PROBE_CRONTAB)
-    files = server.run(LIST_FILES)
+def probe(server, crontab):
+    """Return what the probe sees under cron, and under prime without the listed variables."""
+    server.run("crontab -", crontab)
     midnight = datetime(2026, 1, 1, 23, tzinfo=UTC)
     server.run_cron(midnight - timedelta(minutes=1), midnight)
     in_cron = json.loads(server.run("cat seen.json && rm seen.json"))
 
-    store_secrets, _switch, _undo = printed_commands(server.run("prime cron import --out probe"))
+    store_secrets, _switch, _undo = printed_commands(server.run("prime cron import"))
     server.run(f"{store_secrets} && prime job apply && prime job run false --wait")
-    in_prime = json.loads(server.run("cat seen.json"))
+    in_prime = json.loads(server.run("cat seen.json && rm -r seen.json crontab"))
     for name in in_prime["environment"].keys() - in_cron["environment"].keys():
         if EXTRA.fullmatch(name):
             del in_prime["environment"][name]
+    return in_cron, in_prime
+
+
+def test_the_guide_works_and_a_probe_sees_what_it_saw_under_cron(server):
+    (server.machine.files / "etc/default/locale").write_text('LANG="C.UTF-8"\n')
+    (server.machine.files / "etc/environment").write_text("PATH=/opt/bin:/usr/bin\nexport SITE='a b'\nCUT=a#b\n")
+    server.run("mkdir app && cat > app/probe.py", PROBE)
+    files = server.run(LIST_FILES)
+    results = [probe(server, overrides + PROBE_CRONTAB) for overrides in ("", OVERRIDES)]
+    in_cron, in_prime = zip(*results, strict=True)
     assert in_prime == in_cron
-    assert (in_cron["folder"], in_cron["arguments"][0]) == (f"{HOME}/app", "5%")
+    assert (in_cron[0]["folder"], in_cron[0]["arguments"][0]) == (f"{HOME}/app", "5%")
     assert server.run(LIST_FILES) == files
 
     guide = document("docs/from-cron.md")
