@@ -17,6 +17,8 @@ from agent.cli.cron.names import job_name
 from agent.cli.cron.schedules import split_entry
 from agent.cli.cron.secrets import has_password
 from agent.jobspec.template import render
+from agent.project.checks.offline_checks import find_job
+from agent.project.folder import load_folder
 from tests.cli.terminal import UNUSED_URL, prime
 
 DEBIAN = Cron("Europe/Berlin", {"PATH": "/usr/bin:/bin", "SHELL": "/bin/sh"}, accounts=frozenset({"www-data"}))
@@ -72,6 +74,8 @@ def test_an_import_writes_a_valid_private_project_and_both_crontabs(run_import, 
     assert poll["notify"] == ["slack://#ops"]
     behavior = {"starts_disabled": True, "needs_ticks": "latest", "start_within": "2m", "on_agent_lost": "fail"}
     assert (poll["behavior"], export["behavior"]) == (behavior, behavior | {"start_within": "5m"})
+    specs = [find_job(load_folder(folder), name)[1] for name in ("export", "poll")]
+    assert [spec.behavior.start_within_s for spec in specs] == [300, 120]
     validation = prime("--host", UNUSED_URL, "job", "validate", folder=folder)
     assert (validation.code, validation.err) == (0, "")
     assert (
