@@ -1076,6 +1076,7 @@ class LimitsAnswer(TypedDict, closed=True):
     used: dict[str, int]
     audit: list[AuditView]
     meta: MetaView
+    storage: list[StorageView]
 
 class LimitsBody(TypedDict):
     runs_max: NotRequired[int | None]
@@ -2233,6 +2234,18 @@ class StepView(TypedDict, closed=True):
 class StoppedView(TypedDict, closed=True):
     instance: str
     agent: str
+
+class StorageView(TypedDict, closed=True):
+    agent: str
+    used: dict[str, float]
+    evictions: dict[str, int]
+    stored: list[StoredView]
+
+class StoredView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    kind: str
+    size: int
 
 class SuggestedCommand(TypedDict, closed=True):
     verb: Verb
