@@ -119,10 +119,11 @@ class Machine:
         self.run("ln", "-s", "/opt/prime/bin/prime", "/usr/local/bin/prime")
 
     def prepare_service(self) -> None:
-        """Make what docs/install.md has as a service, but its settings; it is not started."""
+        """Set up the service of docs/install.md by hand, without starting it."""
         self.install()
         self.run("useradd", "--system", "--home-dir", "/var/lib/prime", "--shell", "/usr/sbin/nologin", "prime")
         self.run("install", "-d", "-o", "prime", "-g", "prime", "-m", "750", "/etc/prime")
+        self.run("sh", "-c", "{ cat deploy/prime.toml; echo 'memory-guard = true'; } > /etc/prime/prime.toml")
         self.run("install", "-m", "644", "deploy/prime.service", "/etc/systemd/system/prime.service")
         self.run("systemctl", "daemon-reload")
 
@@ -226,7 +227,7 @@ Start = Callable[[], Machine]
 
 
 def hosts(count: int, start_machine: Start) -> list[Machine]:
-    """With prime as a service that has no settings yet; from the first one reaches the others."""
+    """With prime as a service that has not started yet; the first one reaches the others."""
     machines = [start_machine() for _ in range(count)]
     network(machines)
     let_in(machines)
