@@ -154,5 +154,7 @@ publish: ## upload the artifacts from `make dist` to GitHub, as the release work
 bench: setup ## run a benchmark from the list below: NAME=runs ARGS=--help; without NAME, measure one agent briefly
 	$(if $(filter runs consensus,$(NAME)),$(INSTALL) $(PEERS))
 	.venv/bin/python -m tests.bench.$(or $(NAME),runs $(FIRST_FIGURES)) $(ARGS)
+memory: setup ## run 60,000 mixed runs on one agent, check that its memory levels off, and list what holds it; takes 20 to 40 minutes
+	.venv/bin/python -m tests.bench.memory $(ARGS)
 gossip: setup ## measure gossip on a simulated network: ARGS="--sizes 3 30"
 	.venv/bin/python -m tests.gossip $(ARGS)

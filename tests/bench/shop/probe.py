@@ -3,7 +3,8 @@
 `SHOP_SHIFT_S` is added to the wall clock. If `SHOP_PROBE` names a file, SIGUSR2 writes the probe's counters there and
 resets them. A stall is the CPU time of one turn of the event loop. With `SHOP_IMPORTED_DAYS`, each imported run is
 recorded for that many days, which gives a job a long history cheaply. If `SHOP_JUMP` names a file, SIGUSR1 lets the
-seconds in that file pass instantly, and then deletes it. `SHOP_BOUNDS_DIVISOR` shrinks the caches and buffers.
+seconds in that file pass instantly, and then deletes it. `SHOP_BOUNDS_DIVISOR` shrinks the caches and buffers. If
+`SHOP_HEAP` names a file, SIGWINCH writes a census of the heap there.
 """
 
 from __future__ import annotations
@@ -134,6 +135,10 @@ if __name__ == "__main__":
             widen_imports(days)
         if jump_file := os.environ.pop("SHOP_JUMP", ""):
             allow_jumps(Path(jump_file))
+        if heap_file := os.environ.pop("SHOP_HEAP", ""):
+            from tests.bench.shop.heap import write_census
+
+            signal.signal(signal.SIGWINCH, lambda *_: write_census(Path(heap_file)))
 
     from agent.cli.main import main
 
