@@ -123,8 +123,8 @@ def _variables(entry: Entry, owner: Owner, cron: Cron) -> dict[str, str]:
 def _check_variables(variables: Mapping[str, str]) -> None:
     for name, value in variables.items():
         _check_characters(f"the value of {name}", value)
-        if is_secret(name, value) and quoted_secret(value) is None:
-            raise StaysInCron(f"a .env file cannot hold the value of {name}", "write the job by hand")
+        if is_secret(name, value) and (value != value.strip() or quoted_secret(value) is None):
+            raise StaysInCron(f"a secret would not keep the exact value of {name}", "write the job by hand")
     shell = variables["SHELL"]
     if posixpath.basename(shell) not in _SHELLS or not re.fullmatch(r"/[\w./-]+", shell):
         raise StaysInCron(f"its SHELL is {shell!r}", "use /bin/sh or /bin/bash, and call the other shell from there")
@@ -162,11 +162,16 @@ def _place_variables(
             secrets.append(secret)
             if secret != name:
                 exports.append(f'export {name}="${secret}"')
-        elif is_reserved or name == "BASH_ENV" or looks_expandable(value):
+        elif is_reserved or _needs_export(name, value):
             exports.append(f"export {name}={shlex.quote(value)}")
         else:
             env[name] = value
     return env, tuple(secrets), exports
+
+
+def _needs_export(name: str, value: str) -> bool:
+    """Return whether `env` would object to a variable, trim its value, or apply it to prime's own shell."""
+    return looks_expandable(value) or value != value.strip() or name == "BASH_ENV"
 
 
 def looks_expandable(value: str) -> bool:

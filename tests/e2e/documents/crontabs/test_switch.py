@@ -20,7 +20,7 @@ import json, os, sys
 seen = {
     "arguments": sys.argv[1:], "folder": os.getcwd(), "user": os.getresuid(), "group": os.getresgid(),
     "groups": sorted(os.getgroups()), "umask": os.umask(0o22), "nice": os.nice(0), "input": sys.stdin.read(),
-    "tmp": os.stat("/tmp").st_ino, "environment": dict(os.environ),
+    "tmp": os.stat("/tmp").st_ino, **os.environ,
 }
 json.dump(seen, open("../seen.json", "w"))
 """
@@ -57,8 +57,8 @@ def printed_commands(output):
     return [block for block in output.split("\n\n") if block.startswith("  cd ")]
 
 
-def probe(server, crontab):
-    """Return what the probe sees under cron, and under prime without the listed variables."""
+def differences(server, crontab):
+    """Return what the probe sees differently under cron and under prime, apart from the listed variables."""
     server.run("crontab -", crontab)
     midnight = datetime(2026, 1, 1, 23, tzinfo=UTC)
     server.run_cron(midnight - timedelta(minutes=1), midnight)
@@ -67,10 +67,9 @@ def probe(server, crontab):
     store_secrets, _switch, _undo = printed_commands(server.run("prime cron import"))
     server.run(f"{store_secrets} && prime job apply && prime job run false --wait")
     in_prime = json.loads(server.run("cat seen.json && rm -r seen.json crontab"))
-    for name in in_prime["environment"].keys() - in_cron["environment"].keys():
-        if EXTRA.fullmatch(name):
-            del in_prime["environment"][name]
-    return in_cron, in_prime
+    assert (in_cron["folder"], in_cron["arguments"][0]) == (f"{HOME}/app", "5%")
+    names = {*in_cron, *(name for name in in_prime if not EXTRA.fullmatch(name))}
+    return {name: (in_cron.get(name), in_prime.get(name)) for name in names if in_cron.get(name) != in_prime.get(name)}
 
 
 def test_the_guide_works_and_a_probe_sees_what_it_saw_under_cron(server):
@@ -78,10 +77,7 @@ def test_the_guide_works_and_a_probe_sees_what_it_saw_under_cron(server):
     (server.machine.files / "etc/environment").write_text("PATH=/opt/bin:/usr/bin\nexport SITE='a b'\nCUT=a#b\n")
     server.run("mkdir app && cat > app/probe.py", PROBE)
     files = server.run(LIST_FILES)
-    results = [probe(server, overrides + PROBE_CRONTAB) for overrides in ("", OVERRIDES)]
-    in_cron, in_prime = zip(*results, strict=True)
-    assert in_prime == in_cron
-    assert (in_cron[0]["folder"], in_cron[0]["arguments"][0]) == (f"{HOME}/app", "5%")
+    assert [differences(server, overrides + PROBE_CRONTAB) for overrides in ("", OVERRIDES)] == [{}, {}]
     assert server.run(LIST_FILES) == files
 
     guide = document("docs/from-cron.md")
@@ -106,8 +102,7 @@ def test_no_minute_is_lost_or_doubled_by_a_switch_an_undo_and_another_switch(ser
 
     def expect(*, in_prime):
         assert ("# moved to prime" in server.run("crontab -l")) is in_prime
-        (job,) = json.loads(server.run("cd crontab && prime job list -o json"))["jobs"]
-        assert (job["paused"] is None) is in_prime
+        assert ("cron-" in server.run("prime schedule list --state enabled -o json")) is in_prime
         if takes_minutes:
             earlier = len(minutes())
             until(lambda: len(minutes()) > earlier, "the next minute is written", 90)
