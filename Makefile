@@ -102,6 +102,8 @@ installer: setup ## run `prime install` on dedicated machines: refusals, interru
 	.venv/bin/pytest -v tests/e2e/documents/test_installer.py
 reboot: setup ## reboot a virtual machine while the systemd unit runs 20 tasks, then starve it of memory; needs root
 	.venv/bin/pytest -v -p no:randomly tests/e2e/reboot.py
+crontabs: setup ## compare imported crontabs with Debian's cron for a year in four time zones, then switch and lose a host in real time; needs root
+	LONG=1 .venv/bin/pytest -v tests/e2e/documents/crontabs
 macos: ## check the wheels, types, README, demo and a DAG for macOS; on Linux, the Mac is simulated
 	scripts/macos
 binary-check: binary ## test the standalone binary on Debian 12 without Python: glibc 2.28 symbols, CA certificates and tasks; needs root
