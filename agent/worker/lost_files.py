@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -41,10 +41,13 @@ class LostFiles:
     Attributes:
         error: why the attempt fails although its task succeeded; "" = it does not.
         warnings: without the prefix "warning: ".
+        logged: those among them that go to the task's log, and from there to the piped output of `prime run show`.
+            Programs rely on both, so these are only the kinds that 0.29.0 logged.
     """
 
     error: str = ""
     warnings: tuple[str, ...] = ()
+    logged: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,32 +98,37 @@ class FileCheck:
     artifacts: Collection[str] = ()
     is_final: bool = False
 
-    @property
-    def warns_in_log(self) -> bool:
-        """Whether the warnings go to the task's log. Programs may rely on the exact log of any other task."""
-        return self.is_python or self.workdir is not None
-
     def result(self, returned: Collection[str] = ()) -> LostFiles:
         """Return what a successful attempt has lost. returned: the files in a function's return value."""
-        places = [*self._in_attempt(), *self._in_workdir({*returned, *self.artifacts})]
+        kept = {*returned, *self.artifacts}
+        places = [*self._in_attempt(), *self._in_workdir(kept)]
+        edits_found = self._of_edits(places, kept)
+        if is_allowed(self.job, Check.NEW_FILES):
+            return edits_found
+        warnings = list(edits_found.warnings)
+        logged = list(edits_found.logged)
+        for place in places:
+            if place.created:
+                warning = words.new_files_warning(place.created, place.fate, self._lasting_place, place.download)
+                warnings.append(warning)
+                logged += [warning] if place.is_logged else []
+        return LostFiles(edits_found.error, tuple(warnings), tuple(logged))
+
+    def _of_edits(self, places: Sequence[_Place], kept: Collection[str]) -> LostFiles:
+        """Return the error or the warnings about the job's own files."""
         edited = {path: change for place in places for path, change in place.edited.items()}
-        error = ""
-        warnings = []
-        if edited and not is_allowed(self.job, Check.EDITED_FILES):
-            changed = [path for path, change in edited.items() if change == "changed"]
-            deleted = [path for path, change in edited.items() if change == "deleted"]
-            if rules_of(self.job).edited_files_fail:
-                error = _error(changed, deleted, self._lasting_place)
-            else:
-                fate = DELETED_WITH_WORKDIR if self.workdir else words.DELETED_WITH_ATTEMPT
-                warnings += words.edit_warnings(changed, deleted, fate, self._lasting_place)
-        if not is_allowed(self.job, Check.NEW_FILES):
-            warnings += [
-                words.new_files_warning(place.created, place.fate, self._lasting_place, place.download)
-                for place in places
-                if place.created
-            ]
-        return LostFiles(error, tuple(warnings))
+        if not edited or is_allowed(self.job, Check.EDITED_FILES):
+            return LostFiles()
+        changed = {path for path, change in edited.items() if change == "changed"}
+        deleted = edited.keys() - changed
+        if rules_of(self.job).edited_files_fail:
+            return LostFiles(_error(changed, deleted, self._lasting_place))
+        fate = DELETED_WITH_WORKDIR if self.workdir else words.DELETED_WITH_ATTEMPT
+        for_log = {path for place in places if place.is_logged for path in changed & place.edited.keys()}
+        for_log.difference_update(kept)
+        logged = words.edit_warnings(for_log, (), fate, self._lasting_place)
+        others = words.edit_warnings(changed - for_log, deleted, fate, self._lasting_place)
+        return LostFiles("", (*logged, *others), tuple(logged))
 
     @property
     def _lasting_place(self) -> str:
@@ -141,7 +149,8 @@ class FileCheck:
         created = set() if self.is_python else new_files(before, after, self.artifacts)
         created.update(self._changed_assets(before, after))
         download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
-        yield _Place(edited, created, words.DELETED_WITH_ATTEMPT, download)
+        is_logged = self.is_python and not self.workdir
+        yield _Place(edited, created, words.DELETED_WITH_ATTEMPT, download, is_logged)
 
         is_own = _IN_HOME if self.has_own_user else _IN_ATTEMPT
         attempt = Folder(self.directory, (COPY_FOLDER,) if has_copy else (), is_own)
@@ -165,9 +174,10 @@ class FileCheck:
         folder = Folder(str(before.folder))
         after = folder.listing()
         created = new_files(before.entries, after, {*kept, *before.deployed}) if before.is_last else set()
+        edited = edits(folder, before.deployed, before.entries, after)
+        yield _Place(edited, created, DELETED_WITH_WORKDIR, is_logged=True)
         if self.is_final:
-            created |= self._left_by_earlier_attempts(before, after)
-        yield _Place(edits(folder, before.deployed, before.entries, after), created, DELETED_WITH_WORKDIR)
+            yield _Place({}, self._left_by_earlier_attempts(before, after) - created, DELETED_WITH_WORKDIR)
 
         outside = new_files(before.beside, _beside(before.folder).foreign_entries())
         yield _Place({}, {f"../{path}" for path in outside}, DELETED_WITH_WORKDIR, download="")
@@ -184,12 +194,19 @@ class FileCheck:
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """The changes in one folder. fate: what happens to it. download: how its files can become downloads, if at all."""
+    """The changes in one folder.
+
+    Attributes:
+        fate: what happens to the folder.
+        download: how its files can become downloads, if at all.
+        is_logged: the task's log names the files that it has written there (`LostFiles.logged`).
+    """
 
     edited: Mapping[str, str]
     created: Collection[str]
     fate: str
     download: str = words.ARTIFACTS
+    is_logged: bool = False
 
 
 def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str, user: str) -> FileCheck | None:

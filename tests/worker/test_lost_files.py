@@ -150,6 +150,19 @@ def test_an_edition_fails_the_attempt_for_an_edit_unless_the_job_allows_it(attem
     assert ("data/seen.txt" in check.result().error, reported(check)) == (fails, warned)
 
 
+@pytest.mark.parametrize("is_python", [False, True])
+def test_the_log_gets_only_the_warnings_that_earlier_releases_logged(attempt, is_python):
+    check = attempt.start(is_python=is_python)
+    check.artifacts = {"run.sh"}
+    write(attempt.folder, dict.fromkeys(["data/seen.txt", "run.sh", "../outside.csv"], "longer"))
+    (attempt.folder / "inbox/a.csv").unlink()
+    lost = check.result()
+    names = ("data/seen.txt", "run.sh", "outside.csv", "inbox/a.csv")
+    assert all(name in "".join(lost.warnings) for name in names)
+    logged = [name for name in names if name in "".join(lost.logged)]
+    assert logged == (["data/seen.txt"] if is_python or attempt.workdir else [])
+
+
 def test_a_file_name_cannot_add_a_log_line(attempt):
     check = attempt.start()
     (attempt.folder / "a\nb").write_text("")
