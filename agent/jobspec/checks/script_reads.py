@@ -15,6 +15,7 @@ from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark
 
 SCRIPT_BYTES_MAX: Final = 256 * 1024
+_CACHED_BYTES_MIN: Final = 16 * 1024  # of an archive, so that a job's single files do not displace its library
 SCRIPTS_BYTES_MAX: Final = 8 * 1024 * 1024  # of one archive (P12)
 
 _SUFFIXES: Final = ("", ".sh", ".bash", ".py", ".r", ".js", ".mjs", ".ts", ".rb", ".pl", ".php")
@@ -53,10 +54,12 @@ class Function(NamedTuple):
 
 def scripts_in(archives: Iterable[bytes]) -> dict[str, str]:
     """Return the scripts in the checked archives of a job's `files`, by path."""
-    return {path: text for archive in archives for path, text in _scripts(archive).items()}
+    scripts: dict[str, str] = {}
+    for archive in archives:
+        scripts |= _scripts(archive) if len(archive) < _CACHED_BYTES_MIN else _cached_scripts(archive)
+    return scripts
 
 
-@lru_cache(maxsize=4)  # many jobs share their files
 def _scripts(archive: bytes) -> dict[str, str]:
     unpacker = Unpacker.of(archive)
     wanted = set()
@@ -65,6 +68,9 @@ def _scripts(archive: bytes) -> dict[str, str]:
         size += member.size
         wanted |= {member.path} if size <= SCRIPTS_BYTES_MAX else set()
     return {path: _decoded(data) for path, data in unpacker.files(wanted.__contains__)}
+
+
+_cached_scripts: Final = lru_cache(maxsize=4)(_scripts)  # many jobs share their files
 
 
 def _is_script(member: Member) -> bool:

@@ -13,6 +13,10 @@ from agent.jobspec.checks.mistakes.script_parts import Part
 from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, makefile_part, other_part, shell_parts
 from agent.jobspec.checks.script_reads import parsed_python
 
+# What `reached` parses for one instance (P12). Without a bound, each job that imports a large library takes seconds.
+FILES_MAX: Final = 100
+CHARACTERS_MAX: Final = 512 * 1024
+_UNREAD: Final = Part("", sourced=frozenset({""}))  # stands for the other files, which may set any variable
 _PYTHON_SHEBANG: Final = re.compile(r"#![^\n]*\b(python|uv run)")
 
 
@@ -33,21 +37,27 @@ class ScriptFiles:
         return self._mentioned[word]
 
     def reached(self, start: Iterable[Part]) -> list[Part]:
-        """Return some parts, and those that they run, import or call, directly or through others."""
+        """Return some parts, and those that they run, import or call, starting with the nearest."""
         found: list[Part] = []
         waiting = list(start)
         names = {""}
         opened: set[str] = set()
+        characters = 0
+        is_complete = True
         while called := [part for part in waiting if part.definition in names]:
             waiting = [part for part in waiting if part.definition not in names]
             found += called
             for part in called:
                 names |= part.names
                 paths = {self.find(word, part.file) for word in part.words} | part.imports
-                for path in sorted(paths & self.texts.keys() - opened):
+                for path in sorted(path for path in paths - opened if path in self.texts):
+                    if len(opened) >= FILES_MAX or characters >= CHARACTERS_MAX:
+                        is_complete = False
+                        break
                     opened.add(path)
+                    characters += len(self.texts[path])
                     waiting += parts_of(path, self.texts[path])
-        return found
+        return found if is_complete else [*found, _UNREAD]
 
     def find(self, word: str, caller: str) -> str:
         """Return the script that a word in the file `caller` names, or "" if there is none or several."""
