@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import pkgutil
+import re
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from functools import cache
@@ -64,7 +65,7 @@ def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
         yield "a variable in trigger.files"
     texts = (msgspec.json.encode(blob.job), *assets)
     for field in (".event.event_file", ".event.event_key"):
-        if field.encode() in texts[0]:
+        if re.search(rb"(?<![\w)])" + re.escape(field.encode()), texts[0]):  # not .params.event.event_key
             yield f"the notification field {field}"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):

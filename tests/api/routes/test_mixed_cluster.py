@@ -76,3 +76,11 @@ async def test_beside_an_agent_before_the_previous_release_no_job_is_applied_and
         assert await agent.refused("POST", JOBS, sent) == REFUSED
         assert await agent.refused("POST", "/api/v1/projects/p/jobs/hello/runs", {}) == REFUSED
         assert list(agent.replica.table.rows.jobs["p"]) == ["hello"]
+
+
+@in_loop
+async def test_a_webhooks_own_event_key_is_not_the_new_notification_field(tmp_path: Path) -> None:
+    keys = "trigger: {webhook: {secret: HOOK}}\nenv: {KEY: '{{ .params.event.event_key }}'}\n"
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.PREVIOUS
+        await agent.ok("POST", JOBS, {"specs": [{"path": "old/job.yaml", "yaml": job_yaml("old", keys)}]})
