@@ -19,7 +19,9 @@ from agent.jobspec.tables.dbt_models import compared
 from agent.runtable.rows.model import Run
 from agent.util.error_lines import LOG_FACTS
 from agent.util.wording import hides_window, shown_variables
+from prime._contract import WARNINGS_FACT
 
+_UNCOMPARED_FACTS: Final = (*LOG_FACTS, WARNINGS_FACT)
 DIFF_LINES_MAX: Final = 2000
 TEXT_CHARACTERS_MAX: Final = 512 * 1024  # longer texts are not compared line by line, which could take too long (P12)
 TEXT_LINES_MAX: Final = 10_000
@@ -148,7 +150,7 @@ def _facts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, An
         if last is not None:
             yield from ((f"{name}.agent", last.agent), (f"{name}.exit_code", last.exit_code))
             yield f"{name}.took_s", _seconds(last.started_at_ms, last.finished_at_ms)
-            yield from ((f"{name}.{key}", value) for key, value in last.facts.items() if key not in LOG_FACTS)
+            yield from ((f"{name}.{key}", value) for key, value in last.facts.items() if key not in _UNCOMPARED_FACTS)
     for name, manifest in side.rendered.items():
         if rendered_of(name) not in unavailable:
             window = {} if hides_window(manifest["window"]) else manifest["window"]
