@@ -1008,6 +1008,7 @@ class JobsAppliedView(TypedDict, closed=True):
     unused_state: list[UnusedStateView]
     cross_job_warnings: list[ProblemView]
     grouped_notes: list[str]
+    advisories: list[ProblemView]
 
 class JobsBody(TypedDict):
     specs: Sequence[JobSpecFile]
@@ -2541,6 +2542,7 @@ class WarningPlanView(TypedDict, closed=True):
     warnings: list[ProblemView]
     notes: list[str]
     downstreams: dict[str, list[str]]
+    advisories: list[ProblemView]
 
 WatcherState: TypeAlias = Literal["blocked", "disabled", "failing", "starting", "watching"]
 

@@ -81,9 +81,7 @@ async def test_both_examples_apply_without_a_warning_and_the_signature_is_of_the
         examples = {"teams": TEAMS, "discord": DISCORD}
         for name, example in examples.items():
             await secret(agent, f"{name.upper()}_URL", f"{server.url}/{name}")
-            scheduled = job(name, example)
-            scheduled["yaml"] += "schedule: {start_date: '2200-01-01', interval: '@daily'}\n"
-            assert await apply(agent, scheduled) == []
+            assert await apply(agent, job(name, example)) == []
             assert await apply(agent, job(name, example.replace("on: problem", "on: failure"), code="3")) == []
             await run(agent, name)
         await agent.until(lambda: not waiting(agent))

@@ -99,7 +99,9 @@ def _post(
     """Send the changed ones among some jobs of one namespace."""
     url: Final = ("projects", selection.folder.valid_project.name, "namespaces", jobs[0].namespace, "jobs")
     specs = [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
-    return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
+    response = post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
+    response["warnings"] += response.get("advisories", ())  # older agents send none
+    return response
 
 
 def _drop_settled_tables(client: api.Client, responses: Sequence[api.JobsAppliedView]) -> None:

@@ -79,7 +79,9 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
 def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView:
     """Ask an agent for the warnings. Raises Refused, which callers catch, because warnings never fail a command."""
     body["unchanged"] = [job["name"] for job in selection.unchanged.values()]
-    return client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
+    response = client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
+    response["warnings"] += response.get("advisories", ())  # older agents send none
+    return response
 
 
 def _rejections(error: Refused, project_file: str) -> list[api.ProblemView]:

@@ -15,7 +15,9 @@ async def warnings(agent: Prime, **keys: object) -> list[Any]:
     task = {"name": "container", "executor": "mock", "config": {"IMAGE": "none"}}
     job = {"version": 3, "name": "load", "owner": "me", "task": task, "params": PARAMS, **keys}
     spec = {"path": "load/job.yaml", "yaml": json.dumps(job)}
-    return (await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]}))["warnings"]
+    applied = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+    assert not any(warning.get("advisory") for warning in applied["warnings"])
+    return applied["advisories"]
 
 
 @in_loop
