@@ -155,6 +155,8 @@ def test_a_script_without_a_workdir_is_warned_on_stderr_and_its_log_stays_as_it_
     project.apply({"jobs/this.yaml": "owner: tests\n", "jobs/note/job.yaml": job})
     followed = project.prime("job", "run", "note", "--follow")
     assert ("seen.txt" in followed.err, "seen.txt" in followed.out) == (True, False)
+    project.apply({"jobs/note/job.yaml": job.replace("seen.txt", "other.txt")})
+    assert "new_files" not in project.prime("run", "diff", project.run("job", "run", "note")["id"]).out
 
 
 def test_with_an_edition_an_edit_fails_the_task_and_only_a_named_repair_repeats_it(project: Project) -> None:

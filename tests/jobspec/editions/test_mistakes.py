@@ -134,5 +134,5 @@ def test_the_advice_for_a_comparison_gives_the_intended_result(condition, values
 def test_the_error_for_an_omitted_param_shows_how_to_read_it():
     with pytest.raises(SpecError) as raised:
         script_of(bundle(task=shell("load {{ if .params.who }}--who{{ end }}"), params=OPTIONAL))
-    advised = re.search(r"\(index .*?\)", str(raised.value))[0]
-    assert script_of(bundle(task=shell(f"load {{{{ if {advised} }}}}--who{{{{ end }}}}"), params=OPTIONAL)) == "load"
+    advised = re.search(r"\{\{ with index .*?end \}\}", str(raised.value))[0]
+    assert script_of(bundle(task=shell(f"load {advised}"), params=OPTIONAL)) == "load"
