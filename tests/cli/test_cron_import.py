@@ -288,6 +288,11 @@ def test_only_cronie_schedules_in_cron_tz():
     assert zones == ["Europe/Berlin", "Asia/Tokyo"]
 
 
+def test_values_are_read_as_debians_cron_reads_them():
+    (job,) = converted("""A=" padded "\nB="'inner'"\n@daily ./load.sh""").jobs
+    assert ("export A=' padded'" in job.script, job.settings.env["B"]) == (True, "inner")
+
+
 def test_the_host_gives_the_time_zone_and_variables(tmp_path):
     (tmp_path / "etc/default").mkdir(parents=True)
     (tmp_path / "etc/localtime").symlink_to("../usr/share/zoneinfo/America/New_York")

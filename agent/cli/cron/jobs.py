@@ -117,7 +117,13 @@ def _variables(entry: Entry, owner: Owner, cron: Cron) -> dict[str, str]:
     """Return the environment that cron gives an entry. A crontab cannot change the user's name."""
     home = {} if owner.home_is_default else {"HOME": owner.home}
     user = {"USER": owner.name} if cron.is_cronie else {}
-    return {**cron.variables, **home, **entry.variables, "LOGNAME": owner.name, **user}
+    own = {name: value if cron.is_cronie else _as_in_debian(value) for name, value in entry.variables.items()}
+    return {**cron.variables, **home, **own, "LOGNAME": owner.name, **user}
+
+
+def _as_in_debian(value: str) -> str:
+    """Return an unquoted value as Debian's cron sets it: without trailing blanks, or a second pair of quotes."""
+    return re.sub(r"""^(["'])(.*)\1$""", r"\2", value.rstrip(" \t"))
 
 
 def _check_variables(variables: Mapping[str, str]) -> None:

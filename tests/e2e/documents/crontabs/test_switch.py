@@ -28,6 +28,7 @@ PROBE_CRONTAB = r"""
 PLAIN = two  words # and no comment
 QUOTED=" padded "
 NESTED="'inner'"
+BOTH="' inner ' "
 EMPTY=""
 LITERAL=$HOME/{{ .x }}\%
 LOGNAME=other
