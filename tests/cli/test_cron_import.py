@@ -228,6 +228,8 @@ def test_what_remains_different_is_reported(run_import, crontab, subject):
         *(f"@daily {command}" for command in ("sudo ./a", "cd x; A=1 /bin/su -c a", "nice -n 5 sudo a", "reboot")),
         *(f"@daily {command}" for command in ("./a &", "./a & ./b", "./a &> log", "bash -c './a &'", "nohup ./a")),
         *(f"@daily {command}" for command in ("screen -dm ./a", "./a | mail ops", 'echo "$(sudo a)"', "./a\u00a0b")),
+        *(f"@daily {command}" for command in ('[ "$(pgrep -cf a.py)" -gt 1 ] || ./a.py', "ps x | grep a.py || ./a.py")),
+        *(f"@daily {command}" for command in ("killall python3; ./a", "./once; crontab -l | grep -v once | crontab -")),
         *(f"@daily {user} ./load.sh" for user in ("root", "deploy", "www-data")),
         *(f"{variable}\n@daily ./load.sh" for variable in ("SHELL=/bin/zsh", "RANDOM_DELAY=5", "HOME=app")),
         *(f"{variable}\n@daily ./load.sh" for variable in ("export A=1", 'A="1" # one', "SHELL=/bin/bash\nBASH_ENV=a")),

@@ -23,6 +23,7 @@ _DETACHING: Final = frozenset(
     {"nohup", "screen", "tmux", "setsid", "disown", "daemon", "daemonize", "start-stop-daemon", "pm2", "autossh"}
 )
 _STOPPING_HOST: Final = frozenset({"reboot", "shutdown", "poweroff", "halt"})
+_FINDING_PROCESSES: Final = frozenset({"pgrep", "pkill", "killall", "pidof", "ps"})
 _MAILERS: Final = frozenset({"mail", "mailx", "s-nail", "mutt", "sendmail"})
 _TOKEN: Final = re.compile(
     r"""(?P<comment>\#.*)
@@ -109,6 +110,11 @@ def _check_programs(script: str) -> None:
                 raise StaysInCron(f"it uses {name}, and prime stops background processes when the command ends", hint)
             if name in _STOPPING_HOST:
                 raise StaysInCron(f"{name} needs root, and would stop the agent during the run", "leave it in cron")
+            if name in _FINDING_PROCESSES:  # cron's shell has the whole line in its arguments, and a task's has not
+                hint = "to prevent overlapping runs, remove the test and give the job `overlap: skip`"
+                raise StaysInCron(f"{name} would find the agent's processes, and no longer cron's shell", hint)
+            if name == "crontab":
+                raise StaysInCron("it reads or edits the crontab, which no longer controls a job", "leave it in cron")
             if name in _MAILERS:
                 hint = "remove it, and import with --notify mail://ADDRESS to hear of failures"
                 raise StaysInCron(f"{name} may deliver in the background, where prime would stop it", hint)
