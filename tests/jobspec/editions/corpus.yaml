@@ -216,6 +216,36 @@ a variable in the config: {job: {task: {name: shell, config: {SCRIPT: "echo $PRO
 a variable from a deployed file: {job: {workdir: shared}, run: ". etc/settings; echo $PROJECT", files: {etc/settings: export PROJECT=a}}
 a variable from a file on the host: {run: ". /etc/default/shop; echo $PROJECT"}
 a variable from a command: {run: 'eval "$(settings)"; echo $PROJECT'}
+a variable from the first file that exists: {run: "if test -r a; then true; else . /etc/shop; fi; echo $PROJECT"}
+a variable from each file in a folder: {run: 'for file in /etc/shop/*; do . "$file"; done; echo $PROJECT'}
+a variable from a wrapper:
+  job: {workdir: shared}
+  run: uv run --env-file /etc/shop.env a.py
+  files: {a.py: &needs_project "import os; print(os.environ['PROJECT'])"}
+a variable from env: {job: {workdir: shared}, run: env $(cat /etc/shop.env) python a.py, files: {a.py: *needs_project}}
+a variable from a file that Python loads:
+  job: {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: "load_dotenv('/etc/shop.env')\nprint(os.environ['PROJECT'])"}
+a variable from a file that is never uploaded:
+  job: {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: "load_dotenv(override=True)\nos.environ['TZ'] = 'UTC'\nprint(os.environ['PROJECT'])"}
+  errors: [removed_variable]
+  warnings: []
+variables from a mapping:
+  job: {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: "os.environ.update(settings())\nprint(os.environ['PROJECT'])"}
+variables from a loop:
+  job: {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: "for name, value in settings(): os.environ.setdefault(name, value)\nprint(os.environ['PROJECT'])"}
+a missing variable that Python catches:
+  job: {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: "try: name = os.environ['PROJECT']\nexcept (KeyError, OSError): name = 'shop'"}
+  warnings: [replaced_default]
+another error that Python catches:
+  job: {task: {name: python, config: {FILE: a.py}}}
+  files: {a.py: "try: open(os.environ['PROJECT'])\nexcept OSError: pass"}
+  errors: [removed_variable]
+  warnings: []
 a variable of another language:
   job: {workdir: shared}
   run: perl bin/a.pl; docker build -f bin/Dockerfile .

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from itertools import islice
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
@@ -38,4 +37,15 @@ def likely_mistakes(bundle: Bundle, assets: Mapping[str, bytes], archives: Itera
     if any(step_kind(step.config).of_dag for step in bundle.job.steps or ()):
         return []
     code = JobCode(bundle, assets, archives)
-    return [problem for check in _CHECKS for problem in islice(dict.fromkeys(check(code)), _PROBLEMS_MAX)]
+    return [problem for check in _CHECKS for problem in _first_distinct(check(code))]
+
+
+def _first_distinct(problems: Iterable[Problem]) -> list[Problem]:
+    """Stop a check once it has found enough, because placing each problem means reading its file again."""
+    found: list[Problem] = []
+    for problem in problems:
+        if problem not in found:
+            found.append(problem)
+        if len(found) == _PROBLEMS_MAX:
+            break
+    return found

@@ -42,8 +42,28 @@ def _python_part(file: str, definition: str, roots: Iterable[ast.AST], required:
         commands=strings,
         words=paths_in(strings),
         imports=frozenset(path for node in nodes for path in _imported(file, node)),
+        sourced=frozenset({""} if any(map(_sets_anything, nodes)) else ()),
         variables=_python_accesses(nodes, required),
     )
+
+
+def _sets_anything(node: ast.AST) -> bool:
+    """Return whether code sets variables whose names are only known in a run.
+
+    A plain `load_dotenv()` does not, because prime never uploads the file that it looks for.
+    """
+    match node:
+        case ast.Call(func=ast.Attribute(value=holder, attr="update")):
+            return _name_of(holder) == "environ"
+        case ast.Call(func=ast.Attribute(value=holder, attr="setdefault"), args=[name, *_]):
+            return _name_of(holder) == "environ" and not _string(name)
+        case ast.Subscript(value=holder, slice=name, ctx=ast.Store()):
+            return _name_of(holder) == "environ" and not _string(name)
+        case ast.Call():
+            names_file = bool(node.args) or "dotenv_path" in map(_name_of, node.keywords)
+            return _name_of(node.func) == "load_dotenv" and names_file
+        case _:
+            return False
 
 
 def _imported(file: str, node: ast.AST) -> Iterator[str]:
@@ -76,7 +96,7 @@ def _python_access(name: ast.AST, parents: Mapping[ast.AST, ast.AST], required: 
         case ast.Subscript(ctx=ast.Store()) | ast.Dict():
             return Access.SETS
         case ast.Subscript(value=holder) if _name_of(holder) == "environ":
-            return Access.NEEDS
+            return Access.DEFAULTS if _catches_key_error(parent, parents) else Access.NEEDS
         case ast.Compare(comparators=[holder]) if _name_of(holder) == "environ":
             return Access.DEFAULTS
         case ast.keyword(arg="envvar"):  # an option of Click or Typer
@@ -86,6 +106,17 @@ def _python_access(name: ast.AST, parents: Mapping[ast.AST, ast.AST], required: 
             return Access.DEFAULTS if has_default or _may_be_none(parents[parent], required) else Access.NEEDS
         case _:
             return None
+
+
+def _catches_key_error(node: ast.AST, parents: Mapping[ast.AST, ast.AST]) -> bool:
+    """Return whether a node is in the body of a `try` statement that names KeyError."""
+    while (parent := parents.get(node)) is not None:
+        if isinstance(parent, ast.Try) and node in parent.body:
+            caught = (name for handler in parent.handlers if handler.type for name in ast.walk(handler.type))
+            if "KeyError" in map(_name_of, caught):
+                return True
+        node = parent
+    return False
 
 
 def _may_be_none(user: ast.AST, required: Collection[str]) -> bool:

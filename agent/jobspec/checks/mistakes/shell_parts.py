@@ -26,8 +26,11 @@ _FUNCTION: Final = re.compile(  # only the usual layout, with both braces at the
     re.DOTALL | re.MULTILINE,
 )
 _MODULE_OPTION: Final = re.compile(r"\s-m\s+([\w.]+)")
-_SOURCED: Final = re.compile(r"(?:^|[;&|(]|\bthen\b)[ \t]*(?:\.|source)[ \t]+([^;&|\n]+)", re.MULTILINE)
-_SETS_ANYTHING: Final = re.compile(r"""\beval\b|\b(?:export|declare)[ \t]+(?:-\w+[ \t]+)?"?[$`]""")
+_SOURCED: Final = re.compile(r"(?:^|[;&|({]|\b(?:then|else|do|if)\b)[ \t]*(?:\.|source)[ \t]+([^;&|\n]+)", re.MULTILINE)
+_SETS_ANYTHING: Final = re.compile(
+    r"""\beval\b|\b(?:export|declare|env)[ \t]+(?:-\w+[ \t]+)?"?[$`]"""
+    r"|--env-file\b|\b(?:dotenvx?|direnv|envdir|doppler)[ \t]"  # programs that start another with more variables
+)
 
 # In each pattern, @ stands for the variable's name.
 _IN_SHELL: Final = {
