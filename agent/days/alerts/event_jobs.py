@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.days.alerts.announcements import Subscriptions
+from agent.days.alerts import day_sets
+from agent.days.alerts.announcements import Subscriptions, announced
 from agent.days.problems.failed_events import FailedEvent
 from agent.jobspec.editions import rules_of
 from agent.jobspec.jobspec import JobSpec
 from agent.runtable.rows.notification_rows import EventKind
-from agent.runtable.ticks import triggered
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, triggered
 from agent.service.jobs.catalog import Catalog
+from agent.util.time_sets import Periods, common, union
 
 
 class EventJobs:
@@ -25,17 +28,35 @@ class EventJobs:
         return {path for paths in (await self._subscriptions.of_all_jobs()).values() for path in paths}
 
     async def split(self, events: Iterable[FailedEvent]) -> tuple[list[FailedEvent], list[FailedEvent]]:
-        """Return the events that `problem` reports, and those that `stale` reports."""
+        """Return the events that `problem` reports, and those that `stale` reports.
+
+        When a webhook job gets an edition, the events in its open `stale` alert stay there. Moving them would report
+        them twice, and resolve that alert although they are still failed.
+        """
         webhooks = await self.with_webhooks()
-        rows = self._catalog.table.rows
+        table = self._catalog.table
+        reported = _in_stale_alerts(table) if webhooks else {}
         problems = []
         others = []
         for event in events:
-            if f"{event.project}/{event.job}" in webhooks or triggered.has_events(rows, event.project, event.job):
+            path = f"{event.project}/{event.job}"
+            is_reported = path in reported and common(reported[path], day_sets.at_times([event.received_ms]))
+            is_webhook_problem = path in webhooks and not is_reported
+            if is_webhook_problem or triggered.has_events(table.rows, event.project, event.job):
                 problems.append(event)
             else:
                 others.append(event)
         return problems, others
+
+
+def _in_stale_alerts(table: Table) -> dict[str, Periods]:
+    """Return when the failed events that open `stale` alerts cover were received, by job."""
+    rows = (row for of_place in announced(table, EventKind.STALE).values() for row in of_place)
+    found: dict[str, Periods] = {}
+    for told in (told for row in rows if row.facts.kind == "failed_events" for told in row.told):
+        path = job_names.meant(table, told.job)
+        found[path] = union(found.get(path, ()), told.days)
+    return found
 
 
 def _alerts_for_webhook(job: JobSpec) -> bool:

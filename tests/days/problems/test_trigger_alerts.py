@@ -161,6 +161,31 @@ async def test_a_burst_of_failed_webhooks_sends_one_alert_until_they_are_retried
 
 
 @in_loop
+async def test_a_webhook_job_keeps_its_open_alert_when_it_gets_an_edition(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        told.house.down = {"order"}
+        order = tickless(told, "order", trigger={"webhook": {"secret": "HOOK"}})
+        order["behavior"] = {"webhook": [order["behavior"]["webhook"][0] | {"on": on} for on in ("problem", "stale")]}
+        await secret(agent, "HOOK", SECRET)
+        await told.house.apply(order)
+        await send(agent, b"1")
+        await finished(agent, "order", RunState.FAILED, 1)
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("stale", "open")]
+
+        await told.house.apply(order | {"edition": 2027})
+        assert await told.news() == []
+        await send(agent, b"2")
+        await finished(agent, "order", RunState.FAILED, 2)
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("problem", "open")]
+
+        dismissed = await typed(agent, "problems", "dismiss", "p/order", "--events", "--reason", "sent again")
+        assert dismissed.code == 0
+        news = {(alert["event"], alert["state"]) for alert in await told.news()}
+        assert news == {("stale", "gone"), ("problem", "gone")}
+
+
+@in_loop
 async def test_an_edition_reports_the_failure_of_an_on_demand_job_to_its_problem_endpoints(tmp_path: Path) -> None:
     async with alerted(tmp_path) as told:
         agent = told.house.agent
