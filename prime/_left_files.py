@@ -18,6 +18,7 @@ _FOLDER: Final = __file__.rpartition("/")[0]
 _TEMPORARY_COPY: Final = "/.prime-job-"  # in the path of a copy of `in/` that the worker cannot see
 NAMED_MAX: Final = 5
 SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
+_REBUILT: Final = frozenset({".mypy_cache", ".pytest_cache", ".ruff_cache", ".venv", "node_modules"})
 DELETED_WITH_ATTEMPT: Final = "deleted with the attempt's folder"
 ABSOLUTE_PATH: Final = "an absolute path or a symlink to one"
 VOLUME: Final = "a volume"
@@ -110,6 +111,21 @@ def named(paths: Collection[str]) -> str:
     return ", ".join(names) + more
 
 
+def is_disposable(entry: os.DirEntry[str]) -> bool:
+    """Return whether losing a file or folder loses no data, because it is temporary or a tool rebuilds it."""
+    return entry.name.startswith(SCRATCH) or entry.name in _REBUILT or _is_left_by_sqlite_reader(entry)
+
+
+def _is_left_by_sqlite_reader(entry: os.DirEntry[str]) -> bool:
+    """Return whether a file is a database's WAL index or its empty WAL, which even a query creates or deletes."""
+    if not entry.name.endswith("-wal"):
+        return entry.name.endswith("-shm")
+    try:
+        return entry.stat(follow_symlinks=False).st_size == 0
+    except OSError:  # its last connection has just closed
+        return True
+
+
 def _cures() -> tuple[str, str]:
     """Return how a task can keep a file for later runs, and for download. A container's folder yields no artifacts."""
     if os.environ.get("JOB_DIR") != "/data":
@@ -122,7 +138,7 @@ def _walk(root: str, *, with_times: bool) -> Iterator[tuple[str, tuple[int, ...]
     pending = [root]
     for folder in pending:  # grows in the loop
         try:
-            for entry in [entry for entry in os.scandir(folder) if not entry.name.startswith(SCRATCH)]:
+            for entry in [entry for entry in os.scandir(folder) if not is_disposable(entry)]:
                 pending += [entry.path] if entry.is_dir(follow_symlinks=False) else []
                 if not entry.is_file(follow_symlinks=False):
                     yield entry.path, ()

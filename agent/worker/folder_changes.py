@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from agent.jobspec.file_archive import Member
 from agent.util.files import closing_fd, open_if
-from prime._left_files import SCRATCH
+from prime._left_files import SCRATCH, is_disposable
 
 ENTRIES_MAX: Final = 20_000  # that one listing reads (P12)
 _DEPTH_MAX: Final = 30  # each level needs a file descriptor
@@ -55,7 +55,7 @@ class Folder:
     is_own: Callable[[str], object] = lambda _name: False
 
     def listing(self) -> Listing:
-        """Return at most ENTRIES_MAX entries, without prime's own and those with a scratch name."""
+        """Return at most ENTRIES_MAX entries, without prime's own and the disposable ones."""
         found: Listing = {}
         with contextlib.suppress(OSError), self._opened(()) as folder:
             self._add_entries(found, folder, "")
@@ -108,7 +108,7 @@ class Folder:
             for entry in entries:
                 if len(found) >= ENTRIES_MAX:
                     return
-                if entry.name.startswith(SCRATCH) or (not prefix and self.is_own(entry.name)):
+                if is_disposable(entry) or (not prefix and self.is_own(entry.name)):
                     continue
                 found[prefix + entry.name] = _state(entry)
                 if entry.is_dir(follow_symlinks=False) and prefix.count("/") < _DEPTH_MAX:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from prime._left_files import LeftFiles
+from tests.project.trees import write
 
 
 @pytest.mark.parametrize(
@@ -53,3 +54,11 @@ def test_a_task_reports_the_changes_that_nothing_else_covers(tmp_path, monkeypat
     left.warn()
     warnings = capsys.readouterr().err
     assert {name for name in ("seen.txt", "input.csv", "new.db") if name in warnings} == named
+
+
+def test_caches_and_what_a_sqlite_reader_leaves_are_not_reported(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    left = LeftFiles()
+    write(tmp_path, {".pytest_cache/README.md": "x", "a.db-shm": "x", "a.db-wal": "", "b.db-wal": "rows"})
+    left.warn()
+    assert capsys.readouterr().err.startswith("warning: b.db-wal is ")
