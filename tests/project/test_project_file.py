@@ -162,3 +162,10 @@ def test_a_problem_with_the_inherited_edition_is_at_its_line(tmp_path: Path) -> 
     [job] = folder.jobs()
     problem = folder.at_origin(Problem(*job.file.parsed.positions["edition"], "edition", "an agent is too old"))
     assert (problem.file, problem.line, problem.column) == ("optimus.yaml", 3, 10)
+
+
+@pytest.mark.parametrize(("file", "accepts_none"), [("prime.yaml", False), ("optimus.yaml", True)])
+def test_an_unknown_edition_suggests_none_only_where_it_works(tmp_path: Path, file: str, accepts_none: bool) -> None:
+    write(tmp_path, {file: OPTIMUS + "edition: 2026"})
+    [problem] = load_folder(tmp_path).problems
+    assert (problem.key, "none" in problem.message) == ("edition", accepts_none)

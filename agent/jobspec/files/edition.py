@@ -28,7 +28,7 @@ def with_edition(job: JobSpec, edition: Edition | UnsetType, reader: Reader) -> 
     allow = tuple(dict.fromkeys(reader.strings("allow")))
     for name in allow:
         if name not in list(Check):
-            known = nearest(name, list(Check)) or f"; expected one of {', '.join(sorted(Check))}"
+            known = nearest(name, map(str, Check)) or f"; expected one of {', '.join(sorted(Check))}"
             reader.problem("allow", f"there is no check named {shorten(name)}{known}")
     is_from_airflow = any(step_kind(step.config).of_dag for step in job.steps or ())
     job = replace(job, edition=UNSET if is_from_airflow else edition, allow=allow or UNSET)

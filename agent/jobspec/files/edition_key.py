@@ -13,9 +13,12 @@ KEY: Final = "edition"
 NONE: Final = "none"  # overrides an inherited edition
 
 
-def read_edition(reader: Reader) -> Edition | None:
-    """Return the edition in a mapping. None if it is absent, `none` or invalid."""
-    expected = f"{', '.join(Edition)} or {NONE}"
+def read_edition(reader: Reader, *, is_required: bool = False) -> Edition | None:
+    """Return the edition in a mapping. None if it is absent, `none` or invalid.
+
+    is_required: the file is ignored without an edition, so errors do not suggest `none`.
+    """
+    expected = ", ".join(Edition) + ("" if is_required else f" or {NONE}")
     text = reader.string(KEY, NONE, expected=expected)
     if text == NONE:
         return None

@@ -144,7 +144,7 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
         password_exemptions=project.strings("password_exemptions"),
         namespaces=_namespaces(reader, is_prime_file=is_prime_file),
         auth=reader.string_map("auth"),
-        edition=str(read_edition(reader) or ""),
+        edition=str(read_edition(reader, is_required=is_prime_file) or ""),
         inline_jobs=_inline_jobs(reader) if is_prime_file else {},
     )
     _check_pools(project.child("config"), config)

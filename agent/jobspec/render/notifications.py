@@ -254,6 +254,8 @@ def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
 def _channel_problem(channel: str) -> str:
     """Return why nothing can be sent to a channel, "" if something can."""
     scheme, _colon, name = channel.partition("://")
+    if scheme in ("http", "https"):
+        return f"{EXPECTED}; to post to a URL, use `behavior.webhook`"
     if scheme not in CHANNELS:
         return EXPECTED
     if scheme == MAIL and not MAIL_ADDRESS.fullmatch(name):

@@ -50,7 +50,7 @@ def test_allow_silences_only_the_checks_that_it_names(edition):
     assert [problem.check for problem in found] == [Check.COMPARISON]
 
 
-@pytest.mark.parametrize(("name", "suggestion"), [("unqouted", "'unquoted'"), ("all", "lost_ticks")])
+@pytest.mark.parametrize(("name", "suggestion"), [("unqouted", "mean 'unquoted'?"), ("all", "lost_ticks")])
 def test_allow_rejects_an_unknown_name(name, suggestion):
     (problem,) = parse_job(f"{JOB}allow: [{name}]", "job.yaml").problems
     assert (problem.key, problem.severity) == ("allow", Severity.ERROR)

@@ -135,6 +135,7 @@ def test_a_draft_whose_time_is_none_is_judged_all_the_same() -> None:
             "behavior.notify[0].channels[0]",
             "one email address",
         ),
+        (notify("{on: failure, channels: ['https://a']}"), "", "behavior.notify[0].channels[0]", "behavior.webhook"),
         (notify("{on: failure}"), "", "behavior.notify[0]", "`channels` is empty"),
         (notify("{on: sla_miss, channels: ['slack://#a']}"), "", "behavior.notify[0]", "has no deadline"),
         ("", ", alert: {sla_miss: [{auto_threshold: true}]}", "task.alert.sla_miss[0]", "on: sla_miss"),
