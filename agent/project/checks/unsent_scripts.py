@@ -1,0 +1,58 @@
+"""The warning about a script that a shell task runs from the checkout, but that the job's `files` do not include."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.job_checks import relocate
+from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, shell_code
+from agent.jobspec.editions import rules_of
+from agent.jobspec.errors import Problem
+from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.files.plugin import SHELL
+from agent.jobspec.instances import written_instances
+from agent.jobspec.jobspec import JobSpec
+from agent.project.folder import Folder, FolderJob
+
+# A command that starts with a relative path, or passes one to an interpreter
+_RUNS_SCRIPT: Final = re.compile(
+    r"(?m)(?:^|[;&|])[ \t]*(?:\w+=\S* +)*"
+    r"(?:(?:python[\d.]*|bash|sh|node|ruby|perl|php|Rscript|uv run) +(?:-u +)?|(?=[\w.-]+/))"
+    r"(?P<path>(?:\./)?\w[\w./-]*)(?![^\s;&|])"
+)
+_GETS_FILES_ELSEWHERE: Final = re.compile(r"(?<![\w./-])(cd|pushd|git|cp|ln|rsync|tar|unzip)\s")
+
+
+def unsent_script_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
+    """Return a warning for each script that exists in the project's folder, and that a run will not find."""
+    spec = parsed.job
+    if spec is None or not rules_of(spec).starts_beside_files:
+        return []
+    scripts = dict(_shell_scripts(spec))
+    if any(map(_GETS_FILES_ELSEWHERE.search, scripts.values())):
+        return []
+    packed, errors = folder.packer.pack(job.file.path, spec.files or ())
+    if errors:
+        return []
+    sent = {*job.file.assets, *(path for archive in packed.values() for path in archive.listing.files)}
+    warnings = []
+    for key, script in scripts.items():
+        for path in dict.fromkeys(posixpath.normpath(found["path"]) for found in _RUNS_SCRIPT.finditer(script)):
+            if path not in sent and os.path.isfile(folder.root / path):  # noqa: PTH113  never raises
+                message = f"a run will not find {path}, because it gets only the job's `files`"
+                hint = f"add {posixpath.dirname(path) or path} to `files`"
+                warnings.append(advisory(Check.UNSENT_SCRIPT, key, message, hint))
+    return [relocate(warning, job.file.path, parsed.positions) for warning in warnings]
+
+
+def _shell_scripts(job: JobSpec) -> Iterator[tuple[str, str]]:
+    """Yield the key and the commands of each script in the config of a `shell` task or hook."""
+    for place, instance in written_instances(job):
+        script = instance.config.get(SHELL.script_key, "") if instance.name == SHELL.name else ""
+        if script and is_shell_script(script):
+            yield f"{place}.config.{SHELL.script_key}", shell_code(script, keep_text=False)
