@@ -32,6 +32,7 @@ _IN_ATTEMPT: Final = re.compile(r"in|out|workspace|\.env|\.secret|\.volume-\d+")
 _IN_HOME: Final = re.compile(r"in|out|workspace|\..*").fullmatch  # the attempt's directory may be its user's HOME
 _BESIDE_WORKDIR: Final = re.compile(r"files|volumes|secrets|user|\.env|run(\.new)?|deployed(\..*)?").fullmatch
 _OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
+_NOT_SHARED: Final = f"{words.DELETED_WITH_ATTEMPT}, because steps share files only with `workdir: shared`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +151,9 @@ class FileCheck:
         created.update(self._changed_assets(before, after))
         download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
         is_logged = self.is_python and not self.workdir
-        yield _Place(edited, created, words.DELETED_WITH_ATTEMPT, download, is_logged)
+        could_share = len(self.job.steps or ()) > 1 and not self.workdir
+        fate = _NOT_SHARED if could_share else words.DELETED_WITH_ATTEMPT
+        yield _Place(edited, created, fate, download, is_logged)
 
         is_own = _IN_HOME if self.has_own_user else _IN_ATTEMPT
         attempt = Folder(self.directory, (COPY_FOLDER,) if has_copy else (), is_own)

@@ -163,6 +163,20 @@ def test_the_log_gets_only_the_warnings_that_earlier_releases_logged(attempt, is
     assert logged == (["data/seen.txt"] if is_python or attempt.workdir else [])
 
 
+def test_caches_and_what_a_sqlite_reader_leaves_are_not_reported(attempt):
+    check = attempt.start()
+    write(attempt.folder, {".venv/pyvenv.cfg": "x", "data/a.db-shm": "x", "data/a.db-wal": "", "data/b.db-wal": "rows"})
+    assert reported(check) == ["data/b.db-wal"]
+
+
+def test_a_step_without_a_workdir_is_told_how_to_share_its_files(attempt):
+    steps = job("version: 3\nname: load\nowner: me\nsteps: {build: {task: shell}, send: {task: shell}}").steps
+    check = attempt.start(steps=steps)
+    write(attempt.folder, {"report.txt": "new"})
+    [warning] = check.result().warnings
+    assert ("workdir: shared" in warning) == (attempt.workdir is None)
+
+
 def test_a_file_name_cannot_add_a_log_line(attempt):
     check = attempt.start()
     (attempt.folder / "a\nb").write_text("")
