@@ -175,6 +175,7 @@ async def test_a_webhook_job_keeps_its_open_alert_when_it_gets_an_edition(tmp_pa
 
         await told.house.apply(order | {"edition": 2027})
         assert await told.news() == []
+        await asyncio.sleep(1)  # alerts tell events apart by the second in which they were received
         await send(agent, b"2")
         await finished(agent, "order", RunState.FAILED, 2)
         assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("problem", "open")]
