@@ -315,18 +315,22 @@ class LocalValues:
             await self._carry_out(partial(disk_budget.plan_for_limits, input_bytes=size), size)
 
     async def make_room_for_runs(self, has_room: Callable[[], bool]) -> None:
-        """Delete data until the agent can accept runs, ending with resumable workspaces. Raises OSError.
+        """Delete data until the agent can accept runs. Raises OSError.
+
+        Resumable workspaces go after the usual evictions, and values that unfinished runs need are the last resort.
 
         has_room: checks the disk. It blocks.
         """
         await self.give_way()
-        if self.workspaces is None:
-            return
-        await self.workspaces.refresh()
-        for folder in disk_budget.folders_for_runs(self.workspaces.folders):
-            if await asyncio.to_thread(has_room):
-                return
-            await self._evict_folders([folder])
+        if self.workspaces is not None:
+            await self.workspaces.refresh()
+            for folder in disk_budget.folders_for_runs(self.workspaces.folders):
+                if await asyncio.to_thread(has_room):
+                    return
+                await self._evict_folders([folder])
+        if not await asyncio.to_thread(has_room):
+            async with self._evicting:
+                await self._carry_out(disk_budget.last_resort, 0)
 
     async def expire(self) -> None:
         """Delete the expired values that no unfinished run needs, and surplus files. Raises OSError."""

@@ -228,6 +228,15 @@ def folders_for_runs(folders: Collection[Folder]) -> list[Folder]:
     return _fair_order(unresumable) + _fair_order([folder for folder in finished if folder.is_resumable])
 
 
+def last_resort(snapshot: Snapshot) -> Plan:
+    """Return the values that restore the smallest reserve, even if unfinished runs need them.
+
+    Without room for the log, those runs could never finish, and so would never release their values (P1).
+    """
+    victims = evicted(snapshot.values, RESERVE_BYTES[0] - snapshot.free_bytes, Needs())
+    return Plan(values=dict.fromkeys(victims, Limit.DISK))
+
+
 class _Planner:
     """A plan in the making, and the disk as the plan would leave it.
 

@@ -155,6 +155,20 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
                 await put(values, "later")
 
 
+@in_virtual_time
+async def test_a_needed_value_is_evicted_only_if_the_agent_would_stop_accepting_runs_p1(tmp_path):
+    with small_disk(tmp_path / "disk", 72) as disk:
+        async with cluster(tmp_path, 1) as one:
+            values = values_of(one.members[1], disk / "values")
+            needed = await put(values, "needed")
+            values.local.needs = lambda: asyncio.sleep(0, lambda _held: True)
+            fill(disk)
+            await values.local.make_room_for_runs(lambda: True)
+            assert await cause(values, needed) == ""
+            await values.local.make_room_for_runs(lambda: False)
+            assert "on the disk" in await cause(values, needed)
+
+
 def test_spare_files_go_before_any_value_and_displace_none():
     value = held_of("value", 90, age_ms=9)
     old, new = (msgspec.structs.replace(held_of(str(age), 1, "small", age), spare=True) for age in (2, 1))
