@@ -30,7 +30,7 @@ log: Final = logging.getLogger(__name__)
 
 SCAN_MAX: Final = 2000  # runs that one request searches (P12)
 VALUE_BYTES_MAX: Final = 256  # of a listed param, as JSON
-KEPT_BYTES_MAX: Final = 4 * 1024 * 1024
+KEPT_BYTES_MAX: Final = 2 * 1024 * 1024  # about 3,000 labels, which is several of the longest pages
 ENTRY_BYTES: Final = 500  # the estimated size of a cache entry, without its params
 FETCH_S: Final = 5.0  # for the bundles that are only on other agents
 FETCHES_MAX: Final = 16  # at a time
