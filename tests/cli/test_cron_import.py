@@ -225,6 +225,7 @@ def test_what_remains_different_is_reported(run_import, crontab, subject):
         *(f"{schedule} ./load.sh" for schedule in ("0~30 * * * *", "*/0 * * * *", "60 * * * *", "0 0 * *")),
         *(f"{schedule} ./load.sh" for schedule in ("@reboot", "@quarterly", "@DAILY", "0 0 * * monday")),
         *(f"@daily {command}" for command in ("date +%F", "echo '5%'", r"echo \\%", "./load.sh \\", "# nothing")),
+        "@daily ./load.sh --separator \\ ",
         *(f"@daily {command}" for command in ("sudo ./a", "cd x; A=1 /bin/su -c a", "nice -n 5 sudo a", "reboot")),
         *(f"@daily {command}" for command in ("./a &", "./a & ./b", "./a &> log", "bash -c './a &'", "nohup ./a")),
         *(f"@daily {command}" for command in ("screen -dm ./a", "./a | mail ops", 'echo "$(sudo a)"', "./a\u00a0b")),

@@ -49,7 +49,7 @@ def unescaped(text: str) -> str:
 
 def check_command(command: str, shell: str) -> None:
     """Raise StaysInCron if a command would behave differently in a task. shell: the name of cron's shell."""
-    if re.sub(r"\\.", "", command).endswith("\\"):
+    if re.sub(r"\\.", "", command.rstrip()).endswith("\\"):  # a job's script is trimmed
         raise StaysInCron("it ends with a backslash, but cron does not join lines", "put the command on one line")
     if not simple_commands(command):
         raise StaysInCron("it has no command")
