@@ -68,6 +68,18 @@ def test_a_function_reads_its_event_through_an_argument():
     assert checks_of_function("report", ["event"], trigger={"files": "/in/*.csv"}) == []
 
 
+def test_a_check_reports_only_its_first_ten_problems():
+    query = b"select {{ .params.who }};\n" * 1000
+    problems = likely_mistakes(bundle(task=shell("true"), params=OPTIONAL), {"a.sql": query}, [])
+    assert [problem.line for problem in problems] == list(range(1, 11))
+
+
+def test_a_mistake_that_two_steps_inherit_is_reported_once():
+    step = {"task": "shell", "config": {"SCRIPT": "true"}}
+    problems = likely_mistakes(bundle(env={"OUT": "~/a"}, steps={"one": step, "two": step}), {}, [])
+    assert [problem.check for problem in problems] == [Check.NOT_EXPANDED]
+
+
 def test_the_jobs_of_airflow_are_not_checked():
     step = {"task": "shell", "config": {"SCRIPT": "true", DAG_ROLE: "task load"}}
     assert not likely_mistakes(bundle(env={"OUT": "~/a"}, steps={"load": step}), {}, [])
