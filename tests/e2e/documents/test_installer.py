@@ -99,7 +99,7 @@ def test_an_interrupted_installation_resumes_and_a_finished_one_is_never_changed
 
 
 @pytest.mark.walk
-def test_an_unsuitable_host_is_left_as_it_was(start_machine: Start, open_terminal: Open) -> None:
+def test_an_unsuitable_host_is_left_as_it_was_and_a_failed_step_is_repeated(start_machine: Start, open_terminal: Open) -> None:
     machine = start_machine()
     machine.install_wheel()
     shell = open_terminal(machine)
@@ -125,6 +125,11 @@ def test_an_unsuitable_host_is_left_as_it_was(start_machine: Start, open_termina
     assert packaged in refused_while(f"touch {packaged}", f"rm {packaged}", 4)
     listen = "systemd-run --unit other --socket-property ListenStream=127.0.0.1:9100 true"
     assert "127.0.0.1:9100" in refused_while(listen, "systemctl stop other.socket")
+
+    assert "config check" in run(shell, "chmod 700 /opt/prime/lib && prime install", 1).splitlines()[-1]
+    run(shell, "systemctl is-enabled prime", 1)
+    run(shell, "chmod 755 /opt/prime/lib && prime install")
+    run(shell, "touch /etc/prime/unsaved.token && prime install", 1)  # as after a power cut while it was created
 
 
 @pytest.mark.walk
