@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from agent.cli.common import USAGE, fail
+from agent.cli.lazy import Command
 from agent.cli.systems import is_linux
 from agent.cli.terminal import formatting
 
@@ -66,7 +67,7 @@ def _with_port(host: str, port: int = AGENT_PORT) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-@click.command()
+@click.command(cls=Command)
 @click.option("--user", metavar="NAME", help="Run the agent and its tasks as this existing user, without restrictions.")
 @click.option("--address", "bind", metavar="IP", callback=_own_address, help="This host's address for other agents.")
 @click.option(

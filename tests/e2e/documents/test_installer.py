@@ -99,7 +99,9 @@ def test_an_interrupted_installation_resumes_and_a_finished_one_is_never_changed
 
 
 @pytest.mark.walk
-def test_an_unsuitable_host_is_left_as_it_was_and_a_failed_step_is_repeated(start_machine: Start, open_terminal: Open) -> None:
+def test_an_unsuitable_host_is_left_as_it_was_and_a_failed_step_is_repeated(
+    start_machine: Start, open_terminal: Open
+) -> None:
     machine = start_machine()
     machine.install_wheel()
     shell = open_terminal(machine)
@@ -183,7 +185,7 @@ def test_three_hosts_join_and_survive_the_loss_of_the_first(start_machine: Start
 
     run(first, "systemctl stop prime && rm -r /var/lib/prime && systemctl start prime && prime agent ready --wait")
     until(lambda: voters(first) == 3, "the first host has rejoined without its data")
-    machines[0].end()
+    run(first, "ip address flush dev lan && systemctl stop prime")  # the machine stays, as it has the others' bridge
 
     run(second, f"echo {token} | prime context add survivor 127.0.0.1 --token-file -")
     run(third, "systemctl restart prime && prime agent ready --wait")
