@@ -7,7 +7,9 @@ import os
 import re
 import shutil
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +17,7 @@ from agent.jobspec.file_archive import Member, pack
 from agent.jobspec.jobspec import Edition
 from agent.worker.folder_changes import Folder, records_reads
 from agent.worker.lost_files import FileCheck, WorkdirListing
+from agent.worker.start import attempt_folder
 from agent.worker.start.attempt_folder import AttemptFolder
 from tests.jobspec.specs import job
 from tests.project.trees import write
@@ -191,3 +194,12 @@ def test_an_edit_of_the_same_size_is_found_however_soon_it_follows(tmp_path):
     write(folder.directory, {"in/data/seen.txt": "new"})
     check = FileCheck(JOB, str(folder.directory), deployed=deployed, inputs=folder.written)
     assert reported(check) == ["data/seen.txt"]
+
+
+def test_a_file_that_is_unpacked_later_is_newer_as_make_expects(tmp_path, monkeypatch):
+    seconds = count(1_000_000_000)
+    monkeypatch.setattr(attempt_folder, "time", SimpleNamespace(time_ns=lambda: next(seconds) * 10**9))
+    (tmp_path / "in").mkdir()
+    archive, _listing = pack({"build/total": b"stale", "data/rows.csv": b"rows"}, ())
+    AttemptFolder(tmp_path).unpack(".", [archive], ())
+    assert (tmp_path / "in/build/total").stat().st_mtime < (tmp_path / "in/data/rows.csv").stat().st_mtime
