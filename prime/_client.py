@@ -152,7 +152,7 @@ class Client:
         for name, value in body["params"].items():
             _check_json(name, value)
         accepted = self.request(f"{path}/runs", body, key=key or str(uuid.uuid4()))
-        sys.stderr.writelines(f"{note}\n" for note in accepted.get("notes", ()) if note.startswith("warning: "))
+        _print_warnings(accepted.get("notes", ()))
         return str(accepted["run"]["id"])
 
     def _param(self, job_path: str, value: object) -> object:
@@ -462,6 +462,17 @@ def _check_json(name: str, value: object) -> None:
     except TypeError as error:
         remedy = "convert a set with sorted(), and a Decimal or UUID with str()"
         raise TypeError(f"params.{name} cannot be sent: {error}; {remedy}") from None
+
+
+def _print_warnings(notes: Iterable[str]) -> None:
+    """Print the warnings among an accepted run's notes. A caller that got an error would start the run again.
+
+    A program may have no stderr, or may have replaced it with an object that only has `write`.
+    """
+    for note in notes:
+        if note.startswith("warning: ") and sys.stderr is not None:
+            with suppress(OSError, ValueError):  # stderr is closed
+                sys.stderr.write(f"{note}\n")
 
 
 def _partition_key(key: object) -> str:

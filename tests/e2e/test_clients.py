@@ -3,6 +3,7 @@
 import hashlib
 import os
 import uuid
+from types import SimpleNamespace
 
 import pytest
 
@@ -200,3 +201,13 @@ def test_the_python_client_warns_if_a_file_is_modified_during_its_upload(tmp_pat
             os.utime(sheet, (0, 0))
         assert first + b"".join(pieces) == sheet.read_bytes()
     assert ("sheet.csv" in capsys.readouterr().err) == is_modified
+
+
+@pytest.mark.parametrize("has_stderr", [False, True])
+def test_the_python_client_starts_a_run_whatever_has_replaced_stderr(shop, monkeypatch, has_stderr):
+    lines = []
+    monkeypatch.setattr("sys.stderr", SimpleNamespace(write=lines.append) if has_stderr else None)
+    client = PythonClient(shop.agent.url)
+    assert client.result(client.start("echo", {"text": "a", "count": 2})) == ["a", 2]
+    _client._print_warnings(["a note", "warning: a risk"])
+    assert lines == (["warning: a risk\n"] if has_stderr else [])
