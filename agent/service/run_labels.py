@@ -206,6 +206,8 @@ def _with_event_key(label: Label, run: Run) -> Label:
     """Add the key of a run's event. Runs with different keys can share a bundle, so the key is not cached."""
     if run.origin is not Origin.EVENT or not label.has_event or label.event_file:
         return label
+    if not run.audit:  # `trigger.success` has started it
+        return label
     named = _EVENT_KEY.match(run.audit[0].parse().argument)  # a retry with the latest job names a run instead
     return replace(label, event_key=named[1]) if named else label
 
