@@ -125,6 +125,11 @@ def test_the_agents_of_the_compose_file_are_one_cluster(folder: Path) -> None:
     assert all(port.startswith("127.0.0.1:") for port in ports)
 
 
+def test_the_unit_for_manual_installations_is_the_one_that_prime_install_writes() -> None:
+    packaged = DEPLOY.parent / "agent/cli/install/prime.service"
+    assert (DEPLOY / "prime.service").read_text() == packaged.read_text(), "edit both files"
+
+
 def test_systemd_starts_an_agent_again_however_often_it_has_failed() -> None:
     unit = configparser.ConfigParser(strict=False, interpolation=None)
     unit.optionxform = str  # systemd tells letters apart
