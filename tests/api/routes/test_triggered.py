@@ -105,7 +105,8 @@ async def test_deleting_a_job_says_how_to_dismiss_its_failed_events(tmp_path: Pa
 @in_loop
 async def test_a_success_starts_a_run_without_an_event_key_in_a_job_that_also_has_a_webhook(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        await agent.ok("POST", JOBS, specs(early="", report="trigger: {success: [early], webhook: {secret: HOOK}}"))
+        both = "trigger: {success: [early], webhook: {secret: HOOK}}\nparams: {event: {type: json, default: '{}'}}"
+        await agent.ok("POST", JOBS, specs(early="", report=both))
         await agent.submit("early")
         await ended_runs(agent, "report", 1)
         (run,) = (await agent.ok("GET", "/api/v1/runs?project=p&job=report"))["runs"]
