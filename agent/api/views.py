@@ -226,12 +226,14 @@ def applied(done: Accepted) -> s.AppliedView:
 def jobs_applied(done: Accepted) -> c.JobsAppliedView:
     """Convert the result of applying jobs."""
     warnings, advisories = warnings_and_advisories(done.warnings)
+    cross_job_warnings, cross_job_advisories = warnings_and_advisories(done.cross_job_warnings)
     return c.JobsAppliedView(
         index=done.index,
         names=list(done.names),
         jobs=list(done.names),
         unused_state=list(done.unused_state),
-        cross_job_warnings=problems(done.cross_job_warnings),
+        cross_job_warnings=cross_job_warnings,
+        cross_job_advisories=cross_job_advisories,
         grouped_notes=list(done.grouped_notes),
         warnings=warnings,
         advisories=advisories,

@@ -1009,6 +1009,7 @@ class JobsAppliedView(TypedDict, closed=True):
     cross_job_warnings: list[ProblemView]
     grouped_notes: list[str]
     advisories: list[ProblemView]
+    cross_job_advisories: list[ProblemView]
 
 class JobsBody(TypedDict):
     specs: Sequence[JobSpecFile]

@@ -151,7 +151,8 @@ class JobsAppliedView(AppliedView, frozen=True):
     """The result of applying or deleting jobs. `jobs` has their names.
 
     `advisories` has the warnings that were added after 0.29.0, for jobs without an edition.
-    `cross_job_warnings` repeats those of both lists that depend on other jobs, which a later request may resolve.
+    `cross_job_warnings` repeats the `warnings` that depend on other jobs, which a later request may resolve.
+    `cross_job_advisories` does the same for `advisories`.
     `grouped_notes` is empty unless several jobs got a new revision. It is then `notes` without a line for each job.
     """
 
@@ -160,6 +161,7 @@ class JobsAppliedView(AppliedView, frozen=True):
     cross_job_warnings: list[ProblemView] = []
     grouped_notes: list[str] = []
     advisories: list[ProblemView] = []
+    cross_job_advisories: list[ProblemView] = []
 
 
 class WarningPlanView(View, frozen=True):

@@ -57,7 +57,8 @@ def recheck_across_requests(client: api.Client, selection: Selection, responses:
         _note_failure(error)
         return
     for response in responses:
-        response["warnings"] = _without(response["warnings"], [*response["cross_job_warnings"], *final["warnings"]])
+        early = [*response["cross_job_warnings"], *response.get("cross_job_advisories", ())]  # older agents send none
+        response["warnings"] = _without(response["warnings"], [*early, *final["warnings"]])
     responses[-1]["warnings"] += final["warnings"]
 
 
