@@ -134,9 +134,10 @@ print(sitecustomize.NAME, os.environ["PYTHONPATH"] == os.getcwd(), ".prime-" in 
 """
     files = {"main.py": script, "data/old": "", "data/same": "", "sitecustomize.py": "NAME = 'own'"}
     code, output = host.run("python", files)
-    printed, warning = output.splitlines()
+    printed, edited, created = output.splitlines()
     assert (code, printed) == (0, "own True False")
-    assert warning.startswith("warning: data/new, data/old, pages/, shop.db ")
+    assert edited.startswith("warning: changes to data/old ")
+    assert created.startswith("warning: data/new, pages/, shop.db ")
 
 
 def test_the_settings_of_one_job_choose_no_packages_for_another(host: Host) -> None:

@@ -90,7 +90,7 @@ class Project:
         (changed,) = [job for job in planned if job["effect"] != "unchanged"]
         assert (changed["name"], changed["keeps_code"]) == (name, False)
         self.typed("job", "apply")
-        self.typed("problems", "--strict")
+        self.typed("problems", "--strict", "-p", "editions")
         return {rule["name"] for rule in changed["rules"]}
 
 
@@ -119,7 +119,7 @@ def test_a_project_with_a_watcher_a_running_run_and_a_year_of_history_adopts_an_
         (project.data / "go").touch()
         until(lambda: len(project.runs("bill", "success")) == 2, "both files are billed")
         assert project.written("bill") == ["1 bill", "in unset"]  # the first attempt's $JOB_DIR, then its `in/`
-        project.typed("problems", "--strict")
+        project.typed("problems", "--strict", "-p", "editions")
 
         # The alert about this job shows that the leader has looked at all others since they moved.
         broken = {"schedule": {"start_date": "2024-01-02", "interval": "@once"}, "behavior": {"catch_up": True}}
