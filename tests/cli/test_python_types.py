@@ -18,7 +18,7 @@ ROOT = Path(prime.__file__).parent.parent
 def test_mypy_reports_only_the_misspelt_keywords(tmp_path):
     step_keys = re.findall(r'^"steps\.NAME\.(\w+)"', (ROOT / "agent/schema/job.toml").read_text(), re.MULTILINE)
     lines = ["import prime, typing", "value: typing.Any", "prime.job(retires=3)", "prime.step(timout='1m')"]
-    lines += [f"prime.job({keyword}=value)" for keyword in _SHORT | _KEYS]
+    lines += [f"prime.job({keyword}=value)" for keyword in {*_SHORT, *_KEYS} - {"run"}]  # only `spec` has it
     lines += [f"prime.step({keyword}=value)" for keyword in {*_OF_STEP, *step_keys}]
     options = ["--config-file=", "--follow-imports=silent", "--no-site-packages", f"--cache-dir={tmp_path}"]
     command = [sys.executable, "-m", "mypy", *options, "-c", "\n".join(lines)]
