@@ -292,6 +292,8 @@ OFFLINE |= {
     "secret import",
     "test",
     "init",
+    "install",
+    "cron import",
     "capture",
     "schema",
     "open",
