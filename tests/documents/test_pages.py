@@ -29,7 +29,7 @@ CONTEXT = {"DSTART": "2026-03-01T00:00:00Z"}
 _FUNCTIONS = TEMPLATES[TEMPLATES.index("## Functions") :]
 _ROW = re.compile(r"^\| `(?P<name>\w+)[^`]*` \|[^|]*\| `(?P<source>\{\{.*?\}\})` \| `(?P<text>.*)` \|$", re.MULTILINE)
 _PAGE = re.compile(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?")
-_METRIC = re.compile(r"\bprime_[a-z_]+[a-z]\b")
+_METRIC = re.compile(r"\bprime_(?!engine-)[a-z_]+[a-z]\b")  # not the name of the wheel
 
 
 def test_every_function_of_templates_is_documented() -> None:
