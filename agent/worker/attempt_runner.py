@@ -143,6 +143,8 @@ class AttemptRunner:
         if attempt.file_check is not None:
             run = self.replica.table.rows.runs.get(attempt.run_id)
             self._preparer.close_file_check(attempt, run if note.reason is None else None, artifacts)
+        elif entry is not None and note.reason is None:
+            await self._preparer.warn_if_unchecked(attempt, self.replica.table.rows.runs.get(attempt.run_id))
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)

@@ -26,6 +26,10 @@ from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
 from prime import _left_files as words
 from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, VALUES_FOLDER
 
+UNCHECKED: Final = (
+    "the agent restarted during this attempt, so prime could not check whether the task changed the job's files; "
+    "any such changes are discarded"
+)
 # The names that prime itself uses in each folder
 _IN_INPUTS: Final = frozenset({".env", ".secret", VALUES_FOLDER}).__contains__
 _IN_ATTEMPT: Final = re.compile(r"in|out|workspace|\.env|\.secret|\.volume-\d+").fullmatch
@@ -210,6 +214,11 @@ class _Place:
     fate: str
     download: str = words.ARTIFACTS
     is_logged: bool = False
+
+
+def fails_on_edits(job: JobSpec) -> bool:
+    """Return whether a task fails if it changes or deletes one of the job's files."""
+    return rules_of(job).edited_files_fail and not is_allowed(job, Check.EDITED_FILES)
 
 
 def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str, user: str) -> FileCheck | None:
