@@ -116,6 +116,8 @@ pages: setup ## run all commands in the documentation on dedicated machines; nee
 	.venv/bin/pytest -v tests/e2e/documents
 pictures: setup ## retake the web UI screenshots for docs/console.md; needs root
 	.venv/bin/python -m tests.e2e.console
+recording: setup ## run the demo, and save its output as the README's animation
+	.venv/bin/python -m tests.documents.recording
 
 ##@ Packaging and releases
 lock:    ## regenerate requirements.lock after changing dependencies; UPGRADE=1 picks the newest versions
