@@ -88,18 +88,23 @@ class Orchestrator:
 
     def install(self) -> Path:
         """Return its environment, which the first call creates."""
-        home = ENVIRONMENTS / f"{self.peer}-{self.version}"
-        if not (home / ".installed").exists():
-            sys.stderr.write(f"installing {self.package} {self.version} into {home}\n")
-            for words in (
-                ("venv", "--clear", "--python", sys.executable, home),
-                ("pip", "install", "--python", home, f"{self.package}=={self.version}"),
-            ):
-                done = subprocess.run([sys.executable, "-m", "uv", *words], capture_output=True, text=True, check=False)
-                if done.returncode:
-                    raise Missing(f"uv cannot install it: {done.stderr.strip()}")
-            (home / ".installed").touch()
-        return home
+        return install(self.peer, self.package, self.version)
+
+
+def install(peer: str, package: str, version: str) -> Path:
+    """Return a virtual environment with a package, which the first call creates. Raises Missing."""
+    home = ENVIRONMENTS / f"{peer}-{version}"
+    if not (home / ".installed").exists():
+        sys.stderr.write(f"installing {package} {version} into {home}\n")
+        for words in (
+            ("venv", "--clear", "--python", sys.executable, home),
+            ("pip", "install", "--python", home, f"{package}=={version}"),
+        ):
+            done = subprocess.run([sys.executable, "-m", "uv", *words], capture_output=True, text=True, check=False)
+            if done.returncode:
+                raise Missing(f"uv cannot install it: {done.stderr.strip()}")
+        (home / ".installed").touch()
+    return home
 
 
 ORCHESTRATORS: Final = (

@@ -1,1 +1,1 @@
-"""Cold starts: a new agent, `prime test`, and a local run beside Prefect and Dagster."""
+"""Cold starts: a new agent, `prime test`, and a local run beside Luigi, Prefect and Dagster."""

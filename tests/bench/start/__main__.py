@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from agent.client.client import Client, ClientError
 from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
-from tests.bench.runs.orchestrators import ORCHESTRATORS
+from tests.bench.runs.orchestrators import ORCHESTRATORS, install
 from tests.bench.shop.usage import tree_cpu_s
 from tests.bench.start import programs
 from tests.plugins.attempts import write
@@ -30,6 +30,7 @@ from tests.plugins.attempts import write
 SECTIONS: Final = ("agent", "test", "local")
 LOOK_S: Final = 0.01
 LIMIT_S: Final = 300
+LUIGI_VERSION: Final = "3.8.1"
 
 
 class Figures(NamedTuple):
@@ -129,10 +130,12 @@ def contenders_of(section: str, installations: Sequence[str]) -> dict[str, Conte
     if section == "test":
         return {program: partial(whole_command, [program, "test"], programs.PRIME) for program in installations}
     local = [installations[0], "job", "run", "third", "--local"]
+    tasks = [str(install("luigi", "luigi", LUIGI_VERSION) / "bin" / "python"), "tasks.py"]
     flow = [peer_program("prefect", "python"), "flow.py"]
     materialize = [peer_program("dagster", "dagster"), "asset", "materialize", "-f", "assets.py", "--select", "*"]
     return {
         "prime job run --local": partial(whole_command, local, programs.PRIME),
+        "Luigi, with its local scheduler": partial(whole_command, tasks, programs.LUIGI),
         "Prefect, a flow run as a script": partial(whole_command, flow, programs.PREFECT),
         "dagster asset materialize": partial(whole_command, materialize, programs.DAGSTER),
     }

@@ -56,3 +56,28 @@ def third(second): pathlib.Path(os.environ["BENCH_RESULT"]).write_text(str(secon
 """,
     "dagster.yaml": "telemetry: {enabled: false}\n",
 }
+LUIGI: Final = {
+    "tasks.py": """\
+import os, tempfile, luigi
+
+class Step(luigi.Task):
+    def output(self): return luigi.LocalTarget(os.path.join(FOLDER, self.task_family))
+    def read(self):
+        with self.input().open() as file: return int(file.read())
+    def write(self, value):
+        with self.output().open("w") as file: file.write(str(value))
+
+class First(Step):
+    def run(self): self.write(1)
+class Second(Step):
+    def requires(self): return First()
+    def run(self): self.write(self.read() + 1)
+class Third(Step):
+    def requires(self): return Second()
+    def output(self): return luigi.LocalTarget(os.environ["BENCH_RESULT"])
+    def run(self): self.write(self.read() + 1)
+
+with tempfile.TemporaryDirectory() as FOLDER:  # Luigi would skip tasks whose files are left from an earlier round
+    luigi.build([Third()], local_scheduler=True)
+"""
+}
