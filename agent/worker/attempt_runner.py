@@ -33,7 +33,7 @@ from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
 from agent.util.clock import loop_time
 from agent.worker.artifacts.collector import ArtifactCollector
-from agent.worker.attempt import MESSAGE_MAX, EndNote, LocalAttempt, StartNote
+from agent.worker.attempt import MESSAGE_MAX, EndNote, Intent, LocalAttempt, StartNote
 from agent.worker.attempt_records import AttemptRecords
 from agent.worker.capabilities import new_capability
 from agent.worker.conditions import Conditions
@@ -140,11 +140,11 @@ class AttemptRunner:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
         note, artifacts = await self._with_artifacts(attempt, note)
+        if entry is not None and note.reason is None:
+            await self._resume_file_check(attempt, entry)
         if attempt.file_check is not None:
             run = self.replica.table.rows.runs.get(attempt.run_id)
             self._preparer.close_file_check(attempt, run if note.reason is None else None, artifacts)
-        elif entry is not None and note.reason is None:
-            await self._preparer.warn_if_unchecked(attempt, self.replica.table.rows.runs.get(attempt.run_id))
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)
@@ -553,6 +553,21 @@ class AttemptRunner:
                 await self._preparer.add_to_log(attempt, warning)
         facts = {ARTIFACTS_FACT: collected.value_id} if collected.value_id else {}
         return msgspec.structs.replace(note, facts=note.facts | facts), collected.paths
+
+    async def _resume_file_check(self, attempt: LocalAttempt, entry: JournalEntry) -> None:
+        """Restore the check for lost files of an attempt that an earlier process has started."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        if run is None or entry.payload is None:
+            return
+        check = msgspec.msgpack.decode(entry.payload, type=Intent).file_check
+        if check is None:
+            return
+        workspace = self._workspaces.folder_of(run)
+        try:
+            resume = partial(self._preparer.resume_file_check, run=run, note=check, workspace=workspace)
+            await self._prepare_once(attempt, resume)
+        except UNPREPARED as error:
+            attempt.unlogged_warnings += (f"prime could not check whether the task has lost any files: {error}",)
 
     async def _with_outputs(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end with the attempt's outputs. The next attempt gets those of one that has not succeeded."""

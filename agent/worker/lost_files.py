@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.editions import rules_of
@@ -21,21 +23,18 @@ from agent.jobspec.file_archive import Member
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.workdir import EXECUTORS, supports_workdir
 from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceKind, Run
-from agent.worker.folder_changes import Folder, Listing, edits, new_files, records_reads, unread_files
+from agent.worker.folder_changes import FileState, Folder, Listing, edits, new_files, records_reads, unread_files
 from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
+from agent.worker.workdir_listing import WorkdirListing, entries_beside
 from prime import _left_files as words
 from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, VALUES_FOLDER
 
-UNCHECKED: Final = (
-    "the agent restarted during this attempt, so prime could not check whether the task changed the job's files; "
-    "any such changes are discarded"
-)
 # The names that prime itself uses in each folder
 _IN_INPUTS: Final = frozenset({".env", ".secret", VALUES_FOLDER}).__contains__
 _IN_ATTEMPT: Final = re.compile(r"in|out|workspace|\.env|\.secret|\.volume-\d+").fullmatch
 _IN_HOME: Final = re.compile(r"in|out|workspace|\..*").fullmatch  # the attempt's directory may be its user's HOME
-_BESIDE_WORKDIR: Final = re.compile(r"files|volumes|secrets|user|\.env|run(\.new)?|deployed(\..*)?").fullmatch
 _OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
+_UNKNOWN_STATE: Final = FileState(size=-1, written_ns=0, read_ns=0)  # every file differs from it
 _NOT_SHARED: Final = f"{words.DELETED_WITH_ATTEMPT}, because steps share files only with `workdir: shared`"
 
 
@@ -55,25 +54,14 @@ class LostFiles:
     logged: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class WorkdirListing:
-    """A shared working directory before an attempt.
+class CheckNote(msgspec.Struct, array_like=True, frozen=True):
+    """The part of a check that is journaled with its attempt. A restarted agent can derive the rest.
 
-    Attributes:
-        deployed: the job's `files` in it.
-        is_last: no later instance can read the files that appear now.
+    assets: what prime has written to `in/`, except for the job's `files`.
     """
 
-    folder: Path
-    deployed: Mapping[str, Member]
-    is_last: bool
-    entries: Listing
-    beside: Listing
-
-    @classmethod
-    def take(cls, folder: Path, deployed: Mapping[str, Member], *, is_last: bool) -> WorkdirListing:
-        """Return the listing of a folder as it is now. Blocks."""
-        return cls(folder, deployed, is_last, Folder(str(folder)).listing(), _beside(folder).foreign_entries())
+    assets: Listing
+    has_own_user: bool
 
 
 @dataclass(slots=True)
@@ -102,6 +90,17 @@ class FileCheck:
     workdir: WorkdirListing | None = None
     artifacts: Collection[str] = ()
     is_final: bool = False
+
+    def note(self) -> CheckNote:
+        """Return the journal entry from which `resume` continues."""
+        assets = {path: state for path, state in self.inputs.items() if path not in self.deployed}
+        return CheckNote(assets, self.has_own_user)
+
+    def resume(self, note: CheckNote, deployed: Mapping[str, Member]) -> None:
+        """Continue the check of an earlier process. The times of the job's files are unknown, so all are hashed."""
+        self.has_own_user = note.has_own_user
+        self.deployed = deployed
+        self.inputs = note.assets | dict.fromkeys(deployed, _UNKNOWN_STATE)
 
     def result(self, returned: Collection[str] = ()) -> LostFiles:
         """Return what a successful attempt has lost. returned: the files in a function's return value."""
@@ -186,7 +185,7 @@ class FileCheck:
         if self.is_final:
             yield _Place({}, self._left_by_earlier_attempts(before, after) - created, DELETED_WITH_WORKDIR)
 
-        outside = new_files(before.beside, _beside(before.folder).foreign_entries())
+        outside = new_files(before.beside, entries_beside(before.folder))
         yield _Place({}, {f"../{path}" for path in outside}, DELETED_WITH_WORKDIR, download="")
 
     def _left_by_earlier_attempts(self, before: WorkdirListing, after: Listing) -> set[str]:
@@ -214,11 +213,6 @@ class _Place:
     fate: str
     download: str = words.ARTIFACTS
     is_logged: bool = False
-
-
-def fails_on_edits(job: JobSpec) -> bool:
-    """Return whether a task fails if it changes or deletes one of the job's files."""
-    return rules_of(job).edited_files_fail and not is_allowed(job, Check.EDITED_FILES)
 
 
 def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str, user: str) -> FileCheck | None:
@@ -257,10 +251,6 @@ def is_final_reader(run: Run, name: str) -> bool:
     """Return whether all other instances that use the run's files have ended. A task's items stand for the task."""
     readers = (instance for instance in run.instances if instance.plan.needs_files and instance.items is None)
     return all(instance.final or instance.plan.name == name for instance in readers)
-
-
-def _beside(workdir: Path) -> Folder:
-    return Folder(str(workdir.parent), (), _BESIDE_WORKDIR)
 
 
 def _error(changed: Collection[str], deleted: Collection[str], lasting_place: str) -> str:

@@ -4,6 +4,7 @@
     workspaces/NAME/user    the user of the run's namespace when the workspace was made, if it had one
     workspaces/NAME/files   what the instances find at $WORKSPACE
     workspaces/NAME/deployed with `workdir`, the version of the job's files there (`start/deployed_files.py`)
+    workspaces/NAME/listing-*.prime with `workdir`, its contents before an instance (`workdir_listing.py`)
     workspaces/NAME/secrets what its attempts have received, encrypted (`start/workspace_secrets.py`)
     workspaces/NAME/volumes the further folders that its containers share, such as Airflow's home
     workspaces/NAME.old     a workspace that is being deleted

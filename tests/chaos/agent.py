@@ -145,9 +145,6 @@ class Preparing:
     async def check_event_file(self, attempt: LocalAttempt, run: Run) -> None:
         """See Preparer: no run has a file."""
 
-    async def warn_if_unchecked(self, attempt: LocalAttempt, run: Run | None) -> None:
-        """See Preparer: no job has files."""
-
     async def bundle_with_artifacts(self, run: Run) -> None:
         """See Preparer: no job has artifacts."""
 

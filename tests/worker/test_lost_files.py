@@ -11,14 +11,16 @@ from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from agent.jobspec.file_archive import Member, pack
 from agent.jobspec.jobspec import Edition
 from agent.worker.folder_changes import Folder, records_reads
-from agent.worker.lost_files import FileCheck, WorkdirListing
+from agent.worker.lost_files import CheckNote, FileCheck
 from agent.worker.start import attempt_folder
 from agent.worker.start.attempt_folder import AttemptFolder
+from agent.worker.workdir_listing import WorkdirListing
 from tests.jobspec.specs import job
 from tests.project.trees import write
 
@@ -42,7 +44,7 @@ class Attempt:
         check = FileCheck(replace(JOB, **keys), str(self.directory), is_python=is_python)
         check.deployed = MEMBERS
         check.inputs = Folder(f"{self.directory}/in").listing()
-        check.workdir = self.workdir and WorkdirListing.take(self.workdir, MEMBERS, is_last=is_last)
+        check.workdir = self.workdir and WorkdirListing.take(self.workdir, "task", MEMBERS, is_last=is_last)
         return check
 
 
@@ -78,6 +80,21 @@ def test_edits_deletions_and_new_files_are_reported(attempt):
     write(attempt.folder, {"data/seen.txt": "longer", "done/b.csv": "new"})
     shutil.rmtree(attempt.folder / "inbox")
     assert reported(check) == ["data/seen.txt", "inbox/a.csv", "done/"]
+
+
+def test_a_restarted_agent_reports_the_same_files(attempt):
+    write(attempt.folder, dict.fromkeys(["query.sql", "unused.sql"], "old"))
+    if attempt.workdir:
+        write(attempt.folder, {"not-utf8-\udcff": "old"})
+    check = attempt.start()
+    note = msgspec.msgpack.decode(msgspec.msgpack.encode(check.note()), type=CheckNote)
+    write(attempt.folder, {"data/seen.txt": "longer", "data/new.db": "new", "query.sql": "longer"})
+    (attempt.folder / "inbox/a.csv").unlink()
+    resumed = FileCheck(JOB, str(attempt.directory))
+    resumed.resume(note, MEMBERS)
+    resumed.workdir = attempt.workdir and WorkdirListing.saved(attempt.workdir, "task", MEMBERS)
+    assert resumed.result() == check.result()
+    assert reported(resumed)[:2] == ["data/seen.txt", "inbox/a.csv"]
 
 
 def test_only_a_change_of_the_content_is_an_edit(attempt):
