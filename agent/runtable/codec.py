@@ -74,7 +74,10 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
     22: (c.SubmitWithCode, c.SubmitCorrecting, c.DismissGaps),
     24: (c.StartRepairBatch,),
     25: (c.StartTriggered,),
-    26: (c.EvictWorkspaces,),
+    26: (
+        c.EvictWorkspaces,
+        c.PutStateRows,
+    ),
 }
 LEVELS: Final = {command: level for level, added in _ADDED.items() for command in added}
 

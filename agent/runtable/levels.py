@@ -12,3 +12,4 @@ NEWEST: Final = 26  # this release
 
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
 DISK_BUDGET: Final = 26  # agents report what they store
+IMPORTED_ASSETS: Final = 26  # the shelf `imports`

@@ -52,7 +52,7 @@ from agent.runtable.rows.question_rows import Question
 from agent.runtable.rows.replay_rows import RepairTerms, ReplayPlan, Reprocess
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Starts, Timetable
 from agent.runtable.rows.session_rows import Session
-from agent.runtable.rows.state_rows import Shelf
+from agent.runtable.rows.state_rows import RowChange, Shelf
 from agent.runtable.rows.tick_rows import Doubt, StaleEdit, TickRecord
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
@@ -541,6 +541,8 @@ class RunTableMachine(RuleBasedStateMachine):
             self.driver.say(c.PutState(self.driver.now_ms, key, version, value, writer))
             self.driver.say(c.PutState(self.driver.now_ms, "row", version, value, writer, shelf=Shelf.JOB))
         self.driver.say(c.PutState(self.driver.now_ms, "p/j", version, value, None))
+        changes = RowChange(None, "asset", version, value), RowChange(Shelf.JOB, "row", version, value)
+        self.driver.say(c.PutStateRows(self.driver.now_ms, "p", "n", "j", changes, By(), "import"))
 
     @rule(old=st.sampled_from([b"", b"a"]), new=st.sampled_from([b"a", b"b"]), restated=st.integers(0, 1))
     def put_a_ledger(self, old: bytes, new: bytes, restated: int) -> None:

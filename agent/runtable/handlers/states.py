@@ -1,4 +1,4 @@
-"""The command that changes the state of a job or an asset, or a row on a shelf (docs/design/tasks.md#state)."""
+"""The commands that change the state of a job or an asset, or rows on a shelf (docs/design/tasks.md#state)."""
 
 from __future__ import annotations
 
@@ -15,10 +15,12 @@ from agent.runtable.rows.state_rows import (
     NO_STATE,
     SHELF_BYTES_MAX,
     SHELF_ROWS_MAX,
+    RowChange,
     Shelf,
     StoredState,
     asset_key,
     job_shelf,
+    shelf_key,
 )
 from agent.runtable.runs import state_hooks
 from agent.runtable.table import Table
@@ -120,3 +122,45 @@ def _set_on_shelf(table: Table, cmd: c.PutState, run: Run, shelf: Shelf) -> str:
 def _fits(stored: dict[str, StoredState], name: str, value: bytes) -> bool:
     others = [len(other) + len(row.value) for other, row in stored.items() if other != name]
     return len(others) < SHELF_ROWS_MAX and sum(others) + len(name) + len(value) <= SHELF_BYTES_MAX
+
+
+def put_rows(table: Table, cmd: c.PutStateRows) -> str:
+    """Apply a user's changes together. As for tasks, versions are log indexes."""
+    rows = table.rows
+    job = rows.jobs.get(cmd.project, {}).get(cmd.job)
+    if job is None or job.namespace != cmd.namespace:
+        return "unknown_job"
+    for shelf in dict.fromkeys(change.shelf for change in cmd.changes):
+        stored = rows_of(table, cmd.project, cmd.namespace, cmd.job, shelf)
+        if code := _refusal(shelf, stored, [change for change in cmd.changes if change.shelf is shelf]):
+            return code
+    if table.bytes_used >= rows.limits.bytes_max:
+        return "table_full"
+    for change in cmd.changes:
+        row = None if change.value == NO_ROW else StoredState(change.value, rows.index, at_ms=rows.time_ms)
+        if change.shelf is None:
+            table.put_state(asset_key(cmd.project, cmd.namespace, change.name), row)
+        else:
+            table.put_on_shelf(shelf_key(change.shelf, cmd.project, cmd.namespace, cmd.job), change.name, row)
+    record_change(table, cmd.by, cmd.what)
+    return "ok"
+
+
+def rows_of(table: Table, project: str, namespace: str, job: str, shelf: Shelf | None) -> dict[str, StoredState]:
+    """Return the rows on one of a job's shelves by name. Without a shelf, return the state of each asset."""
+    if shelf is not None:
+        return table.rows.shelves.get(shelf_key(shelf, project, namespace, job), {})
+    prefix = asset_key(project, namespace, "")
+    return {key.removeprefix(prefix): row for key, row in table.rows.states.items() if key.startswith(prefix)}
+
+
+def _refusal(shelf: Shelf | None, stored: dict[str, StoredState], changes: list[RowChange]) -> str:
+    """Return why some changes cannot be applied to the rows of one shelf; "" = they can."""
+    if any(change.version != stored.get(change.name, _MISSING).version for change in changes):
+        return "state_moved"
+    changed = {name: row.value for name, row in stored.items()} | {change.name: change.value for change in changes}
+    values = {name: value for name, value in changed.items() if value != NO_ROW}
+    size = sum(map(len, values.values()))
+    if shelf is None:
+        return "too_many_states" if len(values) > ASSETS_MAX or size > ASSETS_BYTES_MAX else ""
+    return "shelf_full" if len(values) > SHELF_ROWS_MAX or size + sum(map(len, values)) > SHELF_BYTES_MAX else ""

@@ -20,6 +20,7 @@ class Shelf(StrEnum):
 
     JOB = "job"  # belongs to the run's job, like its state
     EVENTS = "events"  # the past asset events of the run's namespace
+    IMPORTS = "imports"  # what the run's namespace has taken over from Airflow
 
 
 class StoredState(FrozenRow, frozen=True):
@@ -45,6 +46,19 @@ class StoredState(FrozenRow, frozen=True):
 NO_STATE: Final = StoredState()
 
 
+class RowChange(FrozenRow, frozen=True):
+    """A new value for a row that still has `version`. A missing row has version 0, and `NO_ROW` deletes the row.
+
+    Attributes:
+        shelf: None = the row is the state of the asset `name`.
+    """
+
+    shelf: Shelf | None
+    name: str
+    version: Count
+    value: bytes
+
+
 def asset_key(project: str, namespace: str, asset: str) -> str:
     """Return the key of an asset's row. That of a job is `project/job`."""
     return f"{project}/{namespace}/{asset}"
@@ -56,5 +70,10 @@ def job_shelf(project: str, job: str) -> str:
 
 
 def events_shelf(project: str, namespace: str) -> str:
-    """Return the key of the shelf with a namespace's past events."""
-    return f"{project}/{namespace}/events"
+    """Return the key of the shelf with a namespace's past events. Only the released rules call this."""
+    return shelf_key(Shelf.EVENTS, project, namespace, "")
+
+
+def shelf_key(shelf: Shelf, project: str, namespace: str, job: str) -> str:
+    """Return the key of a shelf that a job uses."""
+    return job_shelf(project, job) if shelf is Shelf.JOB else f"{project}/{namespace}/{shelf}"

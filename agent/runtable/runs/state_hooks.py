@@ -18,7 +18,7 @@ from agent.runtable.rows.model import (
     Run,
     TriggerRule,
 )
-from agent.runtable.rows.state_rows import NO_STATE, Shelf, StoredState, events_shelf, job_shelf
+from agent.runtable.rows.state_rows import NO_STATE, Shelf, StoredState, shelf_key
 from agent.runtable.table import Table
 from prime._contract import STATE_LOAD, STATE_SAVE
 
@@ -55,9 +55,8 @@ def stored_for(table: Table, run: Run) -> StoredState | None:
 
 def shelf_for(table: Table, run: Run, shelf: Shelf) -> str | None:
     """Return the key of a shelf that a run uses, or None if its owner has been deleted."""
-    if shelf is Shelf.EVENTS:
-        return events_shelf(run.project, run.namespace) if run.project in table.rows.projects else None
-    return None if stored_for(table, run) is None else job_shelf(run.project, run.job)
+    has_owner = stored_for(table, run) is not None if shelf is Shelf.JOB else run.project in table.rows.projects
+    return shelf_key(shelf, run.project, run.namespace, run.job) if has_owner else None
 
 
 def held_back(run: Run, instance: Instance) -> InstanceState | None:

@@ -18,7 +18,7 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
-from agent.runtable.rows.state_rows import NO_ROW, Shelf
+from agent.runtable.rows.state_rows import NO_ROW, RowChange, Shelf
 from agent.runtable.runs.state_hooks import around
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, sensor, task
@@ -193,3 +193,29 @@ def test_the_shelves_of_a_test_project_end_with_it(driver: Driver) -> None:
     assert shelve(driver, "a", 0, ONE, Shelf.EVENTS) == "ok"
     driver.say(c.DeleteTestProject(START_MS, "p.t-12345678"))
     assert (shelve(driver, "a", 0, ONE, Shelf.EVENTS), shelves(driver)) == ("unknown_job", {})
+
+
+def put_rows(driver: Driver, *changes: RowChange, namespace: str = "n", job: str = "j") -> str:
+    return driver.say(c.PutStateRows(START_MS, "p", namespace, job, changes, By("ann"), "import")).code
+
+
+def test_a_user_changes_several_rows_together_or_not_at_all(driver: Driver) -> None:
+    first = RowChange(None, "orders", 0, ONE), RowChange(Shelf.JOB, "a", 0, ONE), RowChange(Shelf.IMPORTS, "b", 0, TWO)
+    assert [put_rows(driver, *first, namespace="other"), put_rows(driver, *first, job="k")] == ["unknown_job"] * 2
+    assert put_rows(driver, *first) == "ok"
+    version = driver.table.rows.index
+    assert put_rows(driver, RowChange(Shelf.EVENTS, "c", 0, ONE), first[0]) == "state_moved"
+    assert stored(driver) == {"p/n/orders": (ONE, version)}
+    assert shelves(driver) == {"p/j": {"a": ONE}, "p/n/imports": {"b": TWO}}
+    assert put_rows(driver, *(replace(change, version=version, value=NO_ROW) for change in first)) == "ok"
+    assert (stored(driver), shelves(driver)) == ({}, {})
+
+
+def test_p12_the_rows_of_a_user_count_towards_the_same_quotas(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(states, "SHELF_ROWS_MAX", 1)
+    monkeypatch.setattr(states, "ASSETS_BYTES_MAX", len(ONE))
+    assert put_rows(driver, *(RowChange(Shelf.JOB, name, 0, ONE) for name in "ab")) == "shelf_full"
+    assert put_rows(driver, *(RowChange(None, name, 0, ONE) for name in "ab")) == "too_many_states"
+    driver.say(c.SetLimits(START_MS, Limits(bytes_max=1)))
+    assert put_rows(driver, RowChange(None, "a", 0, ONE)) == "table_full"
+    assert (stored(driver), shelves(driver)) == ({}, {})
