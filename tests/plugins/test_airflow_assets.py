@@ -83,13 +83,20 @@ def entry(second: int, key: str | None = None, extra: str = "{}") -> dict:
 
 def test_a_history_takes_each_update_once_in_order_and_notes_what_it_drops() -> None:
     history = {"events": [], "dropped": None}
-    for second in (2, 1, 2, 3):
+    for second in (1, 2, 1, 3):
         history = past_events.with_entries(history, [entry(second)])
     assert history == {"events": [entry(1), entry(2), entry(3)], "dropped": None}
     large = [entry(second, extra=json.dumps("x" * 100_000)) for second in (4, 5, 6)]
     for one in large:
         history = past_events.with_entries(history, [one])
     assert history == {"events": large[1:], "dropped": large[0]["at"]}
+
+
+def test_an_update_that_was_overtaken_is_dated_after_the_newest_event() -> None:
+    history = past_events.with_entries({"events": [entry(2)], "dropped": None}, [entry(1, "eu"), entry(1, "us")])
+    at = "2026-03-02T00:00:02.000001+00:00"
+    assert history["events"] == [entry(2), {**entry(1, "eu"), "at": at}, {**entry(1, "us"), "at": at}]
+    assert past_events.with_entries(history, [entry(1, "eu"), entry(1, "us")]) == history
 
 
 def test_a_retry_replaces_its_event_only_if_that_has_changed() -> None:
@@ -105,7 +112,8 @@ def test_the_next_event_of_a_watcher_does_not_hide_a_lost_one() -> None:
     lost = {"lost": "no room", **{field: first[field] for field in ("source", "at", "update")}}
     history = past_events.with_entries({"events": [lost], "dropped": None}, [second])
     assert history["events"] == [lost, second]
-    assert past_events.with_entries(history, [first])["events"] == [first, second]
+    recorded = {**first, "at": "2026-03-02T00:00:02.000001+00:00"}
+    assert past_events.with_entries(history, [first])["events"] == [second, recorded]
 
 
 @pytest.mark.parametrize(

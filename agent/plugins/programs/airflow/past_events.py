@@ -1,6 +1,7 @@
 """The newest events of the assets and aliases that tasks list as inlets (docs/design/dags.md, "Past events").
 
 Each history is one row with its `events`, oldest first, and the time until which older ones were `dropped`.
+Each update is later than all that the row already has, so a reader with a cursor misses none.
 An event that could not be stored leaves a placeholder, which says why it was `lost`.
 """
 
@@ -10,7 +11,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from prime._dag_contract import ALIAS
@@ -19,13 +20,14 @@ from ..reporting import Failure, warn
 from . import record
 from .attempt import Attempt
 from .names import Event, names_of, source_fields
-from .runs import time_of
+from .runs import now, time_of
 from .shelves import Row, Shelf, code_of
 
 EVENTS_MAX: Final = 100
 BYTES_MAX: Final = 240 * 1024  # of a history; a row holds 256 KiB
 EVENT_BYTES_MAX: Final = 64 * 1024
 TRIES_MAX: Final = 200  # of a write that other tasks overtake
+_MICROSECOND: Final = timedelta(microseconds=1)
 
 History = dict[str, Any]
 _EMPTY: Final[History] = {"events": [], "dropped": None}
@@ -35,20 +37,33 @@ _EMPTY: Final[History] = {"events": [], "dropped": None}
 
 
 def add(attempt: Attempt, events: Sequence[Event], update: str) -> None:
-    """Add a task's events to the histories that it writes. update: the same for each try of one success."""
+    """Add a task's events to the histories that it writes, and set each event's `at` to its time there.
+
+    update: the same for each try of one success.
+    """
     shelf = Shelf(attempt.runs, "events")
     for name in attempt.task["histories"]:
-        entries = [entry for event in events if name in names_of(event) for entry in _entries(event, update, attempt)]
+        own = [event for event in events if name in names_of(event)]
+        entries = [entry for event in own for entry in _entries(event, update, attempt)]
         if not entries:
             continue
         if why := next((entry["lost"] for entry in entries if "lost" in entry), ""):
             _warn_of_loss(attempt, name, why)
         try:
-            _append(shelf, name, entries)
+            history = _append(shelf, name, entries)
         except Failure as failure:
             _warn_of_loss(attempt, name, str(failure))
             with suppress(Failure):  # the run has the warning
                 _append(shelf, name, [_placeholder(entries[0], "prime could not store it")], may_grow=False)
+        else:
+            _copy_times([one for one in history["events"] if one["update"] == update and "lost" not in one], own)
+
+
+def _copy_times(entries: Sequence[Event], events: Sequence[Event]) -> None:
+    """Give events the times of their entries, so that a consumer can compare its own event with the history."""
+    times = {(entry["asset"]["uri"], entry["extra"]): entry["at"] for entry in entries}
+    for event in events:
+        event["at"] = times.get((event["asset"]["uri"], event["extra"]), event["at"])
 
 
 def _warn_of_loss(attempt: Attempt, name: str, why: str) -> None:
@@ -57,7 +72,10 @@ def _warn_of_loss(attempt: Attempt, name: str, why: str) -> None:
 
 def _entries(event: Event, update: str, attempt: Attempt) -> Iterator[Event]:
     """Yield an event as a history stores it: once for each partition key."""
-    common = {field: event[field] for field in ("asset", "extra", "source", "at")} | {"update": update}
+    common = {field: event[field] for field in ("asset", "extra", "source")} | {
+        "at": now().isoformat(),
+        "update": update,
+    }
     keys = list(event.get("partitions", [None]))
     if secret := record.secret_in([common["asset"], json.loads(common["extra"]), keys], attempt.hidden):
         yield _placeholder(common, f"it contains the secret {secret}")
@@ -71,14 +89,14 @@ def _placeholder(entry: Event, why: str) -> Event:
     return {"lost": why, **{field: entry[field] for field in ("source", "at", "update")}}
 
 
-def _append(shelf: Shelf, name: str, entries: Sequence[Event], *, may_grow: bool = True) -> None:
-    """Add the entries of one update to a history, once. Raises Failure."""
+def _append(shelf: Shelf, name: str, entries: Sequence[Event], *, may_grow: bool = True) -> History:
+    """Add the entries of one update to a history, once, and return that history. Raises Failure."""
     for _ in range(TRIES_MAX):
         row = shelf.get(name)
         history = row.value or _EMPTY
         room = BYTES_MAX if may_grow else _size(history)
         if (longer := with_entries(history, entries, room)) == history:
-            return
+            return history
         try:
             shelf.put(row, longer)
         except Failure as failure:
@@ -86,12 +104,12 @@ def _append(shelf: Shelf, name: str, entries: Sequence[Event], *, may_grow: bool
             if not has_room and code_of(failure) != "state_moved":
                 raise
         else:
-            return
+            return longer
     raise Failure("too many tasks update it at once")
 
 
 def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BYTES_MAX) -> History:
-    """Return a history with the entries of one update.
+    """Return a history that ends with the entries of one update.
 
     They replace the placeholders of the same task instance, and different entries from an earlier try of the update.
     """
@@ -101,7 +119,7 @@ def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BY
     if earlier and ("lost" in first or _without_times(earlier) == _without_times(entries)):
         return history
     others = (one for one in kept if one["update"] != first["update"])
-    events = sorted([*others, *entries], key=lambda one: time_of(one["at"]))
+    events = [*others, *_after_newest(history, entries)]
     count = 1  # the newest always stays
     size = _size({"events": events[-1:], "dropped": events[-1]["at"]})
     for event in reversed(events[-EVENTS_MAX:-1]):
@@ -109,6 +127,16 @@ def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BY
             break
         count += 1
     return _newest({**history, "events": events}, count)
+
+
+def _after_newest(history: History, entries: Sequence[Event]) -> list[Event]:
+    """Return entries in order, delayed if another task has overtaken theirs or its host's clock is ahead."""
+    ordered = sorted(entries, key=lambda entry: time_of(entry["at"]))
+    if not history["events"]:
+        return ordered
+    earliest = time_of(history["events"][-1]["at"]) + _MICROSECOND
+    delay = max(timedelta(), earliest - time_of(ordered[0]["at"]))
+    return [{**entry, "at": (time_of(entry["at"]) + delay).isoformat()} for entry in ordered]
 
 
 def _without_times(entries: Sequence[Event]) -> list[Event]:
