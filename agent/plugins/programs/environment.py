@@ -118,7 +118,9 @@ def copy_inputs(copy: Path, left_out: Collection[str] = OWN_FILES) -> None:
                 (target / name).chmod(0o755)
 
 
-def prepare(packages: Sequence[str] = (), *, script: Path | None = None, may_build: bool = True) -> Path:
+def prepare(
+    packages: Sequence[str] = (), *, script: Path | None = None, may_build: bool = True, compiles: bool = False
+) -> Path:
     """Return the interpreter for the attempt, and put its folder first on the PATH. Changes to `in/`.
 
     The config INSTALL, PYTHON and REQUIREMENTS apply. The environment stays locked until the attempt ends.
@@ -127,10 +129,11 @@ def prepare(packages: Sequence[str] = (), *, script: Path | None = None, may_bui
         packages: requirements to install if neither REQUIREMENTS nor the script declares any.
         script: a script whose own requirements (PEP 723) are installed if the config has no REQUIREMENTS.
         may_build: False = raise NotBuilt instead of installing packages.
+        compiles: compile the installed packages to bytecode, regardless of the attempt's UV_COMPILE_BYTECODE.
     """
     enter_inputs()
     if flag("INSTALL", default=True):
-        settings = with_pip_settings(os.environ)
+        settings = with_pip_settings(os.environ) | ({"UV_COMPILE_BYTECODE": "1"} if compiles else {})
         try:
             request = request_of(settings, packages, script)
             warn(*unused(settings, request, script))

@@ -42,8 +42,7 @@ def main() -> None:
 def _interpreter(*, may_build: bool) -> Path:
     if os.environ.keys().isdisjoint((CACHE, environment.BUILT)) and shutil.which("airflow"):  # the image has it
         os.environ.setdefault("INSTALL", "false")
-    os.environ["UV_COMPILE_BYTECODE"] = "1"  # else every start of Airflow would compile it, or race to store that
-    return environment.prepare(may_build=may_build)
+    return environment.prepare(may_build=may_build, compiles=True)  # otherwise every start would compile Airflow
 
 
 def _become_fork_server() -> NoReturn:

@@ -38,7 +38,7 @@ from .task_process import (
     mask_output,
     own_part,
 )
-from .virtualenvs import share_packages
+from .virtualenvs import share_environment
 
 _PICKLE: Final = "__pickle__"
 _ANSWERED: Final = {queries.ANSWERED: True}
@@ -454,7 +454,7 @@ class _Task:
         instance = self.instance
         if deferred:
             self._resume(deferred)
-        share_packages()
+        share_environment()
         debugs = debug(instance.task)
         handle_failure = instance.handle_failure
 

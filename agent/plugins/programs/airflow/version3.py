@@ -25,7 +25,7 @@ from .task_process import (
     mask_output,
     own_part,
 )
-from .virtualenvs import share_packages
+from .virtualenvs import share_environment
 
 _OF_A_TASK: Final = {
     "_AIRFLOW_PROCESS_CONTEXT": "client",
@@ -100,7 +100,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
             return instance.state, None, RuntimeError(order["failure"])
         if order["deferral"]:
             _resume(instance, order["deferral"], order["event"])
-        share_packages()
+        share_environment()
         debugs = debug(instance.task)
         state, message, error = real_run(instance, context, log)
         _ask("Failed", cause=cause_of(error) if error else "")
