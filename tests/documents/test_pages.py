@@ -18,6 +18,7 @@ from agent.jobspec.files.job import parse_job
 from agent.jobspec.template import render
 from agent.jobspec.template.functions import FUNCTIONS
 from tests import reference
+from tests.documents.places import CITED_PAGE, has_place
 from tests.reference import client_types, messages
 from tests.reference.cli import walk
 
@@ -28,7 +29,6 @@ CONTEXT = {"DSTART": "2026-03-01T00:00:00Z"}
 
 _FUNCTIONS = TEMPLATES[TEMPLATES.index("## Functions") :]
 _ROW = re.compile(r"^\| `(?P<name>\w+)[^`]*` \|[^|]*\| `(?P<source>\{\{.*?\}\})` \| `(?P<text>.*)` \|$", re.MULTILINE)
-_PAGE = re.compile(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?")
 _METRIC = re.compile(r"\bprime_(?!engine-)[a-z_]+[a-z]\b")  # not the name of the wheel
 
 
@@ -125,19 +125,10 @@ def test_source_and_messages_name_only_pages_that_exist() -> None:
             is_generated = not {"__pycache__", ".prime", "node_modules"}.isdisjoint(file.parts)
             if is_generated or file.suffix == ".zip" or not file.is_file():
                 continue
-            for page, anchor in _PAGE.findall(file.read_text(errors="replace")):
-                if not _has_place(ROOT / page, anchor):
+            for page, anchor in CITED_PAGE.findall(file.read_text(errors="replace")):
+                if not has_place(ROOT / page, anchor):
                     dead.append(f"{file.relative_to(ROOT)}: {page}#{anchor}")
     assert dead == []
-
-
-def _has_place(page: Path, anchor: str) -> bool:
-    """Return whether a page exists, and has the heading that an anchor names."""
-    if not page.exists():
-        return False
-    headings = re.findall(r"^#+ (.+)", page.read_text().lower(), re.MULTILINE)
-    anchors = {re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings}
-    return not anchor or anchor in anchors
 
 
 @pytest.mark.system

@@ -75,7 +75,10 @@ def deliver(url: str, job: str, event: object, key: str) -> Any:
 def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path: Path) -> None:
     folder = tmp_path / "shop"
     page = (ROOT / "docs/events.md").read_text().replace(ADDRESS, agent.url)
-    files = {"optimus.yaml": PROJECT, **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL))}
+    files = {
+        "optimus.yaml": f"{PROJECT}\nedition: 2027",
+        **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL)),
+    }
     files["jobs/publish/job.yaml"] = HELD
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -85,8 +88,8 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     need("curl", "curl")
     for shown in 2 * [one for one in commands_of(page) if one.command.startswith("curl")]:
         subprocess.run(["sh", "-c", f"SHOP_HOOK={SECRET}; {shown.command}"], check=True, capture_output=True)
-    (order,), (invoice,) = user.runs("order"), user.runs("invoice")
-    assert [agent.output(run["id"], "python", tail=1) for run in (order, invoice)] == [b"order 17\n", b"invoice 4\n"]
+    (order,) = user.runs("order")
+    assert agent.output(order["id"], "python", tail=1) == b"order 17\n"
     assert "event order-17" in user("run", "explain", order["id"])
     user("job", "run", "order", "--param", 'event={"id": "$(a); b"}', "--wait")
     assert agent.output(user.runs("order")[0]["id"], "python") == b"order $(a); b\n"

@@ -109,10 +109,10 @@ def test_linux_is_hidden_from_an_isolated_process(mac: Mac, code: str) -> None:
 
 def test_the_readme_repairs_a_failed_day(mac: Mac) -> None:
     readme = document("README.md")
-    before, _, after = section(readme, "Quick start").partition("```console beside")
-    follow(readme[readme.index("```python") : readme.index("## Features")] + before, mac.shell)
+    before, _, after = section(readme, "Load data by day").partition("```console beside")
+    follow(section(readme, "Run a script") + before, mac.shell)
     with mac.dev(below="shop") as dev:
-        follow(after.replace("$ curl", "$ : curl"), mac.shell)  # this agent listens on a random port
+        follow(after, mac.shell)
         mac.write("shop/jobs/new_jobs.py", "import prime\n\n@prime.job()\ndef saved():\n    print(6 * 7, 'rows')\n")
         assert "42 rows" in mac.run("prime job run saved --follow")
     assert (dev.returncode, (mac.folder / "shop/.prime/identity.json").exists()) == (0, True), "one agent"

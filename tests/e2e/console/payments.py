@@ -20,7 +20,7 @@ BAD_SHEET = "payment,day,region,cents\n1,2026-03-02,eu,1900\n2,2026-03-03,eu,n/a
 def payments(folder: Path, prefix: list[str] | None = None) -> Iterator[Project]:
     """Yield the project, applied to an agent of its own. prefix: as in `Project.start`."""
     project = Project(folder, "")
-    (code,) = re.findall(r"^```python\n(.*?)^```", document("docs/on-demand.md"), re.MULTILINE | re.DOTALL)
+    code, *_others = re.findall(r"^```python\n(.*?)^```", document("docs/on-demand.md"), re.MULTILINE | re.DOTALL)
     defaults = {"task": {"config": {"INSTALL": "false", "PYTHON": sys.executable}}}
     write(project.root, {"jobs/jobs.py": code, "jobs/this.yaml": json.dumps(defaults)})
     project.start(prefix=prefix)

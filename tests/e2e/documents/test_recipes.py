@@ -81,10 +81,6 @@ def test_a_late_row_reaches_the_report_and_repeats_no_mail(empty: Shell, tmp_pat
     follow(document("docs/recipes/late-rows.md").replace("/tmp/shop", str(tmp_path / "data")), empty)
 
 
-def test_an_application_downloads_its_export_or_learns_why_it_failed(agents: Agents, empty: Shell) -> None:
-    follow(document("docs/recipes/on-demand.md").replace("localhost:9100", agents.address), empty)
-
-
 def test_an_event_of_stripe_becomes_one_row(agents: Agents, reader: Shell, database: str) -> None:
     follow(document("docs/recipes/stripe-webhook.md").replace("localhost:9100", agents.address), reader)
     body = reader.run('printf %s "$BODY"')[1].replace("evt_1", "evt_2")  # the same payment in another event

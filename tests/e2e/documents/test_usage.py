@@ -24,7 +24,6 @@ IN_AN_EMPTY_FOLDER = [
     "docs/approvals.md",
     "docs/tables.md",
     "docs/templates.md",
-    "docs/on-demand.md",
     "docs/schedules.md",
     "docs/dependencies.md",
     "docs/notifications.md",
@@ -50,6 +49,10 @@ def test_a_page_does_what_it_shows_in_an_empty_folder(page: str, empty: Shell) -
 
 def test_a_project_grows_from_one_file(empty: Shell) -> None:
     follow(document("docs/project-file.md").replace("project: shop", "project: one-file"), empty)  # `shop` is taken
+
+
+def test_a_person_and_a_program_start_runs_on_demand(agents: Agents, empty: Shell) -> None:
+    follow(document("docs/on-demand.md").replace("localhost:9100", agents.address), empty)
 
 
 def test_a_corrected_function_reaches_its_reports(empty: Shell, tmp_path) -> None:

@@ -1,0 +1,17 @@
+"""The places in the manual that source code and messages cite."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+CITED_PAGE = re.compile(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?")
+
+
+def has_place(page: Path, anchor: str) -> bool:
+    """Return whether a page exists, and has the heading that an anchor names."""
+    if not page.exists():
+        return False
+    headings = re.findall(r"^#+ (.+)", page.read_text().lower(), re.MULTILINE)
+    anchors = {re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings}
+    return not anchor or anchor in anchors
