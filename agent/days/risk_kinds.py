@@ -18,6 +18,7 @@ class RiskKind(Phrase):
     LATE = "its job forbids a late start (behavior.start_within)"
     FAILED_ELSEWHERE = "another scheduler ran it, and may run it again"
     LOST = "its run was lost, and may have finished or may still be at work"
+    EDITED_FILES = "its task did its work, and then failed because it had changed the job's files"
 
     @property
     def short_text(self) -> str:

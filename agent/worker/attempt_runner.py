@@ -60,7 +60,16 @@ from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 from executors.exit_waiters import pause
 from executors.given import NAME as GIVEN
-from prime._contract import ARTIFACTS_FACT, COMPLETE, DROPPED, ERROR_FACT, OUTPUTS_FACT, VALUE_FACT, WARNINGS_FACT
+from prime._contract import (
+    ARTIFACTS_FACT,
+    COMPLETE,
+    DROPPED,
+    EDITED_FACT,
+    ERROR_FACT,
+    OUTPUTS_FACT,
+    VALUE_FACT,
+    WARNINGS_FACT,
+)
 from prime._dag_contract import ASKS
 
 log = logging.getLogger(__name__)
@@ -584,7 +593,7 @@ class AttemptRunner:
         current = self._preparer.secrets(self.replica.table, run)
         collected = await self._preparer.collect_outputs(attempt, run, current, outputs_of_run(run))
         if attempt.lost_files:  # as after a shutdown, nothing may repeat the work automatically
-            facts = {**note.facts, "result": "unknown"}
+            facts = {**note.facts, "result": "unknown", EDITED_FACT: "true"}
             note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=facts)
             note = note.with_message(joined(attempt.lost_files, message_of(note)))
         if collected.elsewhere:  # the function can return it again

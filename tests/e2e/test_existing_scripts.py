@@ -179,6 +179,9 @@ task: {{name: shell, config: {{SCRIPT: echo sent | tee -a {mails} data/rows.csv}
     assert (attempt["state"], attempt["exit_code"], "data/rows.csv" in attempt["message"]) == ("failed", 0, True)
     plan = project.prime("repair", "mail", "--dry-run")
     assert ("mail@2024-03-01" in plan.out, mails.read_text()) == (True, "sent\n"), plan.out
+    named = project.prime("repair", "mail", "--include", "mail@2024-03-01", "--dry-run")
+    for said in (plan.out, named.out, project.prime("problems", "--job", "mail").out):
+        assert ("did its work" in said, "lost" in said.replace(str(project.folder), "")) == (True, False), said
 
 
 def test_functions_and_their_items_do_the_same(agent: AgentProcess, project: Project) -> None:

@@ -52,6 +52,7 @@ _SKIPPED_INPUT_ADVICE: Final = (
 )
 _FAILED_BATCH: Final = "one bad day fails the whole batch; --batch-size 1 runs each day separately"
 _MAY_RUN: Final = "it may have finished, or may still be running on a lost agent. Check before you repair it"
+_HAS_RUN: Final = "its task did its work before it failed, and a repair repeats that work. Check before you repair it"
 
 
 @dataclass(slots=True)
@@ -124,6 +125,7 @@ def remedy_of(
             remedy.advise_on_command(_FAILED_BATCH)
 
         to_name = [ticks for ticks in work.to_run.values() if ticks.state in ONLY_NAMED]
+        remedy.advice += _about_done_work(graph, work)
         _name_ticks(remedy, finder, to_name, windows)
         remedy.advice += _about_obstacles(work, starts)
         if general_cause(graph, roots[0]).cause is Cause.NOT_FOLLOWED:  # such as a mail, after `backfill --except`
@@ -209,15 +211,13 @@ def _self_disabled_jobs(table: Table, ticks: Ticks) -> Iterator[str]:
 
 
 def _name_ticks(remedy: Remedy, finder: OpenTickFinder, to_name: Sequence[Ticks], windows: JobWindows) -> None:
-    """Add `--tick` for the ticks that a repair runs only by name, such as cancelled ones, and advise on the risk.
+    """Add `--tick` for the ticks that a repair runs only by name, such as cancelled ones.
 
     Beyond NAMED_MAX ticks, the command stays as it is. If the longest range has had no runs, as after a restore from a
     backup, or ran as a batch, the advice then has a backfill of that range.
     """
     if not to_name:
         return
-    if any(ticks.state is TickState.LOST for ticks in to_name):
-        remedy.advice.append(_MAY_RUN)
     if total(to_name) > NAMED_MAX:
         remedy.advise_on_command("a repair runs these days only if you select them explicitly; the plan shows how")
         longest = max(to_name, key=lambda ticks: ticks.count)
@@ -250,6 +250,13 @@ def _first_batch(table: Table, ranges: Sequence[Ticks]) -> list[Ticks]:
         if row and row.batch:
             batches.setdefault(row.batch, []).append(ticks)
     return next(iter(batches.values()), [])
+
+
+def _about_done_work(graph: WaitGraph, work: _Work) -> Iterator[str]:
+    """Yield a caution if the repair may repeat the work of failed runs."""
+    endings = [graph.nodes[number].ending for number, ticks in work.to_run.items() if ticks.state is TickState.LOST]
+    if endings:
+        yield _HAS_RUN if all(ending is not None and ending.edited_files for ending in endings) else _MAY_RUN
 
 
 def _about_obstacles(work: _Work, starts: Sequence[Ticks]) -> Iterator[str]:

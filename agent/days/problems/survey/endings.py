@@ -18,7 +18,13 @@ from msgspec.structs import replace
 from agent.days.problems.census.waits import strict_gates
 from agent.days.problems.freshness import patience_for_causes
 from agent.days.problems.survey.causes import Cause
-from agent.days.problems.survey.run_causes import first_failed, how_it_failed, is_unapproved, why_failed
+from agent.days.problems.survey.run_causes import (
+    failed_for_edits,
+    first_failed,
+    how_it_failed,
+    is_unapproved,
+    why_failed,
+)
 from agent.errors import Refusal
 from agent.lineage.job_keys import path_in
 from agent.runtable.rows.audit import Action
@@ -102,6 +108,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         in_batch: it failed as part of a batch. has_written: one of its steps or items succeeded.
         lacked_input: an upstream run had no outputs for it, because that run was deleted, imported or marked.
         lacks_log: only its log says why it failed, and that log could not be read.
+        edited_files: its task did its work, but changed the job's files.
     """
 
     why: str = ""
@@ -131,6 +138,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     why_text: str = ""
     lacked_input: bool = False
     lacks_log: bool = False
+    edited_files: bool = False
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
@@ -425,6 +433,7 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
         instance=name,
         output_explains=failed.reason is Reason.EXIT_CODE,
         lacked_input=_says_no_input(failed.message_code),
+        edited_files=failed_for_edits(failed),
         hook=name if is_hook else "",
         step=failed.plan.in_job if is_step(run, failed) else "",
     )

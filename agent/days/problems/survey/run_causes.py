@@ -13,7 +13,7 @@ from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.tick_names import in_wording
 from agent.util.phrases import Sentence
 from agent.util.wording import is_plain
-from prime._contract import IDLE
+from prime._contract import EDITED_FACT, IDLE
 
 VALUE_MAX: Final = 120  # characters of an item's value
 
@@ -80,6 +80,12 @@ def _item_text(item_json: str) -> str:
 def is_unapproved(failed: Instance) -> bool:
     """Return whether a failed instance is an approval that was rejected or has timed out."""
     return failed.plan.kind is InstanceKind.APPROVAL and failed.reason in {Reason.REJECTED, Reason.TIMEOUT}
+
+
+def failed_for_edits(instance: Instance) -> bool:
+    """Return whether an instance has done its work, and failed only because it changed the job's files."""
+    last = instance.last
+    return instance.state is InstanceState.FAILED and last is not None and EDITED_FACT in last.facts
 
 
 def how_it_failed(instance: Instance) -> Sentence:

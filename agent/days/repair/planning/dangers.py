@@ -6,6 +6,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from agent.days.problems.census.open_kinds import ONLY_NAMED
+from agent.days.problems.survey.run_causes import failed_for_edits
 from agent.days.repair.planning.plan import Exclusion, LeftOut, PlannedJob
 from agent.days.repair.planning.planning import Candidate, Planning
 from agent.days.risk_kinds import RiskKind
@@ -136,9 +137,12 @@ class Dangers:
             return None
         if self._is_dismissed(case):
             return RiskKind.DISMISSED
+        instances = case.run.instances if case.run is not None else ()
         # An attempt has never reported its end, and may still be at work.
-        if case.run is not None and any(instance.unproven for instance in case.run.instances):
+        if any(instance.unproven for instance in instances):
             return RiskKind.LOST
+        if tick.state is TickState.LOST and any(map(failed_for_edits, instances)):
+            return RiskKind.EDITED_FILES
         if self._rules.is_backfill and tick.state is TickState.CANCELLED:
             return None  # as after a cancelled backfill, and the request names its day
         return ONLY_NAMED.get(tick.state)

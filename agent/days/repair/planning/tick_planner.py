@@ -8,6 +8,7 @@ from itertools import islice
 from typing import Final
 
 from agent.days.problems.census.open_kinds import ONLY_NAMED
+from agent.days.problems.survey.run_causes import failed_for_edits
 from agent.days.repair.planning.builds import HELD_UP, planned_builds, planned_inputs
 from agent.days.repair.planning.dbt_jobs import DbtJobs
 from agent.days.repair.planning.exclusions import Exclusions
@@ -21,6 +22,7 @@ from agent.days.repair.reuse.new_input import has_new_input
 from agent.days.repair.reuse.partial_builds import NewRun, PartialBuilds
 from agent.days.repair.reuse.tick_inputs import inputs_at
 from agent.days.repair.selection.cursors import needs_first_load
+from agent.days.risk_kinds import RiskKind
 from agent.jobspec.bundle import Bundle, encode
 from agent.lineage import partitions
 from agent.lineage.changes import can_be_stale, has_data, ignores_changes, may_hide_success
@@ -246,7 +248,7 @@ class TickPlanner:
         self._exclusions.decide(case)
         edits = await self._words_on_edited_steps(case)
         if tick.runs:
-            tick.why = why_anyway or self._why_it_runs(tick, edits)
+            tick.why = why_anyway or self._why_it_runs(case, edits)
             await self._describe_run(case, kept)
             return
         if edits and tick.why_left_out is LeftOut.STALE:  # it needs `--stale`, and the edited steps explain why
@@ -295,9 +297,12 @@ class TickPlanner:
 
     # -- the explanation -----------------------------------------------------------------------------------------------
 
-    def _why_it_runs(self, tick: PlannedTick, edits: str) -> str:
+    def _why_it_runs(self, case: Candidate, edits: str) -> str:
         """Return why a tick needs a run. edits: a sentence about its edited steps, or ""."""
+        tick = case.tick
         why = _WHY_IT_RUNS.get(tick.state, "it has not run yet")
+        if tick.state is TickState.LOST and case.run is not None and any(map(failed_for_edits, case.run.instances)):
+            why = RiskKind.EDITED_FILES.text
         if tick.state is TickState.STALE:
             causes = causes_at(self._table, tick.key, self._planning.timeline(tick.key), tick.tick_ms)
             why = _WHY_ITS_JOB_OUTDATES_IT.get(causes.get(tick.key, StaleCause.INPUT), why)
