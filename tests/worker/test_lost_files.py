@@ -6,6 +6,7 @@ import hashlib
 import os
 import re
 import shutil
+import sys
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -16,11 +17,13 @@ import pytest
 
 from agent.jobspec.file_archive import Member, pack
 from agent.jobspec.jobspec import Edition
+from agent.plugins.programs import python_folder
 from agent.worker.folder_changes import Folder, records_reads
 from agent.worker.lost_files import CheckNote, FileCheck
 from agent.worker.start import attempt_folder
 from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.workdir_listing import WorkdirListing
+from prime._contract import CACHE
 from tests.jobspec.specs import job
 from tests.project.trees import write
 
@@ -154,6 +157,21 @@ def test_a_python_task_reports_its_own_new_files_and_may_work_in_a_copy(tmp_path
     write(copy, {"new.csv": "new", "../above.csv": "new"})
     (copy / "inbox/a.csv").unlink()
     assert reported(check) == ["inbox/a.csv", "$JOB_DIR/above.csv"]
+
+
+def test_a_copy_without_hard_links_changes_no_file(tmp_path, monkeypatch):
+    def refuse(*_paths):
+        raise PermissionError
+
+    attempt = Attempt(tmp_path, shared=False)
+    write(attempt.folder, {"query.sql": "old"})
+    os.utime(attempt.folder / "query.sql", (1, 1))
+    check = attempt.start(is_python=True)
+    monkeypatch.chdir(attempt.folder)
+    monkeypatch.setenv(CACHE, str(tmp_path))
+    monkeypatch.setattr(os, "link", refuse)
+    copy = python_folder.enter(attempt.folder, Path(sys.executable), for_server=False)  # prime has python-dotenv
+    assert (copy != attempt.folder, reported(check)) == (True, [])
 
 
 @pytest.mark.parametrize(

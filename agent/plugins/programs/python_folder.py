@@ -108,4 +108,4 @@ def _link_tree(source: str, target: str, left_out: Collection[str] = ()) -> None
         except OSError:  # another file system, or another user's file
             import shutil
 
-            shutil.copy(entry.path, copy)
+            shutil.copy2(entry.path, copy)  # with a new time, the check for lost files would take it for written
