@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.jobspec.render.launch import launch
+from agent.util.error_lines import last_line
 from tests.jobspec.editions.jobs import bundle, run, shell
 
 EDITIONS = pytest.mark.parametrize("edition", [None, 2027])
@@ -35,6 +36,43 @@ PLACES = pytest.mark.parametrize("place", [in_script, beside_a_secret, in_asset,
 def test_a_failing_command_ends_the_script(tmp_path, edition, place, failing):
     done = run(tmp_path, *place(edition, f"echo first\n{failing}\necho second"))
     assert (done.returncode, done.stdout) == ((3, "first\n") if edition else (0, "first\nsecond\n"))
+
+
+@PLACES
+@pytest.mark.parametrize(
+    ("failing", "named"),
+    [
+        ("grep -q hidden /dev/null", "grep exited with code 1"),
+        ("VALUE=$(echo hidden; exit 3)", "VALUE exited with code 3"),
+        ("sh -c 'exit 3' hidden | cat", "codes 3 0"),
+        ("set -E; load() { test -z hidden; }; load", "test exited with code 1"),
+    ],
+)
+def test_a_silent_failure_gets_a_note_with_its_line_and_no_arguments(tmp_path, place, failing, named):
+    [note] = run(tmp_path, *place(2027, f"echo first\n{failing}\necho second")).stderr.splitlines()
+    assert ("line 2:" in note, note.endswith(named), "hidden" in note) == (True, True, False)
+    assert last_line(f"its own error\n{note}") == "its own error"
+
+
+@PLACES
+@pytest.mark.parametrize(
+    ("script", "printed"),
+    [
+        ("false || true; if false; then :; fi; ! true", ""),
+        ('set +e; false | true; echo "$? ${PIPESTATUS[*]}"; false last; echo "$_"', "1 1 0\nlast\n"),
+        ('set -E; shopt -s inherit_errexit; echo "$(false; true)"', "\n"),
+        ('echo "${BASH_ENV-unset}"; test ! -e /dev/fd/9', "unset\n"),
+    ],
+)
+def test_a_script_that_goes_on_notices_nothing_of_that(tmp_path, place, script, printed):
+    done = run(tmp_path, *place(2027, f"{script}\ntrue"))
+    assert (done.returncode, done.stdout, done.stderr) == (0, printed, "")
+
+
+def test_a_script_keeps_its_own_bash_env(tmp_path):
+    (tmp_path / "start.sh").write_text("echo started")
+    done = run(tmp_path / "job", *in_script(2027, "true; true"), BASH_ENV=str(tmp_path / "start.sh"))
+    assert done.stdout == "started\n"
 
 
 @PLACES
