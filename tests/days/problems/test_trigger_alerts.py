@@ -160,25 +160,27 @@ async def test_a_burst_of_failed_webhooks_sends_one_alert_until_they_are_retried
         assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(expected, "gone")]
 
 
+@pytest.mark.parametrize("editions", [("none", 2027), (2027, "none")])
 @in_loop
-async def test_a_webhook_job_keeps_its_open_alert_when_it_gets_an_edition(tmp_path: Path) -> None:
+async def test_a_webhook_job_keeps_its_open_alert_when_its_edition_changes(tmp_path: Path, editions) -> None:
+    first, second = ("stale" if edition == "none" else "problem" for edition in editions)
     async with alerted(tmp_path) as told:
         agent = told.house.agent
         told.house.down = {"order"}
         order = tickless(told, "order", trigger={"webhook": {"secret": "HOOK"}})
         order["behavior"] = {"webhook": [order["behavior"]["webhook"][0] | {"on": on} for on in ("problem", "stale")]}
         await secret(agent, "HOOK", SECRET)
-        await told.house.apply(order)
+        await told.house.apply(order | {"edition": editions[0]})
         await send(agent, b"1")
         await finished(agent, "order", RunState.FAILED, 1)
-        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("stale", "open")]
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(first, "open")]
 
-        await told.house.apply(order | {"edition": 2027})
+        await told.house.apply(order | {"edition": editions[1]})
         assert await told.news() == []
         await asyncio.sleep(1)  # alerts tell events apart by the second in which they were received
         await send(agent, b"2")
         await finished(agent, "order", RunState.FAILED, 2)
-        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("problem", "open")]
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(second, "open")]
 
         dismissed = await typed(agent, "problems", "dismiss", "p/order", "--events", "--reason", "sent again")
         assert dismissed.code == 0
