@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from prime._basics import Event
 from prime._file_listing import OBJECT_STORES, File, list_files
 from prime._file_patterns import Pattern, split_url, with_variables
-from prime._file_warnings import OLD_FILES_MAX, FileWarnings
+from prime._file_warnings import OLD_FILES_MAX, FileWarnings, run_of_event
 from prime._seen_files import HASH_BYTES, SeenFiles
 from prime._watch import Json, Watcher
 
@@ -102,7 +102,10 @@ class FileEvents:
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
         for version, file in sorted(new.items(), key=lambda one: (one[1].written_s, one[1].path)):
             if _is_utf8(file.path):
-                yield from self._event(version, file)
+                # A watcher of 0.29.0 may have died between submitting the file under its own key and recording that.
+                has_run = version in aliases and run_of_event(self._watcher, file.event_key(aliases[version]))
+                if not has_run:
+                    yield from self._event(version, file)
                 self._seen.add(version, aliases.get(version, version))
                 self._warnings.note_run(version, file)
                 self._watcher.waiting = waiting = waiting - 1

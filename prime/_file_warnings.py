@@ -61,15 +61,9 @@ class FileWarnings:
             problem = "counts as a new version, although its size and modification time are the same"
             self._warn("metadata", new, f"{problem}; `chmod`, `chown` and `ln` cause this, so move loaded files away")
             return
-        event = {"epoch": self._watcher.epoch, "key": old.event_key(version)}
-        try:
-            run = self._watcher.outside.request("watch/run", event)
-        except RequestFailed as error:
-            if error.status == _NO_ROUTE:
-                return
-            raise
+        run = run_of_event(self._watcher, old.event_key(version))
         changed_s_ago = max(0.0, self._now_s() - new.unchanged_since_s)
-        if run["run"] and (run["ended_s_ago"] is None or run["ended_s_ago"] < changed_s_ago):
+        if run and (run["ended_s_ago"] is None or run["ended_s_ago"] < changed_s_ago):
             problem = f"changed before the end of run {run['run']}, which may have read a newer or incomplete version"
             self._warn("changed", new, f"{problem}; check that run's data, and give each delivery a name of its own")
 
@@ -102,6 +96,17 @@ class FileWarnings:
         self._watcher.outside.log(f"warning: {message}")
         path = file.path.encode(errors="replace").decode()
         self.latest[kind] = {"message": message, "path": path, "at_s": self._now_s()}
+
+
+def run_of_event(watcher: Watcher, key: str) -> Json | None:
+    """Return the run of an event that was submitted before. None: it has none, or the agent is too old to say."""
+    try:
+        run: Json = watcher.outside.request("watch/run", {"epoch": watcher.epoch, "key": key})
+    except RequestFailed as error:
+        if error.status == _NO_ROUTE:
+            return None
+        raise
+    return run if run["run"] else None
 
 
 def _content_id(file: File) -> tuple[int, str | float]:

@@ -355,11 +355,22 @@ def test_only_a_new_generation_is_a_new_version_in_cloud_storage() -> None:
     assert inbox.check() == ["second"]
 
 
-def test_a_rolling_upgrade_reruns_no_file_in_cloud_storage() -> None:
-    def released_hash(file: File) -> bytes:
-        text = f"first\0{file.path}\0{file.size}\0{file.modified_s:.6f}\0{file.tag}"
-        return blake2b(text.encode(), digest_size=8).digest()
+def released_hash(file: File) -> bytes:
+    text = f"first\0{file.path}\0{file.size}\0{file.modified_s:.6f}\0{file.tag}"
+    return blake2b(text.encode(), digest_size=8).digest()
 
+
+def test_a_file_that_the_earlier_release_submitted_but_did_not_record_is_not_rerun() -> None:
+    inbox = Inbox("gs://drop/*")
+    inbox.files = {name: in_cloud_storage(name, MARCH_S, MARCH_S + 1) for name in ("submitted", "new")}
+    inbox.shelf.submitted.add(f"submitted@{released_hash(inbox.files['submitted']).hex()}")
+    assert inbox.check() == ["new"]
+    inbox.shelf.submitted.clear()  # the agent has forgotten the key
+    inbox.restart()
+    assert inbox.check() == []
+
+
+def test_a_rolling_upgrade_reruns_no_file_in_cloud_storage() -> None:
     inbox = Inbox("gs://drop/*")
     inbox.files = {name: in_cloud_storage(name, MARCH_S, MARCH_S + 1) for name in ("loaded", "new")}
     SeenFiles(inbox.shelf.request).add(released_hash(inbox.files["loaded"]))
