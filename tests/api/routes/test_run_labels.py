@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from agent.api.routes import runs as run_routes
+from agent.service import run_labels
 from tests.api.harness import Prime, in_loop, prime
 
 RUNS = "/api/v1/runs?project=p&job=load"
@@ -51,6 +52,19 @@ async def test_a_listed_run_keeps_its_own_name_and_short_params(tmp_path: Path) 
             (None, {"customer": "globex", "note": "", "rows": 5}, []),
         ]
         assert await pages(agent, f"param=note={'é' * 129}") == [[long["id"]]]
+
+
+@in_loop
+async def test_p12_only_the_most_recent_labels_stay_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(run_labels, "KEPT_BYTES_MAX", 3 * run_labels.ENTRY_BYTES)  # room for two, with their params
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        runs = [await agent.service.queries.run((await run(agent, customer=one))["id"]) for one in "abc"]
+        labels = run_labels.RunLabels(agent.service.context)
+        first = await labels.of(runs)
+        again = await labels.of(runs)
+        assert again == first
+        assert [again[one.id] is first[one.id] for one in runs] == [False, True, True]
 
 
 @in_loop
