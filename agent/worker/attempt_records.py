@@ -47,7 +47,7 @@ class AttemptRecords:
             compiled,
             attempt.capability,
             attempt.masked_note,
-            attempt.file_check and attempt.file_check.note(),
+            attempt.file_check.note() if attempt.file_check else None,
         )
         payload = msgspec.msgpack.encode(intent)
         await self.journaled(partial(self.journal.intend, attempt.name, payload, not_after_s, self.boot_id))
