@@ -15,10 +15,11 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Final
 
+from agent.cluster.blob_confirmations import Confirmations
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.store.blobs import BLOB_BYTES_MAX, BlobStore
+from agent.store.blobs import BLOB_BYTES_MAX, SMALL_BYTES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, is_full
 from agent.util.clock import loop_time
 from agent.util.notify import Notify
@@ -33,8 +34,6 @@ PIECES_AT_ONCE: Final = 4
 NAMES_MAX: Final = 16  # per request: so many blobs of the maximum size can be copied in its time
 SPREAD_S: Final = 10.0  # for each request
 LOOK_S: Final = 1.0
-HELD_S: Final = 60.0  # how long a majority's confirmation is reused; retention deletes no blob that is so young
-HELD_MAX: Final = 10_000
 AVOID_S: Final = 300.0  # how long an agent is asked last after it let a request time out
 
 
@@ -79,7 +78,8 @@ class BlobReplication:
         self._calls = calls
         self._references_in = named_in
         self._fetching: dict[str, asyncio.Task[None]] = {}
-        self._held: dict[str, tuple[float, frozenset[int]]] = {}  # when which nodes confirmed a blob; the oldest first
+        self._confirmations = Confirmations()
+        self._unawaited: dict[int, asyncio.Task[bool]] = {}  # requests that have outlived their `spread`, by node
         self._avoided: dict[int, float] = {}  # until when, by node
         self.missing_count = 1  # number of referenced blobs that are missing here; 1 until the first count
         self._counted_index = 0  # index of the table at the last count
@@ -91,87 +91,102 @@ class BlobReplication:
     # -- storing -----------------------------------------------------------------------------------------------------
 
     async def spread(self, digests: Sequence[str]) -> None:
-        """Wait until a majority of the voters has these local blobs on disk. Raises Refusal("no_majority")."""
+        """Wait until one majority of the voters has all these local blobs on disk. Raises Refusal("no_majority").
+
+        It must be the same majority for all of them: a blob is useful only together with those that it references.
+        """
         node = self._replica.driver.node.id
         config = self._replica.driver.node.config
         if not digests or (config.singleton and node in config.voters.incoming):
             return
-        if self._are_held(digests, config):
+        digests = list(dict.fromkeys(digests))
+        voters = config.voters.incoming | config.voters.outgoing
+        self._confirmations.keep_only(voters)
+        unconfirmed = {voter: self._unconfirmed(voter, digests) for voter in sorted(voters)}
+        holders = {voter for voter in voters if not unconfirmed[voter]}
+        if is_majority(config, holders):
             return
-        holders = {node}
-        others = config.voters.incoming | config.voters.outgoing
-        requests = {asyncio.create_task(self._request_hold(other, digests)) for other in sorted(others - {node})}
+        requests = {
+            asyncio.create_task(self._hold_here(names) if voter == node else self._request_hold(voter, names)): voter
+            for voter, names in unconfirmed.items()
+            if names
+        }
         try:
             async with asyncio.timeout(SPREAD_S * -(-len(digests) // NAMES_MAX)):
                 while requests and not is_majority(config, holders):
-                    done, requests = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
-                    holders |= {task.result() for task in done} - {0}
+                    done, _ = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
+                    for request in done:
+                        voter = requests.pop(request)
+                        if request.result():
+                            holders.add(voter)
         except TimeoutError:
             log.warning(
                 "too few agents have stored the blobs in time", extra={"count": len(digests), "holders": len(holders)}
             )
         finally:
-            for task in requests:
-                task.cancel()
+            for request, voter in requests.items():
+                self._stop_waiting(voter, request)
         if not is_majority(config, holders):
             text = "too few agents are reachable to store the data; nothing was changed"
             raise Refusal("no_majority", text, 503, retry_after_s=1)
-        self._note_held(digests, frozenset(holders))
 
-    def _are_held(self, digests: Sequence[str], config: Configuration) -> bool:
-        """Whether one majority has recently confirmed all of these blobs.
+    def _unconfirmed(self, node: int, digests: Sequence[str]) -> list[str]:
+        """Return the blobs that a node must check. A job that runs again references mostly the same ones."""
+        if node == self._replica.driver.node.id:
+            return [digest for digest in digests if not self.store.are_recent([digest])]
+        return self._confirmations.unconfirmed(node, digests, loop_time())
 
-        A job that runs again references the same ones. It must be the same majority for all of them: a blob is useful
-        only together with those that it references.
+    def _stop_waiting(self, node: int, request: asyncio.Task[bool]) -> None:
+        """Let one request per node finish in the background, and cancel any others (P12).
+
+        If all were cancelled, the slowest voter would never be on record, and would check the same blobs for each run.
         """
-        confirmations = [self._held.get(digest) for digest in digests]
-        now_s = loop_time()
-        fresh = [
-            confirmation[1]
-            for confirmation in confirmations
-            if confirmation is not None and now_s - confirmation[0] < HELD_S
-        ]
-        return len(fresh) == len(digests) and is_majority(config, frozenset.intersection(*fresh))
+        if node in self._unawaited:
+            request.cancel()
+            return
+        self._unawaited[node] = request
+        request.add_done_callback(lambda _request: self._unawaited.pop(node))
 
-    def _note_held(self, digests: Sequence[str], holders: frozenset[int]) -> None:
-        now_s = loop_time()
-        for digest in digests:
-            self._held.pop(digest, None)
-            self._held[digest] = (now_s, holders)
-        while len(self._held) > HELD_MAX:
-            del self._held[next(iter(self._held))]
+    async def _hold_here(self, digests: Sequence[str]) -> bool:
+        """Return whether this agent has the blobs, after fetching any that are missing or damaged."""
+        try:
+            for digest in await asyncio.to_thread(self.store.renew, digests):
+                await self.fetch(digest)
+        except BlobError as error:
+            log.debug("this agent has not stored the blobs", extra={"error": str(error)})
+            return False
+        return True
 
-    async def _request_hold(self, node: int, digests: Sequence[str]) -> int:
-        """Return the node if it has the blobs, else 0."""
+    async def _request_hold(self, node: int, digests: Sequence[str]) -> bool:
+        """Return whether another node has confirmed the blobs."""
         try:
             for at in range(0, len(digests), NAMES_MAX):
                 names = tuple(digests[at : at + NAMES_MAX])
+                asked_s = loop_time()
                 await self._calls.request(node, HoldBlobs(names), Held, timeout_s=SPREAD_S, lane=Lane.BULK)
+                self._confirmations.add(node, names, asked_s)
         except Refusal as refusal:
             log.debug("an agent has not stored the blobs", extra={"node": node, "error": refusal.message})
-            return 0
-        return node
+            self._confirmations.forget(node)  # it may be down because of its disk
+            return False
+        return True
 
     async def _hold(self, sender: Sender, request: HoldBlobs) -> Held:
         if len(request.digests) > NAMES_MAX:
             raise Refusal("invalid", f"a request can name at most {NAMES_MAX} blobs", 422)
         try:
-            for digest in request.digests:
-                if not await asyncio.to_thread(self._is_sound, digest):
-                    await self._pull(sender.node, digest)
+            lacking = await asyncio.to_thread(self._renew, request.digests)
+            await self._pull(sender.node, lacking)
         except BlobError as error:  # usually a full disk: other agents may have space
             raise Refusal("not_held", str(error), 507, retry_after_s=1) from error
         return Held()
 
-    def _is_sound(self, digest: str) -> bool:
-        """Whether a blob is here, whole and durable. This also renews its age, so that retention does not delete it."""
+    def _renew(self, digests: Sequence[str]) -> list[str]:
+        """Call `BlobStore.renew` with names from elsewhere. Raises Refusal("invalid"), BlobError."""
         try:
-            self.store.put(self.store.get(digest))
-        except (BlobMissing, BlobDamaged):
-            return False
+            return self.store.renew(digests)
         except ValueError as error:
             raise Refusal("invalid", str(error), 422) from error
-        return True
 
     # -- fetching ----------------------------------------------------------------------------------------------------
 
@@ -203,7 +218,7 @@ class BlobReplication:
         lacking = {me.id}
         for node in self._sources():
             try:
-                return await self._pull(node, digest)
+                return await self._pull(node, [digest])
             except (Refusal, BlobError) as error:
                 if is_full(error):
                     raise
@@ -235,8 +250,19 @@ class BlobReplication:
 
         return sorted(others, key=rank)
 
-    async def _pull(self, node: int, digest: str) -> None:
-        """Copy a blob from a node. Raises Refusal, BlobError."""
+    async def _pull(self, node: int, digests: Sequence[str]) -> None:
+        """Copy blobs from a node. Small ones are stored together, with one sync. Raises Refusal, BlobError."""
+        small = []
+        for digest in digests:
+            data = await self._download(node, digest)
+            if len(data) <= SMALL_BYTES:
+                small.append(data)
+            else:
+                await asyncio.to_thread(self.store.put_all, [data])
+        if small:
+            await asyncio.to_thread(self.store.put_all, small)
+
+    async def _download(self, node: int, digest: str) -> bytes:
         first = await self._piece(node, digest, 0)
         if first.size > BLOB_BYTES_MAX:
             raise BlobDamaged(
@@ -250,7 +276,7 @@ class BlobReplication:
         data = b"".join(parts)
         if hashlib.sha256(data).hexdigest() != digest:
             raise BlobDamaged(f"blob {digest}: node {node} sent other bytes")
-        await asyncio.to_thread(self.store.put, data)
+        return data
 
     async def _piece(self, node: int, digest: str, offset: int) -> Piece:
         return await self._calls.request(node, GetBlob(digest, offset), Piece, lane=Lane.BULK)
@@ -330,15 +356,17 @@ class BlobReplication:
         read: check every byte and replace damaged blobs (P9). Otherwise existing files are assumed to be whole.
         """
         missing: BlobError | None = None
-        is_here = self._is_sound if read else self.store.has
-        for reference in await self._references(kind, digest):
-            if not await asyncio.to_thread(is_here, reference):
-                try:
-                    await self.fetch(reference)
-                except BlobError as error:
-                    missing = error if missing is None or isinstance(missing, BlobLost) else missing
+        references = list(dict.fromkeys(await self._references(kind, digest)))
+        for reference in await asyncio.to_thread(self._renew if read else self._absent, references):
+            try:
+                await self.fetch(reference)
+            except BlobError as error:
+                missing = error if missing is None or isinstance(missing, BlobLost) else missing
         if missing is not None:
             raise missing
+
+    def _absent(self, digests: Sequence[str]) -> list[str]:
+        return [digest for digest in digests if not self.store.has(digest)]
 
     async def spread_whole(self, kind: str, digest: str) -> None:
         """Spread a blob with all blobs that it references, see `spread`. Raises BlobError too."""

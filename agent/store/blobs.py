@@ -199,6 +199,38 @@ class BlobStore:
         self._store(batch)
         return names
 
+    def renew(self, digests: Sequence[str]) -> list[str]:
+        """Check blobs, make the whole ones durable and renew their age. Returns the missing and damaged ones.
+
+        Raises BlobError, and ValueError for an invalid name.
+        """
+        lacking = []
+        for names in _batches(digests):
+            packed: dict[str, bytes] = {}
+            for digest in names:
+                try:
+                    data = self.get(digest)
+                except (BlobMissing, BlobDamaged):
+                    lacking.append(digest)
+                    continue
+                if self.path(digest).exists():
+                    self._store({digest: data})
+                else:
+                    packed[digest] = data
+            if packed:
+                self._renew_packed(packed)
+        return lacking
+
+    def _renew_packed(self, blobs: dict[str, bytes]) -> None:
+        renewed = 0
+        if self.packs():
+            with self._writing_pack(), suppress(PackDamaged):
+                renewed = self._pack.renew(list(blobs))
+        if renewed == len(blobs):
+            self._note_recent(blobs)
+        else:  # a sweep has removed some since they were read, or the pack cannot be written
+            self._store(blobs)
+
     def _store(self, batch: dict[str, bytes]) -> None:
         small = {
             digest: data
@@ -211,15 +243,21 @@ class BlobStore:
 
     def _is_packed(self, blobs: dict[str, bytes]) -> bool:
         """Store blobs in the pack. Returns False if it is damaged: they must be files until it is rebuilt (P9)."""
-        with self._storing(self.root):
+        with self._writing_pack():
             try:
                 self._pack.put(blobs)
             except PackDamaged:
                 return False
+        return True
+
+    @contextmanager
+    def _writing_pack(self) -> Iterator[None]:
+        with self._storing(self.root):
+            try:
+                yield
             except SyncFailed as error:
                 self._fail(error)
                 raise
-        return True
 
     def _write_files(self, batch: dict[str, bytes]) -> None:
         written: list[tuple[int, str, Path]] = []  # open file, current name ("" once it has its final name), final name

@@ -8,13 +8,14 @@ import hashlib
 import itertools
 import logging
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from agent.cluster import blob_replication as module
+from agent.cluster.blob_confirmations import HELD_MAX, HELD_S, Confirmations
 from agent.cluster.blob_replication import PIECE_BYTES, BlobReplication, GetBlob, Held, HoldBlobs, Piece
 from agent.cluster.rpc import Sender
 from agent.errors import Refusal
@@ -23,7 +24,7 @@ from agent.runtable.rows.agent_rows import Agent
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing
 from tests.cluster.replicas import Cluster, Member, cluster
-from tests.framework.blobs import damage
+from tests.framework.blobs import damage, lose
 from tests.framework.refusals import refused
 from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
@@ -89,39 +90,94 @@ async def test_a_spread_takes_a_minority_that_is_away_and_refuses_without_a_majo
         one.cut()
 
 
+def record_requests(member: Member, blobs: BlobReplication, delay_s: float = 0) -> list[tuple[str, ...]]:
+    """Return a list that collects the names in each `HoldBlobs` request to a member."""
+    requests = []
+
+    async def hold(sender: Sender, request: HoldBlobs) -> Held:
+        requests.append(request.digests)
+        await asyncio.sleep(delay_s)
+        return await blobs._hold(sender, request)
+
+    member.calls.serve(HoldBlobs, hold)
+    return requests
+
+
 @in_virtual_time
-async def test_a_majoritys_word_is_asked_for_once_and_again_when_it_is_old_or_no_majority_any_more_p1(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async with three(tmp_path) as (one, members):
-        (first, blobs), (second, _held), (third, _other) = members
+async def test_a_confirmation_is_reused_for_a_minute_and_a_refusal_is_none_p1(tmp_path: Path) -> None:
+    async with three(tmp_path) as (one, [(first, blobs), (second, _), (third, _)]):
         digests = [blobs.store.put(text) for text in (b"1", b"2")]
         await blobs.spread(digests)
-        monkeypatch.setattr(module, "SPREAD_S", 0.3)
+        await asyncio.sleep(HELD_S - 1)
         one.cut({first.node}, {second.node}, {third.node})
         await blobs.spread(digests)  # nobody had to be asked
-        new = blobs.store.put(b"3")
-        for _ in range(2):  # what was refused is not taken for held
-            with pytest.raises(Refusal):
-                await blobs.spread([*digests, new])
-        blobs._note_held([digests[0]], frozenset({first.node, second.node}))
-        blobs._note_held([digests[1]], frozenset({first.node, third.node}))
-        with pytest.raises(Refusal):  # no majority has both
+        await asyncio.sleep(1)
+        for _ in range(2):
+            with refused("no_majority"):
+                await blobs.spread(digests)
+
+
+@in_virtual_time
+async def test_confirmations_of_different_majorities_do_not_add_up_p1(tmp_path: Path) -> None:
+    async with three(tmp_path) as (one, [(first, blobs), (second, _), (third, _)]):
+        digests = [blobs.store.put(text) for text in (b"1", b"2")]
+        for digest, (holder, absent) in zip(digests, ((second, third), (third, second)), strict=True):
+            one.cut({first.node, holder.node}, {absent.node})
+            await blobs.spread([digest])
+        one.cut({first.node}, {second.node}, {third.node})
+        with refused("no_majority"):
             await blobs.spread(digests)
-        blobs._note_held(digests, frozenset({first.node, second.node}))
-        holders = blobs._held[digests[0]][1]
-        assert first.node in holders
-        blobs._note_held(digests, frozenset({first.node}))  # as after a change of the voters
-        with pytest.raises(Refusal):
-            await blobs.spread(digests)
-        blobs._note_held(digests, holders)
-        monkeypatch.setattr(module, "HELD_S", 0.0)
-        with pytest.raises(Refusal):
-            await blobs.spread(digests)
-        monkeypatch.setattr(module, "HELD_MAX", 1)
-        blobs._note_held(digests, holders)
-        assert list(blobs._held) == digests[1:]  # P12
-        one.cut()
+
+
+@in_virtual_time
+async def test_even_the_slowest_voter_is_asked_only_for_the_new_blobs_of_the_next_run(tmp_path: Path) -> None:
+    async with three(tmp_path) as (_one, [(_first, blobs), fast, slow]):
+        programs = [blobs.store.put(b"program %d" % number) for number in range(40)]
+        asked = [record_requests(*fast), record_requests(*slow, delay_s=1)]
+        await blobs.spread([blobs.store.put(b"first bundle"), *programs])
+        await asyncio.sleep(5)
+        for requests in asked:
+            requests.clear()
+        bundle = blobs.store.put(b"second bundle")
+        await blobs.spread([bundle, *programs])
+        await asyncio.sleep(5)
+        assert asked == [[(bundle,)], [(bundle,)]]
+
+
+@in_virtual_time
+async def test_a_voter_that_has_failed_a_request_must_confirm_everything_again_p9(tmp_path: Path) -> None:
+    async with three(tmp_path) as (one, [(first, blobs), (second, holder), (third, _)]):
+        program = blobs.store.put(b"program")
+        await blobs.spread([program])
+        await asyncio.sleep(1)
+        one.cut({first.node, third.node}, {second.node})
+        await blobs.spread([blobs.store.put(b"first bundle"), program])
+        await asyncio.sleep(module.SPREAD_S + 1)
+        lose(holder.store.root, program)
+        one.cut({first.node, second.node}, {third.node})
+        await blobs.spread([blobs.store.put(b"second bundle"), program])
+        assert holder.store.get(program) == b"program"
+
+
+@in_virtual_time
+async def test_the_sender_counts_itself_only_for_blobs_that_it_holds_whole_p1(tmp_path: Path) -> None:
+    async with three(tmp_path) as (one, [(first, blobs), (second, holder), (third, _)]):
+        one.cut({first.node, second.node}, {third.node})
+        missing, damaged = holder.store.put_all([b"missing", b"damaged"])
+        with closing(BlobStore(blobs.store.root, packs=lambda: True)) as earlier_process:
+            earlier_process.put(b"damaged")
+        damage(blobs.store.root, damaged)
+        await blobs.spread([missing, damaged])
+        assert [blobs.store.get(digest) for digest in (missing, damaged)] == [b"missing", b"damaged"]
+
+
+def test_confirmations_are_bounded_p12() -> None:
+    confirmations, digests = Confirmations(), [str(number) for number in range(HELD_MAX + 1)]
+    for node in (1, 2):
+        confirmations.add(node, digests, asked_s=0)
+    confirmations.keep_only({1})
+    assert confirmations.unconfirmed(1, digests, now_s=1) == digests[:1]
+    assert confirmations.unconfirmed(2, digests, now_s=1) == digests
 
 
 @in_virtual_time
@@ -139,13 +195,13 @@ async def test_who_says_that_it_holds_a_blob_has_it_whole(tmp_path: Path) -> Non
 async def test_who_has_no_room_for_a_blob_says_that_it_does_not_hold_it_p9(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def full(_data: bytes) -> str:
+    def full(_blobs: Iterable[bytes]) -> list[str]:
         raise BlobError("blobs: No space left on device; free some space")
 
     async with three(tmp_path) as (_one, members):
         (first, blobs), (second, holder), (_third, other) = members
         digest = blobs.store.put(b"data")
-        monkeypatch.setattr(holder.store, "put", full)
+        monkeypatch.setattr(holder.store, "put_all", full)
         with refused("not_held", 507):
             await first.calls.request(second.node, HoldBlobs((digest,)), Held)
         await blobs.spread([digest])  # a majority has room
@@ -159,7 +215,7 @@ async def test_a_blob_that_finds_no_room_here_is_not_said_to_be_on_no_agent_and_
     monkeypatch.setattr(module, "LOOK_S", 0.01)
     loop, tried, tries = asyncio.get_running_loop(), asyncio.Event(), itertools.count(1)
 
-    def full(_data: bytes) -> str:
+    def full(_blobs: Iterable[bytes]) -> list[str]:
         if next(tries) == 5:
             loop.call_soon_threadsafe(tried.set)
         raise BlobError("blobs: No space left on device; free some space") from OSError(errno.ENOSPC, "")
@@ -167,7 +223,7 @@ async def test_a_blob_that_finds_no_room_here_is_not_said_to_be_on_no_agent_and_
     async with three(tmp_path) as (_one, members):
         (_first, blobs), _second, (third, full_blobs) = members
         digest = blobs.store.put(b"data")
-        monkeypatch.setattr(full_blobs.store, "put", full)
+        monkeypatch.setattr(full_blobs.store, "put_all", full)
         third.go(full_blobs.sync_forever(lambda: [("whole", digest)]))
         await asyncio.wait_for(tried.wait(), 20)
         warnings = [vars(record) for record in caplog.records if record.levelno >= logging.WARNING]

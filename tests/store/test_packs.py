@@ -6,6 +6,7 @@ import asyncio
 import os
 import random
 import sqlite3
+import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
@@ -117,6 +118,29 @@ def test_a_packed_blob_is_read_pinned_renewed_and_swept_like_a_file(blobs: BlobS
     assert blobs.sweep({named, empty}, now_ms + 30_000).count == 1
     assert stored(blobs.root).keys() == {named, pinned, renewed, empty}
     assert not blobs.are_recent([old])
+
+
+def test_renewing_keeps_whole_blobs_from_a_sweep_and_reports_the_others(blobs: BlobStore) -> None:
+    small, large, damaged, _unused = blobs.put_all([b"small", bytes(blob_store.SMALL_BYTES + 1), b"damaged", b"unused"])
+    missing = blob_store.name_of(b"missing")
+    damage(blobs.root, damaged)
+    grow_old(blobs.root)
+    assert blobs.renew([small, missing, large, damaged]) == [missing, damaged]
+    blobs.sweep((), time.time_ns() // 10**6)
+    assert stored(blobs.root).keys() == {small, large}
+
+
+def test_a_blob_that_is_swept_between_its_check_and_its_renewal_is_stored_again_p1(blobs: BlobStore) -> None:
+    def sweep_first() -> bool:
+        blobs.packs = lambda: True
+        assert blobs.sweep({kept}, time.time_ns() // 10**6).count == 1
+        return True
+
+    kept, swept = blobs.put_all([b"kept", b"swept"])
+    grow_old(blobs.root)
+    blobs.packs = sweep_first  # the store asks just before it writes
+    assert blobs.renew([kept, swept]) == []
+    assert stored(blobs.root) == {kept: b"kept", swept: b"swept"}
 
 
 @pytest.mark.parametrize("data", ["x'00'", "7", "(SELECT data FROM blob WHERE id = 2)"])

@@ -58,6 +58,13 @@ class BlobPack(PackFile):
                 values,
             )
 
+    def renew(self, digests: Sequence[str]) -> int:
+        """Renew the age of blobs with one sync, without writing their data. Returns how many of them exist."""
+        names = [bytes.fromhex(digest) for digest in digests]
+        statement = f"UPDATE blob SET stored_ms = ? WHERE digest IN ({marks(names)})"  # noqa: S608 - placeholders
+        with self.write() as sql:
+            return sql.execute(statement, (time.time_ns() // 1_000_000, *names)).rowcount
+
     def remove(self, digests: Sequence[str], before_ms: int) -> dict[str, int]:
         """Remove those of these blobs that were last stored before this time. Returns their sizes by name."""
         names = [bytes.fromhex(digest) for digest in digests]
