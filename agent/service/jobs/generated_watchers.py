@@ -75,7 +75,8 @@ def target_of(table: Table, project: str, name: str) -> str:
 def refuse_watcher(table: Table, project: str, name: str) -> None:
     """Raise Refusal("invalid") if a job is a watcher, which is renamed and deleted only with its job."""
     if target := target_of(table, project, name):
-        text = f"{name} is the watcher of {target}; change that job, or stop watching with `prime job disable {target}`"
+        disable = f"prime job disable {target} --reason TEXT"
+        text = f"{name} is the watcher of {target}; change that job, or stop watching with `{disable}`"
         raise Refusal("invalid", text, 422)
 
 

@@ -37,5 +37,5 @@ def refuse_reading(table: Table, project: str, name: str) -> None:
     """Raise Refusal("stale") if a job is a publisher whose trigger may still acknowledge messages."""
     watcher = trigger_digest(name) and watcher_of(table.rows, project, name)
     if watcher and next(table.listing.newest(project, watcher), None):
-        cure = f"run `prime job disable {name}`, and wait for its watcher to stop"
+        cure = f"run `prime job disable {name} --reason TEXT`, and wait for its watcher to stop"
         raise Refusal("stale", f"deleting {name} now would lose the messages that its trigger reads; {cure}", 409)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Final
 
 import pytest
 
@@ -13,6 +14,8 @@ from tests.e2e.ports import free_ports
 from tests.framework.waiting import until
 
 pytestmark = [pytest.mark.timeout(600)]
+RARELY: Final = "@every 876000h"
+OFTEN: Final = "@every 2s"
 
 
 def test_the_readme_runs_a_script_and_repairs_a_failed_day(cold: Shell) -> None:
@@ -25,20 +28,26 @@ def test_the_readme_runs_a_script_and_repairs_a_failed_day(cold: Shell) -> None:
 
 
 def test_a_first_script_is_scheduled_and_its_failure_sends_an_alert(agents: Agents, empty: Shell) -> None:
-    """The job runs every few seconds instead of every minute, and the shared agent also plays the server."""
-    text = document("docs/tutorial.md").partition(IN_CLONE)[2]
-    text = text.replace("* * * * *", "@every 5s").replace(r"\* \* \* \* \*", "@every 5s")
-    text = text.replace("8898", str(free_ports(1)[0]))
+    """The schedule fires only where the reader waits for a minute. The shared agent also plays the server."""
+    text = document("docs/tutorial.md").partition(IN_CLONE)[2].replace("8898", str(free_ports(1)[0]))
+    text = text.replace("* * * * *", RARELY).replace(r"\* \* \* \* \*", RARELY)
     scheduled, broken, fixed = text.split("Wait for the next minute")
     client = Client([f"http://{agents.address}"])
 
     def states() -> set[str]:
         return {run["state"] for run in client.get(["runs"], project="chores")["runs"]}
 
+    def run_the_schedule_until(state: str) -> None:
+        assert empty.run(f"sed -i 's/{RARELY}/{OFTEN}/' prime.yaml && prime job apply")[0] == 0
+        until(lambda: state in states(), f"a scheduled run is in the state {state}")
+        assert empty.run(f"sed -i 's/{OFTEN}/{RARELY}/' prime.yaml && prime job apply")[0] == 0
+        until(lambda: states() <= {"success", "failed"}, "all runs have finished")
+
     try:
         follow(scheduled, empty)
-        until(lambda: "success" in states(), "the schedule has run the script")
+        run_the_schedule_until("success")
         follow(broken, empty)
+        run_the_schedule_until("failed")
         until(lambda: "slack://#data-alerts" in empty.run("prime event list")[1], "the alert is being sent")
         follow(fixed, empty)
     finally:
