@@ -2,6 +2,9 @@
 
 The versions take turns, and each figure is a median. The cost of a run is the CPU time of the agent, supervisor,
 watchdog and task, including the delayed cleanup of the attempt.
+
+With --instructions, it counts the instructions of a run, a backfilled run and a step instead. That also works on a busy
+machine, needs Valgrind, and takes under two minutes for each version.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ from pathlib import Path
 from statistics import median
 
 from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
+from tests.bench.overhead import instructions
 from tests.bench.overhead.contender import Contender
 from tests.bench.runs.system import memory_mib
 from tests.plugins.real_packages import CACHE
@@ -59,29 +63,37 @@ def show_growth(contender, turns):
     print(f"({median(large):.0f} ms and {median(small):.0f} ms)")
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="make bench NAME=overhead", description=__doc__)
-    parser.add_argument("--against", nargs="*", default=[EARLIER], metavar="COMMIT", help="default: %(default)s")
-    parser.add_argument("--sections", nargs="+", choices=SECTIONS, default=SECTIONS)
-    parser.add_argument("--turns", type=int, default=5, help="for each version and row (%(default)s)")
-    options = parser.parse_args()
-    prctl(PR_SET_CHILD_SUBREAPER, 1)
-    os.environ["PRIME_PYTHON_CACHE"] = str(CACHE)
-    with tempfile.TemporaryDirectory(prefix="bench-overhead-") as folder, ExitStack() as running:
-        commits = (None, *options.against)
-        contenders = [Contender(Path(folder, str(number)), commit) for number, commit in enumerate(commits)]
+def compare_times(folder, against, sections, turns):
+    with ExitStack() as running:
+        contenders = [Contender(folder / str(number), commit) for number, commit in enumerate((None, *against))]
         for contender in contenders:
             running.callback(contender.stop)
             contender.start()
             contender.many_clients()
-        print("| | this clone |", *(f"{commit} | ratio |" for commit in options.against))
+        print("| | this clone |", *(f"{commit} | ratio |" for commit in against))
         print("|---|---" * len(contenders) + "|")
         show("idle memory", [[memory_mib(contender.servers())] for contender in contenders], "MiB")
         for name, (title, measure) in ROWS.items():
-            if name in options.sections:
-                show(title, in_turns([partial(measure, contender) for contender in contenders], options.turns), "ms")
-        if "growth" in options.sections:
-            show_growth(contenders[0], options.turns)
+            if name in sections:
+                show(title, in_turns([partial(measure, contender) for contender in contenders], turns), "ms")
+        if "growth" in sections:
+            show_growth(contenders[0], turns)
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="make bench NAME=overhead", description=__doc__)
+    parser.add_argument("--against", nargs="*", default=[EARLIER], metavar="COMMIT", help="default: %(default)s")
+    parser.add_argument("--sections", nargs="+", choices=SECTIONS, default=SECTIONS)
+    parser.add_argument("--turns", type=int, help="for each version and row (5, or 3 with --instructions)")
+    parser.add_argument("--instructions", action="store_true", help="count instructions instead of CPU time")
+    options = parser.parse_args()
+    if options.instructions and instructions.ROWS.keys().isdisjoint(options.sections):
+        parser.error(f"--instructions supports only the sections {', '.join(instructions.ROWS)}")
+    compare, turns = (instructions.compare, 3) if options.instructions else (compare_times, 5)
+    prctl(PR_SET_CHILD_SUBREAPER, 1)
+    os.environ["PRIME_PYTHON_CACHE"] = str(CACHE)
+    with tempfile.TemporaryDirectory(prefix="bench-overhead-") as folder:
+        compare(Path(folder), options.against, options.sections, options.turns or turns)
 
 
 if __name__ == "__main__":

@@ -61,9 +61,12 @@ class Contender(Prime):
         self._processes = _children() - before  # includes the detached watchdog, because this process is a subreaper
         self._api = self.cluster.client()
         apply(self._api, json.dumps(DAILY))
+        self.write_project()
+        self._command("job", "apply")
+
+    def write_project(self):
         write(self._project, {"optimus.yaml": SETTINGS, "jobs/jobs.py": BLOCK + shapes.jobs_file(shapes.SIZES)})
         with_work(self._project)
-        self._command("job", "apply")
 
     def servers(self):
         return list(self._processes)
@@ -91,19 +94,17 @@ class Contender(Prime):
     def many_clients(self, runs=64):
         return self._cost_s(lambda: throughput(self, runs, clients=16)) / runs
 
-    def backfill(self, days=50):
+    def run_backfill(self, days):
         period = {"from": str(self._next_day), "to": str(self._next_day + timedelta(days - 1))}
         self._next_day += timedelta(days)
+        url = "/api/v1/repairs"
+        repair = self._api.post(url, {"jobs": ["p/daily"], "backfill": period}, key=uuid.uuid4().hex)["repair"]
+        while repair["finished_at"] is None:
+            repair = self._api.get(f"{url}/{repair['id']}/wait", timeout=5)["repair"]
+        assert repair["counts"] == {"success": days}, repair
 
-        def work():
-            url = "/api/v1/repairs"
-            body = {"jobs": ["p/daily"], "backfill": period}
-            repair = self._api.post(url, body, key=uuid.uuid4().hex)["repair"]
-            while repair["finished_at"] is None:
-                repair = self._api.get(f"{url}/{repair['id']}/wait", timeout=5)["repair"]
-            assert repair["counts"] == {"success": days}, repair
-
-        return self._cost_s(work) / days
+    def backfill(self, days=50):
+        return self._cost_s(lambda: self.run_backfill(days)) / days
 
     def python_step(self):
         steps = shapes.SIZES["chain"]
