@@ -65,7 +65,8 @@ class CountedContender(Contender):
             "--tool=callgrind",
             "--trace-children=yes",
             "--instr-atstart=no",
-            "--dump-before=fork",  # or else a child would inherit its parent's count
+            "--dump-before=_Fork",  # or else a child would inherit its parent's count
+            "--dump-before=fork",  # the same before glibc 2.34
             f"--callgrind-out-file={self._counts}/%p",
             f"--log-file={folder}/valgrind.%p.log",
             self._pipes,
