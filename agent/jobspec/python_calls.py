@@ -98,7 +98,7 @@ def jobs_read_by_tick(job: JobSpec) -> set[str]:
 
 def has_argument(job: JobSpec, source: Mapping[str, str], name: str = "") -> bool:
     """Return whether an argument of a job's functions, by default any, has a source."""
-    calls = (task.config.get(CALL, "") for task in job.steps or (job.task,))
+    calls = (task.config[CALL] for task in job.steps or (job.task,) if CALL in task.config)
     return any(call_has_source(call, json.dumps(source), name) for call in calls)
 
 

@@ -46,9 +46,9 @@ def find_test_files(folder: Folder, below: Path | None = None) -> Iterator[Path]
         if below.name.endswith(SUFFIX):
             yield below
         return
-    start = (below or folder.root).resolve()
-    for directory, folders, files in os.walk(start):
-        if Path(directory) != folder.root.resolve() and project_files(Path(directory)):
+    root = str(folder.root.resolve())
+    for directory, folders, files in os.walk((below or folder.root).resolve()):
+        if directory != root and project_files(Path(directory)):
             folders.clear()
             continue
         folders[:] = sorted(name for name in folders if name != ASSETS and not name.startswith("."))

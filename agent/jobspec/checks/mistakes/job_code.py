@@ -102,10 +102,10 @@ class JobCode:
             return asset, without_actions(self.assets[asset])
         return "the script", without_actions(text)
 
-    def may_mention(self, spec: TaskSpec | HookSpec, word: str) -> bool:
-        """Return whether an instance's code may contain a word. This is much faster than `parts_run_by`."""
+    def may_mention(self, spec: TaskSpec | HookSpec, *words: str) -> bool:
+        """Return whether an instance's code may contain any of the words. This is much faster than `parts_run_by`."""
         _name, script = self.own_script(spec)
-        return word in script or self.scripts.mention(word)
+        return any(word in script or self.scripts.mention(word) for word in words)
 
     def parts_run_by(self, spec: TaskSpec | HookSpec) -> list[Part]:
         """Return the code that a shell, container or Python instance runs, as far as its scripts name it."""

@@ -29,7 +29,7 @@ def misread_variables(code: JobCode) -> Iterator[Problem]:
         if not supports_workdir(code.bundle.plugins[spec.name]):  # rule 4 covers the same plugins
             continue
         names = _affected_names(code.bundle, spec)
-        if not any(code.may_mention(spec, name) for name in names):
+        if not code.may_mention(spec, *names):
             continue
         parts = code.parts_run_by(spec)
         for problem in find(code, path, parts, names - _files_that(Access.SETS, parts, names).keys()):
