@@ -368,6 +368,8 @@ def _hooks(bundle: Bundle, place: Place, first: tuple[str, ...]) -> list[Planned
     job = bundle.job
     plugins = bundle.plugins
     hooks = {instance_name(job, hook): hook for hook in job.hooks if place_of(hook, plugins[hook.name]) is place}
+    if not hooks:  # the usual case, and sorting nothing is not free
+        return []
     waits_for = {name: hooks_before(hooks, hook, plugins[hook.name]) for name, hook in hooks.items()}
     return [_planned(bundle, hooks[name], place, (*first, *waits_for[name])) for name in _in_order(hooks, waits_for)]
 

@@ -38,7 +38,8 @@ def written_variables(level: JobSpec | TaskSpec | HookSpec) -> Iterator[Variable
 
 def environment_of(job: JobSpec, spec: TaskSpec | HookSpec) -> dict[str, Variable]:
     """Return the entries that reach an instance, by name. Its config ranks first, then its own entries."""
-    if isinstance(spec, SensorSpec):
+    has_entries = job.env or job.secrets or spec.env or spec.secrets
+    if not has_entries or isinstance(spec, SensorSpec):
         return {}
     variables = (*written_variables(job), *written_variables(spec))
     return {variable.name: variable for variable in variables if variable.name not in spec.config}

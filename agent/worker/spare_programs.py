@@ -4,7 +4,7 @@ A folder belongs to one attempt at a time. It moves on to another attempt only i
 can neither alter a later task's programs nor leave data in them.
 """
 
-# ruff: noqa: PTH208  `Path` objects would cost more than the system calls
+# ruff: noqa: PTH104, PTH208  `Path` objects would cost more than the system calls
 
 from __future__ import annotations
 
@@ -48,15 +48,17 @@ class ProgramFolder:
         """Move the folder unless it has changed, and return whether it moved. Deletes the bytecode that Python adds."""
         top = str(self.path)
         try:
-            if any(_stamp(top + inside) != stamp for inside, stamp in self._stamps.items()):
-                return False
+            for inside, stamp in self._stamps.items():
+                if _stamp(top + inside) != stamp:
+                    return False
             for inside, names in self._listings.items():
                 for added in set(os.listdir(top + inside)) - names:
                     if added != _BYTECODE or not remove_tree(Path(top + inside, added)):
                         return False
-            self.path = self.path.rename(target)
+            os.rename(top, target)
         except OSError:
             return False
+        self.path = target
         return True
 
 
@@ -85,7 +87,7 @@ class SparePrograms:
             if folder is None:
                 return None
             self._spares.remove(folder)
-        if folder.move_if_intact(directory / "in" / PLUGIN_FOLDER):
+        if folder.move_if_intact(directory.joinpath("in", PLUGIN_FOLDER)):
             return folder
         remove_tree(folder.path)
         return None

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import socket
 import struct
-from dataclasses import asdict, dataclass, field
-from typing import Final
+from dataclasses import dataclass, field
+from typing import Any, Final
 
 from executors.base import WarmStart
 from executors.local.cgroups import CgroupParent
@@ -63,11 +63,15 @@ class Order:
 
     def encode(self) -> bytes:
         """Return the length and the JSON, as sent over the socket."""
-        fields = {name: getattr(self, name) for name in self.__slots__}
-        body = json.dumps({"format": FORMAT, **fields}, default=asdict).encode()
+        body = json.dumps({"format": FORMAT, **_fields_of(self)}, default=_fields_of).encode()
         if len(body) > _BYTES_MAX:
             raise ValueError(f"{self.name}: environment and command are {len(body)} bytes, {_BYTES_MAX} at most")
         return _LENGTH.pack(len(body)) + body
+
+
+def _fields_of(value: Any) -> dict[str, object]:
+    """Return the fields of a dataclass with slots. `dataclasses.asdict` would deep-copy every item of its lists."""
+    return {name: getattr(value, name) for name in value.__slots__}
 
 
 def receive_order(report: socket.socket) -> Order | None:

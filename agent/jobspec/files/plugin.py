@@ -115,7 +115,9 @@ class Plugin:
     @property
     def origin(self) -> str:
         """The name of the shipped plugin whose programs it runs, also as a copy with another name; "" = none."""
-        return next((name for path, name in _ORIGINS.items() if path in (self.programs or ())), "")
+        if not self.programs:
+            return ""
+        return next((name for path, name in _ORIGINS.items() if path in self.programs), "")
 
     def version(self, name: str = "") -> PluginVersion:
         """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""

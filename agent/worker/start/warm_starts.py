@@ -70,11 +70,12 @@ def _own_variables(variables: Iterable[str], config: Mapping[str, str], own: Col
     return sorted({*variables} - (config.keys() - own) - {"PYTHONUNBUFFERED"})
 
 
-def _declaring(requirements: str) -> list[str]:
+@lru_cache(maxsize=128)
+def _declaring(requirements: str) -> tuple[str, ...]:
     """Return the usual files that decide a task's packages. A copy notices a change of any other."""
     file = PurePosixPath(requirements)
     beside = (str(file.parent / name) for name in ("pyproject.toml", "uv.lock", "uv.toml"))
-    return [*beside, *((str(file), f"{file}.lock") if requirements else ())]
+    return (*beside, *((str(file), f"{file}.lock") if requirements else ()))
 
 
 @lru_cache(maxsize=8)
