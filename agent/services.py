@@ -23,6 +23,7 @@ from agent.service.context import Context
 from agent.service.dags.dag_runs import DagRuns
 from agent.service.dags.dags import Dags
 from agent.service.dags.deadlines import Deadlines
+from agent.service.dags.external_assets import ExternalAssets
 from agent.service.dags.publishers import Publishers
 from agent.service.data_days import DataDayFinder
 from agent.service.jobs.catalog import Catalog
@@ -83,6 +84,7 @@ class Service:
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)
         self.dag_runs = DagRuns(context, self.catalog, self.dags, self.queries, self.runs)
+        self.external_assets = ExternalAssets(context, self.catalog, self.dags, self.runs)
         self.dag_deadlines = Deadlines(context, self.dags, self.dag_runs, self.queries, self.runs)
         self.run_actions = RunActions(context, self.queries)
         self.approvals = Approvals(context, self.queries, self.data_days)

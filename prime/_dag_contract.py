@@ -25,7 +25,9 @@ BASE64: Final = "base64:"  # in `airflow.secret_files`, before the name of a sec
 EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
 SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
 ALIAS: Final = "AssetAlias:"  # before the name of an alias in a condition; the scheme of a URI is lowercase
-PARTITION_KEY: Final = "partition_key"  # a param of partitioned DAGs
+PARTITION_KEY: Final = "partition_key"  # a param of partitioned DAGs, and of receivers
+EXTRA: Final = "extra"  # the param of a receiver with the `extra` of its event
+FROM_REST_API: Final = {"from_rest_api": True}  # Airflow adds it to that `extra`
 TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook
 QUEUED_AT: Final = "DagRunQueuedAtDeadline"
@@ -94,6 +96,15 @@ class WatcherDescription(TypedDict):
     position: int
 
 
+class AssetDescription(TypedDict):
+    """The definition of an asset."""
+
+    name: str
+    uri: str
+    group: str
+    extra: dict[str, Any]
+
+
 class DeadlineTerms(TypedDict):
     """A supported deadline. position: among all deadlines of its DAG."""
 
@@ -135,8 +146,9 @@ class DagDescription(Layout):
     loops: Mapping[str, LoopDescription]  # by their groups; this and the later keys are written only if they are set
     deadlines: Sequence[DeadlineTerms]
     hold_future_runs: bool
-    publishers: Sequence[str]  # the jobs that publish the events of its assets' watchers
-    watcher: WatcherDescription | None  # of such a job
+    publishers: Sequence[str]  # the jobs that publish the events that its assets get from outside
+    watcher: WatcherDescription | None  # of such a job, if its events come from a trigger
+    receives: AssetDescription | None  # of such a job, if its events come from the REST API
     partitioned: str  # where the keys of its runs come from: `cron`, `runtime` or `assets`; "" = they have none
 
 
@@ -207,7 +219,7 @@ def described(written: dict[str, Any]) -> DagDescription:
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": [], **LAYOUT_DEFAULTS}
     features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "hold_future_runs": False}
-    features |= {"partitioned": "", "publishers": [], "watcher": None}
+    features |= {"partitioned": "", "publishers": [], "watcher": None, "receives": None}
     return cast(DagDescription, {"consumers": started, **features, **layout, **written, "tasks": tasks})
 
 
@@ -236,8 +248,27 @@ def deadline_job(job: str) -> str:
 
 def publisher_job(asset: str, digest: str) -> str:
     """Return the name of the job that updates an asset for each event of the trigger with this digest."""
-    cleaned = re.sub(r"[^A-Za-z0-9]+", "_", asset).strip("_")[:100]
-    return f"{cleaned or 'asset'}-{digest}--publish"
+    return f"{_as_word(asset)}-{digest}--publish"
+
+
+def receiver_job(namespace: str, uri: str) -> str:
+    """Return the name of the job that updates an asset for each event from the REST API."""
+    return f"{_as_word(uri)}-{asset_id(namespace, uri):08x}--events"
+
+
+def asset_id(namespace: str, uri: str) -> int:
+    """Return an asset's ID in the REST API. It has 31 bits, because generated clients use a signed `int`."""
+    return zlib.crc32(f"{namespace} {uri}".encode(errors="replace")) >> 1
+
+
+def _as_word(asset: str) -> str:
+    return re.sub(r"[^A-Za-z0-9]+", "_", asset).strip("_")[:100] or "asset"
+
+
+def param_size(value: object) -> int:
+    """Return at least the bytes that a value has in the params of a task. `toJson` escapes the characters of HTML."""
+    text = json.dumps(value, separators=(",", ":"))
+    return len(text) + 5 * sum(map(text.count, "<>&"))
 
 
 def trigger_digest(job: str) -> str:

@@ -99,6 +99,7 @@ async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = 
             original_names=labels[row.id].original_names,
             event_file=labels[row.id].event_file,
             event_key=labels[row.id].event_key,
+            partition_key=labels[row.id].partition_key,
         )
         async for row, view in in_slices(zip(rows, found, strict=True))
     ]

@@ -655,6 +655,7 @@ class FailedEventView(TypedDict, closed=True):
     exception: str
     why_text: str
     later_run: str | None
+    partition_key: str | None
 
 class FailedJobView(TypedDict, closed=True):
     project: str
@@ -672,6 +673,7 @@ class FailedJobView(TypedDict, closed=True):
     original_names: dict[str, str]
     event_file: str | None
     event_key: str | None
+    partition_key: str | None
     dismissed: bool
     data: DataDays | None
     exception: str
@@ -2084,6 +2086,7 @@ class RunView(TypedDict, closed=True):
     original_names: dict[str, str]
     event_file: str | None
     event_key: str | None
+    partition_key: str | None
 
 class RunWaitAnswer(TypedDict, closed=True):
     run: RunView

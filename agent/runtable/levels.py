@@ -13,3 +13,4 @@ NEWEST: Final = 26  # this release
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
 DISK_BUDGET: Final = 26  # agents report what they store
 IMPORTED_ASSETS: Final = 26  # the shelf `imports`
+ASSET_EVENTS: Final = 26  # the `airflow` plugin can publish an event from the REST API

@@ -25,6 +25,7 @@ from agent.store.errors import BlobError
 from agent.util.clock import loop_time
 from agent.util.recent import Recent
 from agent.util.timestamps import moment
+from prime._dag_contract import DAG_FILE, PARTITION_KEY
 
 log: Final = logging.getLogger(__name__)
 
@@ -52,6 +53,7 @@ class Label:
         has_event: its job's trigger sends the param `event`.
         event_file: the path of its event's file, if the job has `trigger.files`.
         event_key: the key of any other event, unless that is only a hash.
+        partition_key: the key of Airflow's asset partition that it was started with.
     """
 
     name: str | None = None
@@ -61,6 +63,7 @@ class Label:
     has_event: bool = False
     event_file: str | None = None
     event_key: str | None = None
+    partition_key: str | None = None
 
 
 class _Job(msgspec.Struct):
@@ -75,6 +78,13 @@ class Inputs(msgspec.Struct):
     job: _Job
     params: dict[str, Any] = {}
     original_names: dict[str, str] = {}
+    assets: dict[str, str] = {}
+
+    @property
+    def partition_key(self) -> str | None:
+        """The key of a run of a DAG or of a receiver. Other jobs can have a param of that name, too."""
+        key = self.params.get(PARTITION_KEY) if DAG_FILE in self.assets else None
+        return str(key)[:VALUE_BYTES_MAX] if key else None
 
     @property
     def event_file(self) -> str | None:
@@ -195,6 +205,7 @@ def _labels(data: bytes, times: Collection[int]) -> Mapping[int | None, Label]:
         original_names=inputs.original_names,
         has_event=inputs.job.trigger.sends_event,
         event_file=inputs.event_file,
+        partition_key=inputs.partition_key,
     )
     if not inputs.job.run_name:
         return {None: label}

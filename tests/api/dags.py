@@ -10,8 +10,10 @@ from typing import Any
 import msgspec
 
 from agent.jobspec.files.airflow import AirflowConfig
-from agent.project.airflow.facts import Dag, Task, Watcher
+from agent.project.airflow.consumers import consumers_of
+from agent.project.airflow.facts import Dag, Task, Timing, Watcher
 from agent.project.airflow.jobs import Translation
+from agent.project.airflow.receivers import receivers_of
 from agent.project.airflow.watchers import publishers_of
 from prime._dag_contract import job_name, step_name
 
@@ -42,8 +44,18 @@ def publisher_files(asset: str, digest: str) -> list[dict[str, Any]]:
     return _files(publisher, 3, {"MOCK_DURATION_MS": "gate"}, ())
 
 
+def consumer_files(namespace: str, dag_id: str, uri: str) -> list[dict[str, Any]]:
+    """The files of a DAG that is scheduled on an asset without a producer, and of that asset's receiver."""
+    asset = {"name": uri, "uri": uri, "group": "asset", "extra": {}}
+    timing, tasks = Timing(on_assets=True, condition=uri), {"load": Task(step="load")}
+    dag = Dag(dag_id=dag_id, job=dag_id, file="dag.py", tasks=tasks, schedule=timing, awaited=(asset,))
+    (receiver,) = receivers_of(namespace, [dag], ())
+    consumers = consumers_of([dag, receiver])
+    return [*_files(dag, 3, None, [receiver.job]), *_files(receiver, 3, None, (), consumers=consumers)]
+
+
 def _files(
-    dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str], *, holds: bool = False
+    dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str], *, holds: bool = False, **links: Any
 ) -> list[dict[str, Any]]:
     source = AirflowConfig(dags="dags", requirements="", hold_future_runs=holds)
     made = Translation(
@@ -52,8 +64,8 @@ def _files(
         major=major,
         executor="mock",
         config=config or {},
-        consumers={},
         publishers=publishers,
+        **{"consumers": {}, **links},
     )
     specs = (made.spec("team"), *made.companions("team"))
     jobs = [{key: value for key, value in spec.items() if key != "files"} for spec in specs]

@@ -12,7 +12,7 @@ from agent.api.server import problems
 from agent.api.server.auth import AIRFLOW
 from prime._dag_contract import job_name
 
-_WITHOUT_PREFIX: Final = re.compile(r"/api/v[12]/dags(/.*)?|/auth/token")
+_WITHOUT_PREFIX: Final = re.compile(r"/api/v[12]/(dags|assets|datasets)(/.*)?|/auth/token")
 _NO_ROUTE: Final = frozenset({"not_found", "method_not_allowed"})
 _WAYS: Final = {  # by a part of the path; the first that matches applies
     "/xcomEntries": "`prime run outputs`",
@@ -27,8 +27,8 @@ _WAYS: Final = {  # by a part of the path; the first that matches applies
     "/taskInstances": "the list of a run's taskInstances, `prime run show` or `prime run mark`",
     "/dagRuns": "`prime run list`, `prime run cancel` or `prime run mark`",
     "/dags": "`prime job list`, `prime job show` or `prime job disable`",
-    "/assets": "`prime table list`, or start the DAG that reads the asset",
-    "/datasets": "`prime table list`, or start the DAG that reads the dataset",
+    "/assets": "`prime table list`, or `prime run list` for the asset's `--events` job",
+    "/datasets": "`prime table list`, or `prime run list` for the dataset's `--events` job",
     "/users": "`prime token new`",
     "/roles": "`prime token new`",
 }
@@ -70,5 +70,7 @@ def _way(request: web.Request) -> str:
         return f"prime serves Airflow's API under {AIRFLOW}PROJECT; add that to the URL"
     path = "/" + request.path.removeprefix(AIRFLOW).partition("/")[2]
     way = next((way for part, way in _WAYS.items() if part in path), "the command line")
-    lacks = "prime supports only the Airflow endpoints that list and pause DAGs, and start and monitor a DAG's runs"
+    lacks = (
+        "prime supports only the Airflow endpoints that list and pause DAGs, start and monitor runs, and post events"
+    )
     return f"{lacks}; instead use {way}, or prime's own API (GET /openapi.json)"

@@ -12,6 +12,7 @@ from agent.api.schemas.schema import Moment, ReadQuery, Request, Words
 Flag = Literal["true", "false", "True", "False"]
 Number = Annotated[int, msgspec.Meta(ge=0)]
 Pattern = Annotated[str, msgspec.Meta(max_length=250)]
+PartitionKey = Annotated[str, msgspec.Meta(max_length=250, pattern=r"\S")]
 RunState = Literal["queued", "running", "success", "failed"]
 TaskState = Literal[
     "none",
@@ -61,7 +62,23 @@ class TriggerBody(Request, frozen=True):
     data_interval_end: Moment | None = None
     conf: dict[str, Any] | None = None
     note: Words | None = None
-    partition_key: Annotated[str, msgspec.Meta(max_length=250, pattern=r"\S")] | None = None
+    partition_key: PartitionKey | None = None
+
+
+class AssetEventBody(Request, frozen=True):
+    """An update of an asset. prime has none of Airflow's teams, so `access_control` must be null."""
+
+    asset_id: int
+    extra: dict[str, Any] | None = None
+    partition_key: PartitionKey | None = None
+    access_control: None = None
+
+
+class DatasetEventBody(Request, frozen=True):
+    """An update of an asset in version 1."""
+
+    dataset_uri: str
+    extra: dict[str, Any] | None = None
 
 
 class OneQuery(ReadQuery, frozen=True):
@@ -88,6 +105,18 @@ class DagsQuery(ListQuery, frozen=True):
     dag_id_pattern: Pattern = ""
     only_active: Flag = "true"
     exclude_stale: Flag = "true"
+
+
+class AssetsQuery(ListQuery, frozen=True):
+    """A list of assets. All of them are active, so `only_active` leaves out nothing."""
+
+    uri: tuple[str, ...] = ()
+    name_pattern: Pattern = ""
+    name_prefix_pattern: Pattern = ""
+    uri_pattern: Pattern = ""
+    uri_prefix_pattern: Pattern = ""
+    dag_ids: tuple[str, ...] = ()
+    only_active: Flag = "true"
 
 
 class PeriodQuery(ListQuery, frozen=True):

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
 from aiohttp import web
 
-from agent.api.airflow import inputs, selection, views
-from agent.api.airflow.selection import Item, Test, among, in_period, in_utc, like
+from agent.api.airflow import asset_routes, inputs, selection, views
+from agent.api.airflow.selection import Item, among, in_period, in_utc, like, passing
 from agent.api.routes.runs import LISTS
 from agent.api.server import auth
 from agent.api.server.auth import AIRFLOW, caller, reach
@@ -43,10 +42,6 @@ async def _dag(request: web.Request) -> Dag:
     return await context_of(request).service.dags.get(request.match_info["project"], request.match_info["job"])
 
 
-async def _passing(items: Iterable[Item], *tests: Test) -> list[Item]:
-    return [item async for item in in_slices(items) if all(test(item) for test in tests)]
-
-
 # -- DAGs -------------------------------------------------------------------------------------------------------------
 
 
@@ -67,7 +62,7 @@ async def _list_dags(request: web.Request, asked: inputs.DagsQuery) -> Item:
         found = await context_of(request).service.dags.all(request.match_info["project"], reach(request))
     dags = {dag.id: dag for dag in found}
     has_tags = all if asked.tags_match_mode == "all" else any
-    items = await _passing(
+    items = await passing(
         (_dag_view(request, dags[dag_id]) for dag_id in sorted(dags)),
         among("is_paused", [asked.paused.lower() == "true"] if asked.paused else ()),
         among("owners", [[owner] for owner in asked.owners]),
@@ -141,7 +136,7 @@ async def _list_runs(request: web.Request, asked: inputs.DagRunsQuery) -> Item:
         text = f"a list is limited to {LISTED_MAX} runs, and this period may have older ones; filter by logical date"
         raise Refusal("too_many_runs", text, 400)
     types = [*asked.run_type, *(["dataset_triggered"] if "asset_triggered" in asked.run_type else [])]
-    items = await _passing(
+    items = await passing(
         (views.dag_run(dag, run, version) for run in reversed(runs)),
         in_period(asked, version, moment(context_of(request).service.context.now_ms())),
         among("state", asked.state),
@@ -179,7 +174,7 @@ async def _list_task_instances(request: web.Request, asked: inputs.TaskInstances
         views.task_instance(dag, found, task, await _worked(request, task.instance, earlier), version)
         async for task in in_slices(sorted(tasks, key=lambda task: task.map_index))
     ]
-    items = await _passing(
+    items = await passing(
         every,
         in_period(asked, version, moment(context_of(request).service.context.now_ms())),
         among("state", [None if state == "none" else state for state in asked.state]),
@@ -268,6 +263,7 @@ def _of_version(version: int) -> tuple[Route, ...]:
 ROUTES: Final = (
     *_of_version(1),
     *_of_version(2),
+    *asset_routes.ROUTES,
     replace(_PUBLIC, path=f"{_ROOT}/health", name="airflowHealth", summary="Check agent readiness", handler=_health),
     Route(
         method="POST",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import operator
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -11,6 +11,7 @@ import msgspec
 
 from agent.api.airflow.inputs import ListQuery, PeriodQuery
 from agent.errors import Refusal
+from agent.util.pacing import in_slices
 
 Item = dict[str, Any]
 Test = Callable[[Item], bool]
@@ -59,6 +60,17 @@ def like(key: str, pattern: str) -> Test:
     """Return the test whether a key contains a pattern in any case: `%` is any text, `_` any character, `|` or."""
     choices = [choice.strip().lower().split("%") for choice in pattern.split("|")]
     return lambda item: pattern in {"", "~"} or any(_has_in_order(item[key].lower(), parts) for parts in choices)
+
+
+def starts_with(key: str, pattern: str) -> Test:
+    """Return the test whether a key begins with one of the texts that `|` separates."""
+    prefixes = tuple(choice.strip() for choice in pattern.split("|"))
+    return lambda item: pattern == "~" or item[key].startswith(prefixes)
+
+
+async def passing(items: Iterable[Item], *tests: Test) -> list[Item]:
+    """Return the objects that pass all tests."""
+    return [item async for item in in_slices(items) if all(test(item) for test in tests)]
 
 
 def _has_in_order(text: str, parts: Sequence[str]) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+import zlib
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final
@@ -14,11 +15,13 @@ from agent.api.views import maybe
 from agent.errors import Refusal
 from agent.jobspec.files.pools import DEFAULT_POOL, DEFAULT_QUEUE, QUEUE_LABEL
 from agent.jobspec.timing import duration
-from agent.runtable.rows.model import Instance
+from agent.runtable.rows.model import Instance, Run
 from agent.service.dags.dag_runs import DagRun
 from agent.service.dags.dags import Dag
+from agent.service.dags.external_assets import ExternalAsset, PostedEvent
 from agent.service.dags.task_instances import TaskInstance, tries
 from agent.util.timestamps import moment
+from prime._dag_contract import FROM_REST_API
 from prime._dag_runs import AWAITS_INPUT, ON_ASSETS, Dates, run_state
 
 _NULL_IN_DAGS: Final = ("allowed_run_types", "bundle_name", "bundle_version", "last_expired", "last_parse_duration")
@@ -127,6 +130,42 @@ def task_instance(one: Dag, run: DagRun, task: TaskInstance, worked: Instance, v
         "queue": dict(plan.constraints).get(QUEUE_LABEL, DEFAULT_QUEUE),
         "unixname": "",
         **dict.fromkeys(_NULL_IN_TASKS),
+    }
+
+
+def asset(one: ExternalAsset, version: int) -> Item:
+    """Return an asset. Both of its times are when its receiver was last applied."""
+    times = dict.fromkeys(("created_at", "updated_at"), moment(one.row.updated_at_ms))
+    consumers = [as_sent({"dag_id": dag_id, **times}, version) for dag_id in one.consumers]
+    return {
+        "id": one.id,
+        "name": one.name,
+        "uri": one.uri,
+        "group": one.group,
+        "extra": one.extra,
+        **times,
+        "consuming_dags" if version == 1 else "scheduled_dags": consumers,
+        **{key: [] for key in ("producing_tasks", "consuming_tasks", "aliases", "watchers")},
+        "last_asset_event": None,
+        "prime_namespace": one.row.namespace,
+    }
+
+
+def asset_event(one: ExternalAsset, event: PostedEvent, run: Run) -> Item:
+    """Return an accepted event. run: the one that publishes it."""
+    return {
+        "id": zlib.crc32(run.id.encode()) >> 1,
+        **dict.fromkeys(("asset_id", "dataset_id"), one.id),
+        **dict.fromkeys(("uri", "dataset_uri"), one.uri),
+        "name": one.name,
+        "group": one.group,
+        "extra": {**event.extra, **FROM_REST_API},
+        **dict.fromkeys(("source_dag_id", "source_run_id", "source_task_id")),
+        "source_map_index": -1,
+        "created_dagruns": [],
+        "timestamp": moment(run.created_at_ms),
+        "partition_key": event.partition_key,
+        "prime_run_id": run.id,
     }
 
 

@@ -139,6 +139,7 @@ def _failed(failed: FailedJob, data: DataDays | None, label: Label) -> b.FailedJ
         original_names=label.original_names,
         event_file=label.event_file,
         event_key=label.event_key,
+        partition_key=label.partition_key,
         dismissed=failed.dismissed,
     )
 

@@ -186,7 +186,7 @@ class FailedJobView(View, frozen=True):
     """The failures of a job in the last 24 hours. `run` is the newest.
 
     - `output`, `exception`, `why_text`: as in `TroubleView`.
-    - `name`, `params`, `params_omitted`, `original_names`, `event_file`, `event_key`: as in `RunView`.
+    - `name`, `params`, `params_omitted`, `original_names`, `event_file`, `event_key`, `partition_key`: as in `RunView`.
     - `recovered`: it is well, and none of these ticks is missing or dismissed. The params of on-demand runs must have
       succeeded since.
     - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
@@ -207,6 +207,7 @@ class FailedJobView(View, frozen=True):
     original_names: dict[str, str] = {}
     event_file: str | None = None
     event_key: str | None = None
+    partition_key: str | None = None
     dismissed: bool = False
     data: DataDays | None = None
     exception: str = ""

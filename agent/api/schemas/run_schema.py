@@ -346,6 +346,7 @@ class RunView(View, frozen=True):
     - `original_names`: by param, the name with which a file was uploaded, if that differs from its safe `name`.
     - `event_file`: the path of the file for which `trigger.files` started it. Otherwise null.
     - `event_key`: the key of the event from a webhook or `trigger.watch`. Null if it has none, or only a hash.
+    - `partition_key`: the key of the Airflow asset partition for which it was started. Null for scheduled runs.
     """
 
     id: str
@@ -383,6 +384,7 @@ class RunView(View, frozen=True):
     original_names: dict[str, str] = {}
     event_file: str | None = None
     event_key: str | None = None
+    partition_key: str | None = None
 
 
 class RunAnswer(View, frozen=True):

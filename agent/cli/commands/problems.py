@@ -211,9 +211,8 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
         lines += ["", *_doubt(doubt, names)]
     lines += _without_ticks(response, names)
     click.echo("\n".join(lines).strip("\n"))
-    for event in events:
-        if event.get("later_run") and not sys.stdout.isatty():  # scripts read the piped lines
-            formatting.note(f"note: {formatting.cell(event['event'])}: {_resend_note(event)}")
+    if not sys.stdout.isatty():  # scripts read the piped lines
+        _note_event_details(events)
     if whole:
         click.echo()
         _table(entries)
@@ -229,6 +228,15 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     if response["unread"]:
         formatting.note(f"\nthe causes of {count(response['unread'], 'run')} are still being read; try again soon")
     show_applied(response)
+
+
+def _note_event_details(events: Sequence[api.FailedEventView]) -> None:
+    """Print to stderr what a terminal shows in the paragraphs of failed events."""
+    for event in events:
+        if event.get("later_run"):
+            formatting.note(f"note: {formatting.cell(event['event'])}: {_resend_note(event)}")
+        if key := event.get("partition_key"):
+            formatting.note(f"note: run {event['run']} of {event['job']} is for the partition {formatting.cell(key)}")
 
 
 def _job_count(entries: Sequence[api.DoubtfulTickView | api.UncoveredView]) -> int:
@@ -486,7 +494,9 @@ def _failing_job(job: api.FailingJobView, names: _Names) -> Iterator[str]:
 
 
 def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
-    subject = f"{names.one(event)} ({formatting.cell(event['event'])}, {when(event['received_at'])})"
+    key = event.get("partition_key") if sys.stdout.isatty() else None
+    what = f"partition {key}" if key else event["event"]
+    subject = f"{names.one(event)} ({formatting.cell(what)}, {when(event['received_at'])})"
     yield headline(subject, "failed", formatting.cause(event))
     if error := formatting.error_line(event):
         yield f"  {formatting.cell(error)}"

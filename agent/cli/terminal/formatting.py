@@ -390,6 +390,8 @@ def _show_inputs(run: api.RunView) -> None:
         click.echo(f"file: {cell(path)}")
     if key := run.get("event_key"):
         click.echo(f"event: {cell(key)}")
+    if key := run.get("partition_key"):
+        click.echo(f"partition: {cell(key)}")
     for param, name in run.get("original_names", {}).items():
         click.echo(f"{param}: uploaded as {cell(name)}")
 

@@ -1,4 +1,4 @@
-"""The column of a run list that tells a job's runs apart: their names, or else their events or params."""
+"""The column of a run list that tells a job's runs apart: their names, or else their partitions, events or params."""
 
 from __future__ import annotations
 
@@ -22,25 +22,30 @@ def with_names(head: list[str], rows: Sequence[Row], response: api.RunsAnswer) -
         if not response.get("named"):  # scripts rely on the columns
             return head, rows
         return [*head, "NAME"], [(*row, run["name"]) for row, run in zip(rows, runs, strict=True)]
-    labels = [_label(run) for run in runs]
+    title = _title(runs)
+    labels = [run["partition_key"] if title == "PARTITION" else _label(run) for run in runs]
     if not any(labels):
         return head, rows
     labelled = [(*row[:2], label, *row[2:]) for row, label in zip(rows, labels, strict=True)]
-    return [*head[:2], _title(runs), *head[2:]], labelled
+    return [*head[:2], title, *head[2:]], labelled
 
 
 def _title(runs: Sequence[api.RunView]) -> str:
     if any(run.get("name") for run in runs):
         return "NAME"
+    if all(run.get("partition_key") for run in runs):
+        return "PARTITION"
     return "EVENT" if all(map(_event, runs)) else "PARAMS"
 
 
 def _label(run: api.RunView) -> str | None:
     """Return a run's name, event or params. Older agents send none of them."""
+    partition = (key := run.get("partition_key")) and f"partition {key}"
     if not (name := run.get("name")):
-        return _event(run) or _params(run)
+        return partition or _event(run) or _params(run)
     original_names = ", ".join(run.get("original_names", {}).values())  # `run_name` reads only the safe names
-    return f"{name} ({original_names})" if original_names else name
+    detail = partition or original_names
+    return f"{name} ({detail})" if detail else name
 
 
 def _event(run: api.RunView) -> str | None:

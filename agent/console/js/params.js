@@ -12,6 +12,7 @@ import { asText, parse, stringify } from "./json.js";
  * @property {Record<string, string>} [original_names] of its uploads, by param
  * @property {string | null} [event_file]
  * @property {string | null} [event_key]
+ * @property {string | null} [partition_key]
  */
 
 const UPLOAD_MAX = 256 * 1024 ** 2; // bytes
@@ -27,8 +28,11 @@ export function paramsText({ params, params_omitted = [], original_names }) {
   const shown = Object.entries({ ...original_names, ...params, ...original_names }).map(paramText);
   return [...shown, ...params_omitted.map((name) => `${name} = …`)].join(", ");
 }
-/** Return what a listed run was started with: its event's file, or its key and params. @param {Labelled} run */
-export const inputText = (run) => run.event_file ?? [run.event_key, paramsText(run)].filter(Boolean).join(": ");
+/** Return what a listed run was started with: its partition, its file, or its key and params. @param {Labelled} run */
+export function inputText(run) {
+  if (run.partition_key) return `Partition ${run.partition_key}`;
+  return run.event_file ?? [run.event_key, paramsText(run)].filter(Boolean).join(": ");
+}
 
 /** The local time of a moment, for a field. @param {number} moment @param {number} [length] 19 includes seconds */
 export const local = (moment, length = 16) =>

@@ -400,6 +400,7 @@ export const eventLines = (answer) =>
       badge: badge("failed"),
       what: [
         el("p", {}, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
+        one.partition_key && el("p", { class: "reason" }, "Partition ", el("b", {}, el("bdi", {}, one.partition_key))),
         el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
         el(
           "p",

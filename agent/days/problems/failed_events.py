@@ -84,6 +84,7 @@ class FailedEvents:
         self._queries = queries
         self._actions = actions
         self._endings = endings
+        self._labels = labels
         self._resends = Resends(queries, labels)
         self._kept: Kept[list[FailedEvent]] | None = None
         self._reading = asyncio.Lock()
@@ -181,7 +182,16 @@ class FailedEvents:
         await self._endings.read(runs, len(runs), PATIENCE_S)
         named = [await self._with_file_name(event) for event in events]
         later_runs = await self._later_runs([event for event in named if event.file])
-        return [self._view(event, later_runs.get(event.run_id)) for event in named]
+        keys = await self._partition_keys(events)
+        return [self._view(event, later_runs.get(event.run_id), keys.get(event.run_id)) for event in named]
+
+    async def _partition_keys(self, events: Sequence[FailedEvent]) -> dict[str, str | None]:
+        """Return the key of each event's asset partition, by its run."""
+        runs = []
+        for event in events:
+            with suppress(Refusal, StoreError):  # retention has just deleted it
+                runs.append(await self._queries.run(event.run_id))
+        return {run_id: label.partition_key for run_id, label in (await self._labels.of(runs)).items()}
 
     async def _later_runs(self, events: Sequence[FailedEvent]) -> dict[str, str]:
         """Return the run that has loaded each event's file since, by the failed run."""
@@ -219,7 +229,7 @@ class FailedEvents:
                 return event._replace(name=f"file {file['path']}", file=str(file["path"]))
         return event
 
-    def _view(self, event: FailedEvent, later_run: str | None) -> FailedEventView:
+    def _view(self, event: FailedEvent, later_run: str | None, partition_key: str | None) -> FailedEventView:
         """Return a failed event with its cause, as far as that has been read."""
         ending = self._endings.get(RunEnd(event.run_id, event.ended_ms)) or Ending()
         return FailedEventView(
@@ -236,6 +246,7 @@ class FailedEvents:
             exception=ending.exception,
             command=f"prime run retry {event.run_id}",
             later_run=later_run,
+            partition_key=partition_key,
         )
 
     async def named(self, run_ids: Sequence[str], caller: Caller) -> list[FailedEvent]:

@@ -230,6 +230,7 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     - `command`: what to type to retry it.
     - `later_run`: for a file, a later run that succeeded for the same path, so that a retry may load it twice. Only the
       job's latest 1,000 successful event runs are searched. Otherwise null.
+    - `partition_key`: as in `RunView`.
     """
 
     project: str
@@ -245,6 +246,7 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
     exception: str = ""
     why_text: str = ""
     later_run: str | None = None
+    partition_key: str | None = None
 
 
 class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):

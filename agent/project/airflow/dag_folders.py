@@ -12,12 +12,13 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.project.airflow import findings, loops, watchers
+from agent.project.airflow import findings, loops, receivers, watchers
 from agent.project.airflow.consumers import Consumer, consumers_of, histories_of, updated_by
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
 from agent.project.airflow.imports import DagImport, Imported
 from agent.project.airflow.jobs import Translation, defaults_of, secrets_read
+from agent.project.airflow.receivers import Receiver
 from agent.project.airflow.settings import setting_warnings
 from agent.project.airflow.surroundings import surroundings_of
 from agent.project.children import ChildFailed
@@ -110,22 +111,30 @@ def _without_ignored(order: DagImport) -> DagImport:
 class _Links:
     """How the accepted DAGs of a namespace are linked through assets. `Translation` describes the attributes.
 
-    producers: a DAG for each asset in a schedule that something updates.
+    producers: a DAG for each asset in a schedule that something updates, or that the project declares as external.
     """
 
     publishers: Sequence[watchers.Publisher]
+    receivers: Sequence[Receiver]
     consumers: Mapping[str, Consumer]
     producers: Mapping[str, Dag]
     histories: frozenset[str] | None
 
     @classmethod
-    def of(cls, dags: Sequence[Dag], version: str) -> _Links:
+    def of(cls, dags: Sequence[Dag], version: str, order: DagImport) -> _Links:
         publishers = watchers.publishers_of(dags)
         dags = [*dags, *publishers]
-        consumers = consumers_of(dags)
+        external = receivers.receivers_of(order.namespace, dags, order.source.external_assets)
+        consumers = consumers_of([*dags, *external])
         awaited = {name for one in consumers.values() for name in one.assets}
         producers = {name: dag for dag in dags for task in dag.tasks.values() for name in updated_by(task, awaited)}
-        return cls(publishers, consumers, producers, histories_of(dags) if version.startswith("3.") else None)
+        producers |= receivers.declared(external, order.source.external_assets)
+        return cls(publishers, external, consumers, producers, histories_of(dags) if version.startswith("3.") else None)
+
+    @property
+    def generated(self) -> list[watchers.Publisher | Receiver]:
+        """The made-up DAGs."""
+        return [*self.publishers, *self.receivers]
 
 
 def _translated(
@@ -142,7 +151,7 @@ def _translated(
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
     elsewhere = {digest: name for name, other in others.items() for digest in other.triggers}
     refusals = {dag.dag_id: [*findings.refusals(dag), *watchers.refusals(dag, elsewhere)] for dag in facts.dags}
-    links = _Links.of([loops.unrolled(dag) for dag in facts.dags if not refusals[dag.dag_id]], facts.version)
+    links = _Links.of([loops.unrolled(dag) for dag in facts.dags if not refusals[dag.dag_id]], facts.version, order)
     result.triggers = {one.watcher.digest for one in links.publishers}
     for dag in facts.dags:
         dag = findings.as_honoured(dag, source)
@@ -153,7 +162,7 @@ def _translated(
         above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, links.consumers)))
         errors = refusals[dag.dag_id]
         if not errors:
-            hosted = (one for one in links.publishers if one.host.dag_id == dag.dag_id)
+            hosted = (one for one in links.generated if one.host.dag_id == dag.dag_id)
             translations = [_translation(one, order, facts, above, links) for one in (loops.unrolled(dag), *hosted)]
             jobs, errors = _jobs(translations, order.namespace, file, above)
             result.jobs += ((job, above) for job in jobs)
@@ -161,6 +170,9 @@ def _translated(
         result.problems += (Problem(file, dag.line, 1, dag.dag_id, text) for text in errors)
         result.problems += () if errors else _warnings(dag, file, links, int(facts.version[0]))
         result.secrets.update(dag.secrets)
+    for name in receivers.unknown(links.receivers, source.external_assets):
+        text = f"airflow.external_assets lists {name}, but no accepted DAG uses an asset with that name or URI"
+        result.problems.append(Problem(source.dag_sources[0], 1, 1, "", text, Severity.WARNING))
     if imported.has_several_hosts and source.workspace is None:
         result.problems += _unshared_files(order, facts, result)
     return result
@@ -293,14 +305,14 @@ def _translation(
         config=config,
         consumers=links.consumers,
         histories=links.histories,
-        publishers=watchers.serving(dag, links.publishers),
+        publishers=[*watchers.serving(dag, links.publishers), *receivers.serving(dag, links.receivers)],
     )
 
 
 def _jobs(
     translations: Sequence[Translation], namespace: str, file: str, above: tuple[tuple[str, str], ...]
 ) -> tuple[list[Defined], list[str]]:
-    """Return the job of a DAG with its companions and publishers, or why prime would refuse one of them."""
+    """Return the job of a DAG with its companions, publishers and receivers, or why prime would refuse one of them."""
     jobs = []
     for translation in translations:
         try:

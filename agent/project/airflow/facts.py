@@ -176,6 +176,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         file: its path in the folder of the DAGs.
+        awaited: the definitions of the assets in its schedule, as in `Task.assets`.
         callbacks: `success` and `failure`, if it has one for them.
         options, more_options: its settings that have no effect in prime. The CLI of 0.27 fails on unknown `options`.
         sources: the project's files with its code, by their names in the project.
@@ -190,6 +191,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
     description: str = ""
     tags: tuple[str, ...] = ()
     schedule: Timing = Timing()
+    awaited: tuple[dict[str, Any], ...] = ()
     max_active_runs: int = 16
     max_active_tasks: int = 16
     disable_after: int = 0

@@ -14,11 +14,12 @@ from agent.jobspec.jobspec import STEPS_MAX
 from agent.project.airflow import loops, schedules
 from agent.project.airflow.facts import Dag, Deadline, Task
 from agent.util.text import listed
-from prime._dag_contract import DEADLINE_DAYS_MAX, DEADLINE_REFERENCES, QUERY_IN_IMPORT
+from prime._dag_contract import ALIAS, DEADLINE_DAYS_MAX, DEADLINE_REFERENCES, QUERY_IN_IMPORT
 
 RETRIES_MAX: Final = 99
 _OTHER_DEADLINE: Final = "a deadline with another reference or interval"
 _LIMIT_IN_LOOP: Final = "max_active_tis_per_dag between a loop's iterations"
+_EXTERNAL_CURE: Final = "if another system posts its events, list it in airflow.external_assets"
 _FAILING_OPERATORS: Final = {
     "_StubOperator": "@task.stub will fail, because prime runs only Python tasks; start the program with BashOperator",
 }
@@ -54,8 +55,8 @@ _IN_SOURCE: Final = {
         "seems to mark or clear tasks or runs, which has no effect; use a branch, or raise AirflowSkipException"
     ),
     r"airflow_client|AirflowAPI|/api/v[12]/dags": (
-        "seems to call Airflow's REST API; to start, follow or pause DAGs, use the URL AGENT/airflow/PROJECT with a "
-        "prime token as the password. Other routes are not supported"
+        "seems to call Airflow's REST API; to start, follow or pause DAGs or post asset events, use the URL "
+        "AGENT/airflow/PROJECT with a prime token as the password. Other routes are not supported"
     ),
     r"airflow\.api\.": "seems to use airflow.api, which needs Airflow's database; use TriggerDagRunOperator",
     r"Variable\.keys\(": "lists the Variables, which fails the task; keep the keys in one Variable",
@@ -148,7 +149,8 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
         yield "prime schedules runs from start_date, but without catchup Airflow starts when it first sees the DAG"
     for asset in dag.schedule.assets:
         if asset not in producers:
-            yield f"no DAG in this namespace has the outlet {asset}, so nothing updates it; use `prime job run`"
+            cure = "use `prime job run`" if asset.startswith(ALIAS) else _EXTERNAL_CURE
+            yield f"no DAG in this namespace has the outlet {asset}, so nothing updates it; {cure}"
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.group and "BranchMixIn" in task.classes]:
         yield f"{listed(tasks)}: each item of the mapped group follows its own branch; Airflow 3 runs all branches"
     if dag.job != dag.dag_id:

@@ -20,6 +20,7 @@ from agent.project.airflow import loops, schedules
 from agent.project.airflow.consumers import Consumer, inlets_of, updated_by
 from agent.project.airflow.facts import Dag, Task, Timing
 from agent.project.airflow.findings import RETRIES_MAX
+from agent.project.airflow.receivers import Receiver
 from agent.project.airflow.surroundings import layout_of
 from agent.project.airflow.watchers import Publisher
 from agent.util.kept_names import KEEP
@@ -30,6 +31,7 @@ from prime._dag_contract import (
     CONNECTION,
     DAG_FILE,
     EXPAND,
+    EXTRA,
     MISSED,
     PARTITION_KEY,
     SETS,
@@ -50,6 +52,10 @@ _RETRY: Final = {"count": 0, "rules": [*_WAITS, {"exit_code": EXIT_CODES["failed
 _SETS_RETRY: Final = {"count": 8, "delay": "10s", "exponential_backoff": True}
 _SERIAL: Final = {"max_active_runs": 1, "overlap": "queue", "retry": {**_RETRY, **_SETS_RETRY}}
 _PARTITION: Final = {"default": "", "description": "dag_run.partition_key"}
+_POSTED: Final = {
+    EXTRA: {"type": "json", "default": {}, "description": "the event's extra"},
+    PARTITION_KEY: {"default": "", "description": "the event's partition key"},
+}
 _PENDING: Final = {"note": "resetting this state discards the pending partitions"}  # they are in extra state rows
 _INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
 
@@ -75,7 +81,7 @@ class Translation:
         executor, config: of all its steps.
         consumers: the DAGs of its namespace that run on assets, by their ids.
         histories: the assets and aliases whose past events its namespace keeps. None with Airflow 2.
-        publishers: the jobs that publish the events of its assets' watchers.
+        publishers: the jobs that publish the events of its assets' watchers, and its assets' receivers.
     """
 
     dag: Dag
@@ -92,6 +98,8 @@ class Translation:
         dag = self.dag
         if isinstance(dag, Publisher):
             return self._of_publisher(dag, namespace)
+        if isinstance(dag, Receiver):
+            return self._of_receiver(dag, namespace)
         behavior = {
             "catch_up": schedules.catches_up(dag.schedule),
             "max_active_runs": max(1, dag.max_active_runs),
@@ -165,6 +173,18 @@ class Translation:
             "steps": dict(self._steps(Kind.DAG_PUBLISH)),
         }
 
+    def _of_receiver(self, dag: Receiver, namespace: str) -> dict[str, Any]:
+        steps = self._steps(Kind.DAG_PUBLISH)
+        return {
+            "name": dag.job,
+            "description": f"Updates {dag.asset['name']} for each event from the REST API.",
+            **self._generated(namespace),
+            "params": _POSTED,
+            "behavior": {**_SERIAL, "workspace": False},
+            "metadata": {"kubernetes": {"large_outputs": True}},
+            "steps": {name: _without_tables(step) for name, step in steps},
+        }
+
     def _generated(self, namespace: str) -> dict[str, Any]:
         """Return the keys that all jobs beside a DAG have."""
         return {
@@ -206,6 +226,7 @@ class Translation:
             partitioned=dag.schedule.partitioned,
             publishers=self.publishers,
             watcher=_watcher_of(dag) if isinstance(dag, Publisher) else None,
+            receives=dag.asset if isinstance(dag, Receiver) else None,
         )
         graph = {  # a `DagDescription`, apart from the keys for which `described` has a default
             "dag_id": dag.dag_id,
@@ -402,6 +423,11 @@ def _own_keys(task: Task) -> dict[str, Any]:
         reads=[_literal(asset) for asset in task.inlets],
         writes=[_literal(asset) for asset in task.outlets],
     )
+
+
+def _without_tables(step: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a receiver's step, which must not count as a writer: it only hears that another system has written."""
+    return {key: value for key, value in step.items() if key != "writes"}
 
 
 def _watcher_of(publisher: Publisher) -> WatcherDescription:

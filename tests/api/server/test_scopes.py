@@ -18,7 +18,8 @@ from agent.api.server.openapi import document
 from agent.api.server.routing import Route, Within
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.auth.rights import RANKS
-from tests.api.dags import dag_file
+from prime._dag_contract import asset_id
+from tests.api.dags import consumer_files, dag_file
 from tests.api.harness import in_loop
 from tests.api.teams import DAY, MARKER, SHOP, TICK, Teams, fill_ads, marked, spec, teams
 
@@ -26,7 +27,7 @@ ROLES = (Role.VIEWER, Role.OPERATOR, Role.USER)
 GUARDED = [route for route in (*ROUTES, *OF_AIRFLOW) if route.role is not None]
 OF_CLUSTER = {Within.PROJECT, Within.CLUSTER}  # no grant for a namespace is enough
 HIDDEN = {"unknown_project", "unknown_job", "unknown_run", "unknown_pipeline", "unknown_replay", "unknown_event"}
-HIDDEN |= {"unknown_dag_run"}
+HIDDEN |= {"unknown_dag_run", "unknown_asset"}
 IDS = ("run", "tick", "replay", "repair", "pipeline", "event", "dag_run")
 LISTS_OF_RUNS = {"listRuns", "jobGrid", "listTicks"}  # the record of ticks moves with a job, and has ids of runs
 Names = dict[str, str]
@@ -47,6 +48,8 @@ async def fill(world: Teams) -> Names:
     await world.apply("ads", dag_file("views", description=MARKER, tasks={MARKER: {}}))
     run = await world.agent.ok("POST", path, {"dag_run_id": "export-17", "conf": {"text": MARKER}})
     await world.agent.ended(run["prime_run_id"])
+    await world.apply("ads", *consumer_files("ads", "awaits", "clicked"))
+    names |= {"asset": str(asset_id("ads", "clicked")), "dataset": "clicked"}
     return {**names, "dag": "views", "dag_run": "export-17"}
 
 
@@ -56,6 +59,8 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
     period, own = {"project": project, "job": job, "start": DAY}, {"project": project, "namespace": namespace}
     return {
         **{f"pauseDagV{version}": {"is_paused": False} for version in (1, 2)},
+        "submitAssetEventV1": {"dataset_uri": names.get("dataset", "any")},
+        "submitAssetEventV2": {"asset_id": int(names.get("asset", "").replace("any", "") or 0)},
         "applyPlugins": {"plugins": []},
         "applyJobs": {"specs": [spec(job)], "dry_run": True},
         "planJobs": {"specs": [spec(job)]},

@@ -13,7 +13,8 @@ from urllib.parse import urlencode
 
 from agent.api.airflow.routes import ROUTES as OF_AIRFLOW
 from agent.api.all_routes import ROUTES
-from tests.api.dags import dag_file
+from prime._dag_contract import asset_id
+from tests.api.dags import consumer_files, dag_file
 from tests.bench.shop import project
 from tests.bench.shop.sites import DAY_S, Agent, RefusedError, until
 
@@ -69,6 +70,7 @@ class Tour:
         self.catalog()
         self.runs()
         self.airflow()
+        self.airflow_assets()
         self.pipelines()
         self.replays()
         self.outage()
@@ -211,6 +213,17 @@ class Tour:
                 self.call(route + version, job="called", dag_run=version)
             self.call("cancelRun", WHY, run=run["prime_run_id"])
         self.call("deleteJob", namespace="extra", job="called")
+
+    def airflow_assets(self) -> None:
+        """Find and update an asset through Airflow's API, and delete its jobs again."""
+        files, number = consumer_files("extra", "awaits", "drop"), asset_id("extra", "drop")
+        self.call("applyJobs", {"specs": files}, namespace="extra")
+        for version, event in (("V1", {"dataset_uri": "drop"}), ("V2", {"asset_id": number})):
+            self.call(f"listAssets{version}")
+            self.call(f"showAsset{version}", dataset="drop", asset=str(number))
+            self.call("cancelRun", WHY, run=self.call(f"submitAssetEvent{version}", event)["prime_run_id"])
+        for file in files:
+            self.call("deleteJob", namespace="extra", job=file["path"].removesuffix("/job.yaml"))
 
     def work(self) -> None:
         """Let runs start until the first one has succeeded, and read that."""

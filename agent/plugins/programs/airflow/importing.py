@@ -156,9 +156,11 @@ def withhold(
     facts["errors"] = {file: mask(text, file) for file, text in facts["errors"].items()}
     for dag in list(facts["dags"]):
         dag["description"] = mask(dag["description"], *dag["sources"])
+        unknown = {part: part for part in unknown_to(*dag["sources"])}
+        dag["awaited"] = [asset for asset in dag["awaited"] if not secret_in(asset, unknown)]
         chosen = [[one.get(key) for key in _CHOSEN] for one in (dag, dag["schedule"], *dag["tasks"].values())]
         texts = [*chosen, [*dag["tasks"]], dag["schedule"]["condition"]]
-        if part := secret_in(texts, {part: part for part in unknown_to(*dag["sources"])}):
+        if part := secret_in(texts, unknown):
             facts["dags"].remove(dag)
             facts["errors"][next(iter(dag["sources"]))] = (
                 f"a name or setting of its DAG contains the secret {sought[part]}, which every viewer could read; "

@@ -139,6 +139,7 @@ def _read_folder(
     dags.sort(key=lambda dag: dag["dag_id"])
     for dag in dags:
         dag["schedule"]["condition"] = names.stored(dag["schedule"]["condition"])
+        dag["awaited"] = names.stored(dag["awaited"])
         for task in dag["tasks"].values():
             task |= {key: names.stored(task[key]) for key in ("inlets", "outlets", "assets", "watched")}
     return {"dags": dags, "errors": errors, "read": reads.places, "lacking": sorted(reads.lacking), "keys": keys}
@@ -188,6 +189,7 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collect
         "description": dag.description or "",
         "tags": sorted(map(str, dag.tags or ())),
         "schedule": _read_schedule(dag, dates, defined),
+        "awaited": [*_awaited(dag.timetable, defined)],
         "max_active_runs": dag.max_active_runs,
         "max_active_tasks": dag.max_active_tasks,
         "disable_after": dag.max_consecutive_failed_dag_runs or 0,
@@ -331,6 +333,21 @@ def _read_assets(task: Any, defined: Mapping[str, Any]) -> dict[str, Any]:
 
 def _definition(asset: Any) -> dict[str, Any]:
     return {field: getattr(asset, field) for field in ("name", "uri", "group", "extra")}
+
+
+def _awaited(timetable: Any, defined: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the definitions of the assets on which a DAG is scheduled."""
+    parts = [getattr(timetable, name, None) for name in ("asset_condition", "dataset_condition")]
+    while parts:
+        part = _resolved(parts.pop(), defined)
+        if "Alias" in _kind(part):  # it would ask for its assets
+            continue
+        if not _uri(part):
+            parts += getattr(part, "objects", ())
+        elif hasattr(part, "group"):
+            yield _definition(part)
+        elif "Dataset" in _kind(part):  # and not an `Asset.ref` without a definition
+            yield {"name": part.uri, "uri": part.uri, "group": "dataset", "extra": {}}
 
 
 def _resolved(asset: Any, defined: Mapping[str, Any]) -> Any:
