@@ -13,7 +13,7 @@ from typing import Final
 
 from tests.chaos.mutants import ALL, find
 from tests.chaos.plan import Chaos, Trouble, make
-from tests.chaos.run import Outcome, outcome_of, run
+from tests.chaos.run import Outcome, outcome_of, run, with_blobs
 from tests.chaos.search import commit, fix_order_of_sets, many, seconds
 from tests.simulator.plan import Fault
 
@@ -59,7 +59,7 @@ def _tell(outcome: Outcome, options: str) -> None:
 
 
 def _show(chaos: Chaos) -> int:
-    outcome = run(chaos, traced=True)
+    outcome = with_blobs(run(chaos, traced=True))
     print("\n".join(outcome.trace or []))
     print(chaos.core)
     print(f"terms {chaos.terms}, drift {chaos.drift}, gossip {chaos.gossip}, {len(chaos.strikes)} troubles")

@@ -7,7 +7,8 @@ the rule from both.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+import math
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from itertools import islice
@@ -16,6 +17,9 @@ from unittest.mock import patch
 
 from msgspec import structs
 
+from agent.cluster import blob_confirmations
+from agent.cluster.blob_confirmations import Confirmations
+from agent.cluster.blob_replication import BlobReplication
 from agent.leader import http_sensors, replay_scheduler
 from agent.leader.notify import notifier
 from agent.leader.notify.notifier import message
@@ -33,12 +37,15 @@ from agent.runtable.rows.notification_rows import Event
 from agent.runtable.runs import concurrency, gates, replays
 from agent.runtable.runs.trigger_rules import decide
 from agent.runtable.table import Table
+from agent.store.blobs import BlobStore
+from agent.store.packs.blob_pack import BlobPack
 from agent.worker.attempt import LocalAttempt
 from agent.worker.recovery.attempt_finder import AttemptFinder
 from agent.worker.recovery.orphans import OrphanCleaner
 from agent.worker.worker import Worker
 from executors.base import Outcome, Started
 from executors.local.process_records import End
+from tests.chaos import blobs
 from tests.chaos.plan import Chaos, led_anew, make, patching, tense
 from tests.chaos.run import run
 
@@ -140,6 +147,26 @@ def _slots_of_all(table: Table) -> int:
     return sum(agent.slots for agent in table.rows.agents.values())
 
 
+def _renews_unread(store: BlobStore, digests: Sequence[str]) -> list[str]:
+    store._pack.renew(digests)
+    return [digest for digest in digests if not store.has(digest)]
+
+
+def _unconfirmed_by_all() -> Any:
+    unconfirmed = Confirmations.unconfirmed
+
+    def mutant(confirmations: Confirmations, _node: int, digests: list[str], now_s: float) -> list[str]:
+        for node in confirmations._times:
+            digests = unconfirmed(confirmations, node, digests, now_s)
+        return digests
+
+    return mutant
+
+
+async def _always(*_arguments: object) -> bool:
+    return True
+
+
 MUTANTS: Final[dict[str, Callable[[], list[Patch]]]] = {
     "half of the margin": lambda: [
         (LeaseTerms, "loss_ms", property(lambda terms: terms.ttl_ms + terms.margin_ms // 2))
@@ -176,7 +203,15 @@ OF_SHUTDOWNS: Final[dict[str, Callable[[], list[Patch]]]] = {
     "work that may have finished is retried": lambda: [(Attempt, "may_have_finished", False)],
 }
 """Those in the results of work that a shutdown has interrupted."""
-ALL: Final = MUTANTS | OF_USERS | OF_PODS | OF_SHUTDOWNS
+OF_BLOBS: Final[dict[str, Callable[[], list[Patch]]]] = {
+    "a blob is confirmed unread": lambda: [(BlobStore, "renew", _renews_unread)],
+    "a confirmed blob keeps its age": lambda: [(BlobPack, "renew", lambda _pack, digests: len(digests))],
+    "a confirmation never expires": lambda: [(blob_confirmations, "HELD_S", math.inf)],
+    "one voter confirms for all": lambda: [(Confirmations, "unconfirmed", _unconfirmed_by_all())],
+    "the sender counts itself unchecked": lambda: [(BlobReplication, "_hold_here", _always)],
+}
+"""Those in the replication of blobs, which `blobs.py` has to find."""
+ALL: Final = MUTANTS | OF_USERS | OF_PODS | OF_SHUTDOWNS | OF_BLOBS
 
 
 @contextmanager
@@ -204,5 +239,6 @@ def plans_of(name: str) -> list[Chaos]:
 
 def find(name: str) -> str | None:
     """What the simulation says of a bug; None = it does not find it."""
+    outcomes = map(blobs.play, range(SEEDS_MAX)) if name in OF_BLOBS else map(run, plans_of(name))
     with patched(ALL[name]()):
-        return next((failure for plan in plans_of(name) if (failure := run(plan).failure) is not None), None)
+        return next((outcome.failure for outcome in outcomes if outcome.failure is not None), None)

@@ -8,7 +8,7 @@ import traceback
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 from unittest.mock import patch
 
@@ -17,7 +17,7 @@ from agent.cluster import gossip
 from agent.runtable.notify import notification_delivery
 from agent.runtable.table import Table
 from agent.service import context
-from tests.chaos import check_progress
+from tests.chaos import blobs, check_progress
 from tests.chaos.agent import simulated_random
 from tests.chaos.clients import Clients
 from tests.chaos.cluster import ChaosCluster
@@ -113,10 +113,19 @@ def run(chaos: Chaos, *, traced: bool = False) -> Outcome:
 
 
 def outcome_of(seed: int, length_s: float, *, fleet: bool = False) -> Outcome:
-    """The run of one seed; where it fails, the same again with its trace."""
+    """The run of one seed and its story of blobs; where it fails, the same again with its trace."""
     plan = make(seed, length_s, fleet=fleet)
-    outcome = run(plan)
-    return outcome if outcome.failure is None else run(plan, traced=True)
+    outcome = with_blobs(run(plan))
+    return outcome if outcome.failure is None else with_blobs(run(plan, traced=True))
+
+
+def with_blobs(outcome: Outcome) -> Outcome:
+    """Add the story of blobs for the same seed, unless the run has failed."""
+    if outcome.failure is not None:
+        return outcome
+    story = blobs.play(outcome.chaos.seed)
+    trace = None if outcome.trace is None else outcome.trace + story.trace
+    return replace(outcome, failure=story.failure, counts=outcome.counts + story.counts, trace=trace)
 
 
 def _where(error: BaseException) -> str:

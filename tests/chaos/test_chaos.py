@@ -15,6 +15,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.chaos import blobs
 from tests.chaos.mutants import ALL
 from tests.chaos.plan import (
     LONG_TERMS,
@@ -47,6 +48,8 @@ QUICK = (
     "any answer opens an http gate",
     "an event is given up at once",
     "exit code 0 in a shutdown is a success",
+    "a blob is confirmed unread",
+    "a confirmed blob keeps its age",
 )
 SAID = {  # of bugs in what users ask for
     "a job's limit is not asked for": "(R2)",
@@ -62,6 +65,11 @@ SAID = {  # of bugs in what users ask for
     "an event has a new key at each try": "(R23)",
     "exit code 0 in a shutdown is a success": "(P13)",
     "a shutdown's signal is the task's failure": "interrupted means lost",
+    "a blob is confirmed unread": "(P9)",
+    "a confirmed blob keeps its age": "(P1)",
+    "a confirmation never expires": "(P1)",
+    "one voter confirms for all": "(P1)",
+    "the sender counts itself unchecked": "(P1)",
 }
 
 
@@ -127,6 +135,15 @@ def test_tense_seeds_meet_losses_and_returns() -> None:
         if seed >= effort(short=0, long=2) and all(met[name] > 2 for name in told):
             return
     pytest.fail(f"not met: {met}")
+
+
+@pytest.mark.parametrize("seed", effort(short=[0, 1], long=list(range(50))))
+def test_a_majority_has_the_blobs_of_an_accepted_run_despite_sweeps_and_damage_p1_p9(seed: int) -> None:
+    outcome = blobs.play(seed)
+    assert outcome.failure is None, REPLAY
+    assert outcome.counts["blobs: runs accepted"] > 10
+    assert outcome.counts["blobs: swept"]
+    assert outcome.counts["blobs: damaged"]
 
 
 @functools.cache
