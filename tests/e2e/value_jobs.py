@@ -39,6 +39,10 @@ class Project:
         self.agent.prefix = self._prefix = prefix or []
         self.agent.start()
 
+    def use(self, agent: AgentProcess, prefix: list[str] | None = None) -> None:
+        """Send the commands to a running agent. prefix: as in `start`, for the commands."""
+        self.agent, self._prefix = agent, prefix or []
+
     def apply(self) -> None:
         self("project", "apply")
         self("secret", "set", "TOKEN", stdin="a-secret-token")

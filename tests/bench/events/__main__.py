@@ -6,13 +6,14 @@ import argparse
 import sys
 from typing import Final
 
-from tests.bench.events import checks, latency, watchers
+from tests.bench.events import checks, latency, rate, watchers
 
 SECTIONS: Final = {
     "event": watchers.event_cost,
     "idle": watchers.idle_cost,
     "check": checks.check_cost,
     "latency": latency.start_latency,
+    "rate": rate.event_rate,
 }
 
 
