@@ -30,8 +30,14 @@ async def lead(replica: Replica, silent: Callable[[], frozenset[int]] = frozense
     # the term in which it leads, and when that was first noticed
     term = 0
     since_s = 0.0
+    seen_index = 0
+
+    def has_new_commands() -> bool:  # a provisional report or a write to the history cannot change the plan
+        return replica.applied_index != seen_index
+
     while True:
-        changed = replica.changed()
+        seen_index = replica.applied_index
+        changed = replica.changed_if(has_new_commands)
         if not replica.leads:
             term = 0
             await asyncio.shield(changed)
