@@ -145,20 +145,26 @@ ROWS = {
 
 
 def _count_version(folder, commit, rows, turns):
-    """Return the median turn of each row."""
+    """Return the turns of each row, from the lowest count to the highest."""
     contender = CountedContender(folder, commit)
     try:
         contender.start()
         contender.warm_up()
-        samples = [[measure(contender) for _ in range(turns)] for _, measure in rows]
+        return [sorted((measure(contender) for _ in range(turns)), key=Counter.total) for _, measure in rows]
     finally:
         contender.stop()
-    return [sorted(counts, key=Counter.total)[turns // 2] for counts in samples]
 
 
-def _cell(counts):
+def _median(turns):
+    return turns[len(turns) // 2]
+
+
+def _cell(turns):
+    """Return the median count, half the range of the turns, and the median's parts."""
+    counts = _median(turns)
+    spread = (turns[-1].total() - turns[0].total()) / 2
     parts = " + ".join(f"{counts[kind] / 1e6:.2f}" for kind in KINDS)
-    return f"{counts.total() / 1e6:.2f} ({parts})"
+    return f"{counts.total() / 1e6:.2f} ± {spread / 1e6:.2f} ({parts})"
 
 
 def compare(folder, against, sections, turns):
@@ -170,5 +176,5 @@ def compare(folder, against, sections, turns):
     print(f"| million instructions ({' + '.join(KINDS)}) | this clone |", *(f"{name} | ratio |" for name in against))
     print("|---|---" * len(commits) + "|")
     for (title, _), own, *others in zip(rows, *versions, strict=True):
-        compared = (f"{_cell(other)} | {own.total() / other.total():.3f} |" for other in others)
+        compared = (f"{_cell(other)} | {_median(own).total() / _median(other).total():.3f} |" for other in others)
         print(f"| {title} | {_cell(own)} |", *compared)
