@@ -15,7 +15,7 @@ from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark
 
 SCRIPT_BYTES_MAX: Final = 256 * 1024
-_CACHED_BYTES_MIN: Final = 16 * 1024  # of an archive, so that a job's single files do not displace its library
+_LARGE_ARCHIVE_BYTES: Final = 16 * 1024
 SCRIPTS_BYTES_MAX: Final = 8 * 1024 * 1024  # of one archive (P12)
 
 _SUFFIXES: Final = ("", ".sh", ".bash", ".py", ".r", ".js", ".mjs", ".ts", ".rb", ".pl", ".php")
@@ -56,7 +56,7 @@ def scripts_in(archives: Iterable[bytes]) -> dict[str, str]:
     """Return the scripts in the checked archives of a job's `files`, by path."""
     scripts: dict[str, str] = {}
     for archive in archives:
-        scripts |= _scripts(archive) if len(archive) < _CACHED_BYTES_MIN else _cached_scripts(archive)
+        scripts |= _of_small_archive(archive) if len(archive) < _LARGE_ARCHIVE_BYTES else _of_large_archive(archive)
     return scripts
 
 
@@ -70,7 +70,9 @@ def _scripts(archive: bytes) -> dict[str, str]:
     return {path: _decoded(data) for path, data in unpacker.files(wanted.__contains__)}
 
 
-_cached_scripts: Final = lru_cache(maxsize=4)(_scripts)  # many jobs share their files
+# Many jobs share their files. There are two caches, so that a job's single files do not displace its library.
+_of_small_archive: Final = lru_cache(maxsize=4)(_scripts)
+_of_large_archive: Final = lru_cache(maxsize=4)(_scripts)
 
 
 def _is_script(member: Member) -> bool:

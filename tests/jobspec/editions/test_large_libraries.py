@@ -21,3 +21,11 @@ def test_small_archives_do_not_make_each_job_unpack_its_library_again():
     library, _listing = pack({"library.py": os.urandom(50_000).hex().encode()}, ())
     archives = [library, *(pack({f"job{number}.py": b"pass"}, ())[0] for number in range(8))]
     assert scripts_in(archives)["library.py"] is scripts_in(archives)["library.py"]
+
+
+def test_a_small_archive_that_jobs_share_is_unpacked_once():
+    shared, _listing = pack({"shared.sh": b"echo shared"}, ())
+    first = scripts_in([shared])["shared.sh"]
+    for number in range(8):
+        own, _listing = pack({f"job{number}.py": b"pass"}, ())
+        assert scripts_in([shared, own])["shared.sh"] is first

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Final
 
 from agent.jobspec.checks.mistakes.python_parts import python_parts
@@ -26,9 +26,13 @@ class ScriptFiles:
     def __init__(self, texts: Mapping[str, str]) -> None:
         self.texts = texts
         self._mentioned: dict[str, bool] = {}
-        self._by_name: dict[str, list[str]] = {}
-        for path in texts:
-            self._by_name.setdefault(posixpath.basename(path), []).append(path)
+
+    @cached_property
+    def _by_name(self) -> dict[str, list[str]]:
+        paths: dict[str, list[str]] = {}
+        for path in self.texts:
+            paths.setdefault(posixpath.basename(path), []).append(path)
+        return paths
 
     def mention(self, word: str) -> bool:
         """Return whether any script contains a word."""
