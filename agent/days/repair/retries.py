@@ -234,6 +234,7 @@ class Retries:
             kept=kept,
             workspace=run.workspace if kept else None,
             kept_code=kept_code,
+            initiator=run.initiator,
         )
 
     async def _close_event(self, run: Run, successor: str, caller: Caller) -> tuple[str, ...]:

@@ -22,9 +22,11 @@ from agent.lineage import job_links
 from agent.runtable import codec
 from agent.runtable.commands import Inheritance, KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import FinishedRow, InstanceState, Kept, Run
+from agent.runtable.rows.model import FinishedRow, Initiator, InstanceState, Kept, Run
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.runs import past
+from agent.runtable.table import Table
+from agent.runtable.ticks.awaited_ticks import begins_ms
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.context import Context
@@ -91,11 +93,12 @@ class RepairTickSource:
         runs = await self._earlier.read([run_id])
         run = runs.get(run_id)
         notified_failures = () if run is None else alarms_of(run)  # a success of the new run resolves these
+        initiator = _initiator_without_run(table, job, tick_ms) if run is None else run.initiator
         # Nothing is kept without a record of the run, or of a tick that has succeeded, even if it was marked as failed
         # since.
         if run is None or state in ONCE_SUCCESSFUL:
             repeats_successful_task = repeats_task(table, key, tick_ms, run, kept=())
-            return Inheritance(run_id, ended_index, (), repeats_successful_task, notified_failures, None)
+            return Inheritance(run_id, ended_index, (), repeats_successful_task, notified_failures, initiator=initiator)
 
         bundle = await self._earlier.bundle(job.bundle)
         template = codec.run_of(job)
@@ -109,7 +112,9 @@ class RepairTickSource:
         repeats_successful_task = repeats_task(table, key, tick_ms, run, kept, plans)
         kept_code = await self._earlier.kept_code(run, template, bundle, kept)
         kept += await self._continued_dbt_task(run, NewRun(bundle, plans, kept, above, own_past))
-        return Inheritance(run_id, ended_index, kept, repeats_successful_task, notified_failures, workspace, kept_code)
+        return Inheritance(
+            run_id, ended_index, kept, repeats_successful_task, notified_failures, workspace, kept_code, initiator
+        )
 
     async def _continued_dbt_task(self, run: Run, new: NewRun) -> tuple[KeptInstance, ...]:
         """Return a failed dbt task as pending, with outputs that name the models to skip. Nothing if it builds all."""
@@ -123,3 +128,10 @@ class RepairTickSource:
             failed.plan.name, InstanceState.PENDING, origin, read_index=failed.read_index, read_ms=failed.read_ms
         )
         return (continued,)
+
+
+def _initiator_without_run(table: Table, job: ReplayJob, tick_ms: int) -> Initiator:
+    """Return the initiator for a tick that has no run. Only a backfill can have asked for one before the schedule."""
+    key = f"{job.project}/{job.job}"
+    predates_schedule = key in table.rows.schedules and tick_ms <= begins_ms(table, key)
+    return Initiator.BACKFILL if predates_schedule else Initiator.OTHER

@@ -128,6 +128,14 @@ class Origin(StrEnum):
     CONTINUOUS = "continuous"  # `@continuous`; like an event's run, it has no tick
 
 
+class Initiator(StrEnum):
+    """What first asked for the work of a run. A repair or retry passes it on to the run that it creates."""
+
+    OTHER = ""  # the run's origin says it all
+    BACKFILL = "backfill"  # or a replay
+    TASK = "task"
+
+
 class Past(StrEnum):
     """What the end of a run means for the runs of later ticks that depend on their past (`past.py`)."""
 
@@ -576,6 +584,7 @@ class Run(Row):
         partition: the key of its job, if that is a member of a family.
         batch: the ID of the run that leads its batch, which may be its own; "" = it runs alone (`batches.py`).
         batch_ticks: of a lead, all ticks of its batch in order. The last one is its own.
+        initiator: it outlasts the replay and the earlier run from which it is derived.
     """
 
     id: str
@@ -635,6 +644,7 @@ class Run(Row):
     partition: str = ""
     batch: str = ""
     batch_ticks: tuple[Count, ...] = ()
+    initiator: Initiator = Initiator.OTHER
 
     @property
     def is_passenger(self) -> bool:

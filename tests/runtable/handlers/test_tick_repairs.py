@@ -12,6 +12,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, WhenDisabled
 from agent.runtable.rows.model import (
+    Initiator,
     InstanceKind,
     InstanceState,
     Kept,
@@ -24,7 +25,7 @@ from agent.runtable.rows.model import (
     RunState,
 )
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
-from agent.runtable.rows.replay_rows import REPAIR_STRETCHES_MAX, ReplayPlan, ReplayState
+from agent.runtable.rows.replay_rows import REPAIR_STRETCHES_MAX, BackfillTerms, ReplayPlan, ReplayState
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import StaleEdit, TickState
 from agent.runtable.rows.workspace_rows import Workspace
@@ -262,6 +263,25 @@ def test_a_withheld_tick_gets_no_run_from_the_success_of_the_tick_that_it_follow
     driver.repair(repaired("a", 11), repaired("f", 11), withheld=((1, at(11)),))
     assert (driver.work(), driver.replay().state) == (["a11"], ReplayState.SUCCESS)
     assert (driver.state("f", 11), driver.table.rows.schedules["p/f"].pending) == (TickState.OUTAGE, ())
+
+
+@pytest.mark.parametrize(
+    ("backfill", "earlier", "initiator"),
+    [
+        (BackfillTerms("2024-01-01", "2024-01-01"), Initiator.OTHER, Initiator.BACKFILL),
+        (None, Initiator.OTHER, Initiator.OTHER),
+        (None, Initiator.BACKFILL, Initiator.BACKFILL),
+    ],
+)
+def test_a_repair_passes_on_the_initiator_and_a_backfill_becomes_it(
+    backfill: BackfillTerms | None, earlier: Initiator, initiator: Initiator
+) -> None:
+    driver = cluster()
+    driver.failed("a", 0)
+    driver.earlier = c.Inheritance(initiator=earlier)
+    driver.repair(repaired("a", 0), backfill=backfill)
+    driver.lead()
+    assert [run.initiator for run in driver.going()] == [initiator]
 
 
 def test_a_tick_that_a_backfill_excludes_keeps_that_cause_until_it_runs() -> None:
