@@ -92,6 +92,8 @@ airflow: ## install Airflow and run the example DAG in it; 2.x also checks a yea
 	scripts/airflow $(AIRFLOW)
 airflow-examples: setup ## run Airflow's example DAGs on its own scheduler and on prime, and compare the states: ARGS="--version 2.11.2"
 	.venv/bin/python -m tests.airflow_examples $(ARGS)
+airflow-contexts: setup ## compare every field that tasks and callbacks see on Airflow and on prime: ARGS="--version 2.11.2"
+	.venv/bin/python -m tests.airflow_contexts $(ARGS)
 warehouses: setup ## test the `sql` task with the Snowflake, BigQuery, ClickHouse, Trino and Databricks drivers, on loopback
 	.venv/bin/pytest tests/warehouses/drivers.py
 dbt-preview: setup ## test the `dbt` task on dbt 2's preview, in a network namespace with only loopback; needs root and micromamba

@@ -10,8 +10,11 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
 from typing import Any, Final, NamedTuple
 
+from prime._dag_contract import DagDescription
+
 DATES: Final = "dates"  # the param with the `Dates` that Airflow's API has given a run
 ON_ASSETS: Final = ("asset_triggered", "dataset_triggered")  # the type of a run in Airflow 3 and in 2
+BY_OPERATOR: Final = "operator_triggered"  # the type of a run that a task has started, since Airflow 3.3
 AWAITS_INPUT: Final = "awaiting_input"  # the state of a task that asks a person, since Airflow 3.3
 _RUN_STATES: Final = {"skipped": "success", "cancelled": "failed", "upstream_failed": "failed", "waiting": "queued"}
 _TASK_STATES: Final = {"pending": None, "cancelled": "failed", "unknown": "running"}
@@ -37,6 +40,13 @@ class Identity(NamedTuple):
     dates: Dates
     infers: bool = False
     partition_key: str | None = None  # if it was passed; only tasks derive one from a tick
+
+
+class Exactness(NamedTuple):
+    """A DAG with `airflow.exact_context`. release: of Airflow. has_partition_ticks: a `CronPartitionTimetable`."""
+
+    release: tuple[int, ...]
+    has_partition_ticks: bool
 
 
 def time_of(value: datetime | str) -> datetime:
@@ -85,6 +95,26 @@ def identity(
     return Identity(
         run_id, kind, trigger, dates, is_manual and not (dated or interval), params.get("partition_key") or None
     )
+
+
+def exactness_of(dag: DagDescription) -> Exactness | None:
+    """Return what `exact` needs to know of a DAG; None unless it has `airflow.exact_context`."""
+    return Exactness(tuple(dag["release"]), dag["partitioned"] == "cron") if dag["exact_context"] else None
+
+
+def exact(found: Identity, initiator: str | None, dag: Exactness) -> Identity:
+    """Return an identity with Airflow's own type and dates. The id stays.
+
+    initiator: that of the run. A repair or retry keeps it, just as a clear keeps the type in Airflow.
+    """
+    is_undated = found.run_type in ON_ASSETS or (dag.has_partition_ticks and found.run_type == "scheduled")
+    if is_undated and dag.release >= (3, 0):
+        found = found._replace(dates=Dates(found.dates.run_after), infers=False)
+    if initiator == "backfill":
+        return found._replace(run_type="backfill", triggered_by="backfill")
+    if initiator == "task" and found.run_type == "manual":
+        return found._replace(run_type=BY_OPERATOR if dag.release >= (3, 3) else "manual", triggered_by="operator")
+    return found
 
 
 def run_state(state: str) -> str:

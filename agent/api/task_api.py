@@ -38,13 +38,14 @@ from agent.jobspec.render.printed_params import unquoted
 from agent.runtable.rows.audit import BY_TASK
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
-from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run, RunState
+from agent.runtable.rows.model import Attempt, Instance, InstanceState, Origin, Reason, Run, RunState
 from agent.runtable.rows.state_rows import Shelf, StoredState
 from agent.runtable.table import Table
 from agent.service import dag_variables, slots
 from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
+from agent.service.dags import identities
 from agent.service.dags.dag_runs import Inputs
 from agent.service.queries import Page
 from agent.service.watchers import messages as watch
@@ -91,15 +92,23 @@ class StatesQuery(s.ReadQuery, frozen=True):
     cursor: Annotated[str, msgspec.Meta(min_length=1)] | None = None
 
 
+class TaskRunAnswer(r.RunDetailAnswer, frozen=True):
+    """A run in detail. `initiator`: `backfill` or `task`, if one first asked for its work. Otherwise null."""
+
+    initiator: str | None = None
+
+
 class StateView(s.View, frozen=True):
     """The state of a run, and those of its instances by name.
 
     - `id`: null for a run of another namespace.
     - `by_task`: whether a task has started it.
+    - `initiator`: as in `TaskRunAnswer`.
     - `dated`: whether Airflow's API has started it, so that its scheduled time is its logical date.
     - `major`: the version of Airflow with which it runs; null if it is no run of a DAG.
     - `params`: those that decide its dates in Airflow, and in the own namespace `run_id` and `conf`.
     - `window`: null if it is not available.
+    - `inferred`: the data interval that Airflow gives a manual run. Null without `airflow.exact_context`.
     - `succeeded_ms`: by instance, the time of the run table at which an attempt has given it the state `success`.
     - `read_ms`: that time before the list was read. The list has every success before it.
     """
@@ -108,6 +117,7 @@ class StateView(s.View, frozen=True):
     scheduled_at: datetime
     origin: str
     by_task: bool
+    initiator: str | None
     dated: bool
     major: int | None
     params: dict[str, Any]
@@ -115,6 +125,7 @@ class StateView(s.View, frozen=True):
     started_at: datetime | None
     finished_at: datetime | None
     window: r.RunWindowView | None
+    inferred: r.RunWindowView | None
     state: str
     instances: dict[str, str]
     succeeded_ms: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
@@ -374,6 +385,12 @@ async def _refuse_code(request: web.Request, job: Job, sent: StartBody) -> None:
         raise Refusal("not_allowed", text, 403)
 
 
+async def _show(request: web.Request, asked: s.ReadQuery) -> TaskRunAnswer:
+    answer = await _PUBLIC["showRun"].handler(request, asked)
+    run = await context_of(request).service.queries.run(answer.run.id)
+    return TaskRunAnswer(**msgspec.structs.asdict(answer), initiator=run.initiator.value or None)
+
+
 async def _wait(request: web.Request, asked: s.WaitQuery) -> r.RunAnswer:
     answer = await runs.wait_for_run(request, asked)
     if answer.run.state == RunState.FAILED and not sse.has_left(request):
@@ -525,11 +542,21 @@ def _state(run: Run, inputs: Inputs) -> StateView:
         scheduled_at=moment(run.scheduled_at_ms),
         origin=run.origin.value,
         by_task=run.requested_by.startswith(BY_TASK),
+        initiator=run.initiator.value or None,
         dated=is_dated(params),
         window=None if window is None else r.RunWindowView(start=window.start, end=window.end),
+        inferred=_inferred(run, inputs),
         state=run.state.value,
         instances={each.plan.name: each.state.value for each in run.instances if not each.dropped},
     )
+
+
+def _inferred(run: Run, inputs: Inputs) -> r.RunWindowView | None:
+    if inputs.exactness is None or inputs.bundle is None or run.origin is not Origin.MANUAL:
+        return None
+    dates = identities.of_run(inputs.bundle, inputs.exactness.release[0], run).dates
+    start, end = dates.data_interval_start, dates.data_interval_end
+    return r.RunWindowView(start=start, end=end) if start and end else None
 
 
 def _succeeded_ms(run: Run) -> dict[str, int]:
@@ -584,7 +611,8 @@ async def _change_partitions(request: web.Request, sent: partitions.PartitionsBo
 
 
 ROUTES: Final = (
-    *(_PUBLIC[name] for name in ("showRun", "runOutputs", "runValue", "showPartitions")),
+    *(_PUBLIC[name] for name in ("runOutputs", "runValue", "showPartitions")),
+    replace(_PUBLIC["showRun"], handler=_show),
     replace(_PUBLIC["changePartitions"], handler=_change_partitions),
     replace(_PUBLIC["waitForRun"], handler=_wait),
     replace(_PUBLIC["listRuns"], handler=_list),

@@ -146,7 +146,7 @@ class DagRunsQuery(PeriodQuery, frozen=True):
     """A list of a DAG's runs."""
 
     state: tuple[RunState, ...] = ()
-    run_type: tuple[Literal["manual", "scheduled", "asset_triggered"], ...] = ()
+    run_type: tuple[Literal["manual", "scheduled", "asset_triggered", "backfill", "operator_triggered"], ...] = ()
     run_id_pattern: Pattern = ""
 
 

@@ -22,7 +22,7 @@ from agent.service.dags.external_assets import ExternalAsset, PostedEvent
 from agent.service.dags.task_instances import TaskInstance, tries
 from agent.util.timestamps import moment
 from prime._dag_contract import FROM_REST_API
-from prime._dag_runs import AWAITS_INPUT, ON_ASSETS, Dates, run_state
+from prime._dag_runs import AWAITS_INPUT, BY_OPERATOR, ON_ASSETS, Dates, run_state
 
 _NULL_IN_DAGS: Final = ("allowed_run_types", "bundle_name", "bundle_version", "last_expired", "last_parse_duration")
 _NULL_IN_RUNS: Final = ("bundle_version", "last_scheduling_decision", "partition_date")
@@ -94,14 +94,20 @@ def dag_run(one: Dag, run: DagRun, version: int) -> Item:
         "data_interval_end": identity.dates.data_interval_end,
         "queued_at": moment(summary.created_at_ms),
         "state": run_state(summary.state),
-        "run_type": ON_ASSETS[version == 1] if identity.run_type in ON_ASSETS else identity.run_type,
+        "run_type": _run_type(identity.run_type, version),
         "triggered_by": identity.triggered_by,
-        "external_trigger": identity.run_type == "manual",
+        "external_trigger": identity.run_type in ("manual", BY_OPERATOR),
         "partition_key": identity.partition_key,
         **dict.fromkeys(_NULL_IN_RUNS),
         "dag_versions": [],
         "prime_run_id": summary.run_id,
     }
+
+
+def _run_type(run_type: str, version: int) -> str:
+    if run_type in ON_ASSETS:
+        return ON_ASSETS[version == 1]
+    return "manual" if (run_type, version) == (BY_OPERATOR, 1) else run_type
 
 
 def task_instance(one: Dag, run: DagRun, task: TaskInstance, worked: Instance, version: int) -> Item:

@@ -36,6 +36,7 @@ class AirflowConfig:
         deadlines: the callbacks of missed deadlines are called.
         hold_future_runs: a run that a task triggers for the future waits until then.
         external_assets: the names or URIs of assets that accept events from the REST API.
+        exact_context: runs have Airflow's own types and dates; None = the project does not have the key.
         workspace: the default of `behavior.workspace` for its DAGs; None = the project does not have the key.
         shared_home: the tasks of a run with a workspace have one copy of the home and the mounts.
         secret_files: for each path that tasks see, the name of the secret with its content. BASE64 can precede it.
@@ -56,6 +57,7 @@ class AirflowConfig:
     queues: bool = False
     deadlines: bool = False
     hold_future_runs: bool = False
+    exact_context: bool | None = None
     external_assets: tuple[str, ...] = ()
     workspace: bool | None = None
     shared_home: bool = False
@@ -135,6 +137,7 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         deadlines=reader.boolean("deadlines", False),
         hold_future_runs=reader.boolean("hold_future_runs", False),
         external_assets=reader.strings("external_assets"),
+        exact_context=reader.boolean("exact_context", False) if reader.has("exact_context") else None,
         workspace=reader.boolean("workspace", False) if reader.has("workspace") else None,
         shared_home=reader.boolean("shared_home", False),
         secret_files=_secret_files(reader),

@@ -12,7 +12,7 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.project.airflow import findings, loops, receivers, watchers
+from agent.project.airflow import findings, loops, receivers, run_types, watchers
 from agent.project.airflow.consumers import Consumer, consumers_of, histories_of, updated_by
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
@@ -155,7 +155,7 @@ def _translated(
     result.triggers = {one.watcher.digest for one in links.publishers}
     for dag in facts.dags:
         dag = findings.as_honoured(dag, source)
-        file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
+        file = _file_of(dag, source)
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)
             continue
@@ -173,9 +173,18 @@ def _translated(
     for name in receivers.unknown(links.receivers, source.external_assets):
         text = f"airflow.external_assets lists {name}, but no accepted DAG uses an asset with that name or URI"
         result.problems.append(Problem(source.dag_sources[0], 1, 1, "", text, Severity.WARNING))
+    if source.exact_context is None:
+        accepted = {*result.dag_ids.values()}
+        result.problems += run_types.advisories(
+            (dag, _file_of(dag, source)) for dag in facts.dags if dag.dag_id in accepted
+        )
     if imported.has_several_hosts and source.workspace is None:
         result.problems += _unshared_files(order, facts, result)
     return result
+
+
+def _file_of(dag: Dag, source: AirflowConfig) -> str:
+    return source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
 
 
 def _unshared_files(order: DagImport, facts: Facts, folder: DagFolder) -> Iterator[Problem]:
@@ -301,6 +310,7 @@ def _translation(
         dag=dag,
         source=order.source,
         major=int(facts.version[0]),
+        minor=int(facts.version.split(".")[1]),
         executor=executor,
         config=config,
         consumers=links.consumers,

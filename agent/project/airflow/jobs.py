@@ -77,7 +77,7 @@ class Translation:
 
     Attributes:
         dag: after `loops.unrolled`.
-        major: the version of Airflow.
+        major, minor: the version of Airflow.
         executor, config: of all its steps.
         consumers: the DAGs of its namespace that run on assets, by their ids.
         histories: the assets and aliases whose past events its namespace keeps. None with Airflow 2.
@@ -87,6 +87,7 @@ class Translation:
     dag: Dag
     source: AirflowConfig
     major: int
+    minor: int = 0
     executor: str
     config: Mapping[str, str]
     consumers: Mapping[str, Consumer]
@@ -198,6 +199,8 @@ class Translation:
 
     @property
     def _required_release(self) -> str:
+        if self.source.exact_context:
+            return "0.30"
         if self.dag.loops or self.source.hold_future_runs:
             return "0.29"
         if self.dag.schedule.partitioned or any(map(self._is_new_consumer, self._known_consumers)):
@@ -223,6 +226,8 @@ class Translation:
             loops=msgspec.to_builtins(dag.loops),
             deadlines=msgspec.to_builtins(dag.deadlines),
             hold_future_runs=source.hold_future_runs,
+            exact_context=source.exact_context,
+            release=source.exact_context and (self.major, self.minor),
             partitioned=dag.schedule.partitioned,
             publishers=self.publishers,
             watcher=_watcher_of(dag) if isinstance(dag, Publisher) else None,

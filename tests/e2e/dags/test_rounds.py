@@ -1,4 +1,4 @@
-"""Loops, deadlines and runs for the future."""
+"""Loops, deadlines, runs for the future, and the exact context."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def set_keys(project: DagProject, **keys: bool) -> None:
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DagProject]:
     made = DagProject(tmp_path_factory.mktemp("rounds"), None, NEWEST, ["rounds.py"])
-    set_keys(made, deadlines=True, hold_future_runs=True)
+    set_keys(made, deadlines=True, hold_future_runs=True, exact_context=True)
     with systems.with_agent(made):
         said = made.prime("job", "apply")
         assert said.count("has no effect") == said.count("a deadline with another reference") == 1, said
@@ -55,8 +55,9 @@ def test_only_the_missed_deadlines_call_their_callbacks(project: DagProject) -> 
     assert project.result(project.start("punctual", customer="acme"))[0] == "success"
     runs = project.runs("punctual--deadline", 2)
     assert [run["state"] for run in runs] == ["success", "success"], [project.logs(run["id"]) for run in runs]
-    ((name, dag_id, _state, conf),) = project.marked("overdue")
-    assert (name, dag_id, conf) == ("missed", "punctual", {"customer": "acme"})
+    ((name, late),) = project.marked("overdue")
+    assert (name, late["dag_id"], late["conf"]) == ("missed", "punctual", {"customer": "acme"})
+    assert (late["dag_display_name"], late["triggered_by"], late["partition_key"]) == ("Punctual", "cli", None)
     assert project.marked("paged") == ["2026-03-02 03:00:00+00:00"]
 
 
@@ -71,11 +72,27 @@ def test_a_run_that_is_triggered_for_the_future_waits(project: DagProject) -> No
         project.prime("run", "cancel", reminder["id"])
 
 
+def test_tasks_see_airflows_own_run_types_dates_and_prior_values(project: DagProject) -> None:
+    project.prime("replay", "create", "statements", "2026-03-01", "2026-03-03", "--wait")
+    assert project.marked("statements") == [
+        ["backfill", None],
+        ["backfill", "2026-03-01"],
+        ["backfill", ["2026-03-01", "2026-03-02"]],
+    ]
+    assert project.result(project.start("pages"))[0] == "success"
+    assert [run["state"] for run in project.runs("on_pages", 2)] == ["success", "success"]
+    assert sorted(project.marked("on_pages")) == [
+        ["asset_triggered", None, ["fetch.store"]],
+        ["operator_triggered", None, []],
+    ]
+
+
 @long
 def test_without_the_keys_dags_only_get_warnings(tmp_path_factory: pytest.TempPathFactory) -> None:
     project = DagProject(tmp_path_factory.mktemp("plain"), None, NEWEST, ["rounds.py"])
     with systems.with_agent(project):
-        assert "set airflow.deadlines to true" in project.prime("job", "apply")
+        said = project.prime("job", "apply")
+        assert ("set airflow.deadlines to true" in said, "set airflow.exact_context to true" in said) == (True, True)
         assert "punctual--deadline" not in project.prime("job", "list")
         run = project.start("invoice")
         assert project.result(run)[0] == "success"

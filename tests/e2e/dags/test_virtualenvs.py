@@ -14,9 +14,10 @@ def test_only_system_site_packages_inherits_them_and_the_cache_stays_intact(star
     project = DagProject(tmp_path, start_agent("a", "--executors", "process", *OPTIONS), version, ["inherited.py"])
     if version.startswith("2."):
         (project.root / "requirements.txt").write_text(f"apache-airflow=={version}\nvirtualenv\n")
-    (project.root / "dags/this.yaml").write_text('task: {config: {VIRTUALENV_NO_PERIODIC_UPDATE: "1"}}\n')
+    config = '{VIRTUALENV_NO_PERIODIC_UPDATE: "1", UV_COMPILE_BYTECODE: "0"}'
+    (project.root / "dags/this.yaml").write_text(f"task: {{config: {config}}}\n")
     project.apply()
     run = project.start("inherited")
     assert project.result(run)[0] == "success", project.logs(run)
     values = [returned(project, run, name) for name in ("reads", "own_variables", "isolated", "afterwards")]
-    assert values == ["production", "cron_descriptor", "isolated", [None, True]]
+    assert values == ["production", "cron_descriptor", "isolated", [None, "0", True]]

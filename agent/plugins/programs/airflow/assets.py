@@ -104,6 +104,7 @@ def _event(attempt: Attempt, asset: Mapping[str, Any], extra: object, keys: Sequ
         "source": [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index],
         "at": now().isoformat(),
         **({"partitions": partitions} if partitions else {}),
+        **({"copy_of": attempt.task["copy_of"]} if attempt.task["copy_of"] and attempt.dag["exact_context"] else {}),
     }
 
 

@@ -6,12 +6,14 @@ import inspect
 import os
 import uuid
 from collections.abc import Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from prime._dag_contract import MISSED
-from prime._dag_runs import time_of
+from prime._dag_runs import Dates, time_of
 
 from ..reporting import say
+from . import partition_keys
 from .runs import Run, now
 
 if TYPE_CHECKING:
@@ -34,22 +36,68 @@ def without_callback(attempt: Attempt) -> int | None:
 def order_of(attempt: Attempt) -> dict[str, Any]:
     """Return what `call` needs: the deadline's position, and the callback's context. Raises Failure."""
     missed = attempt.runs.own.param(MISSED)
-    dag_run = {"dag_id": attempt.dag["dag_id"], "dag_run_id": missed["run_id"]}
-    if run := _late_run(attempt):  # unless retention has deleted it
-        fields = {name: value for name, value in run.row.items() if name != "run_id"}
-        dag_run = {**fields, "queued_at": run.detail["run"]["created_at"], **dag_run}
-    own_id = str(uuid.uuid5(uuid.NAMESPACE_URL, os.environ["PRIME_RUN_ID"]))
-    return {"position": missed["position"], "dag_run": dag_run, "id": own_id, "at": missed["at"]}
+    run = _late_run(attempt)  # None if retention has deleted it
+    fields = _fields(run, is_exact=attempt.dag["exact_context"]) if run else {}
+    return {
+        "position": missed["position"],
+        "dag_run": {**fields, "dag_id": attempt.dag["dag_id"], "dag_run_id": missed["run_id"]},
+        "partition": run and partition_keys.request_for(attempt.dag, run),
+        "id": str(uuid.uuid5(uuid.NAMESPACE_URL, os.environ["PRIME_RUN_ID"])),
+        "at": missed["at"],
+    }
 
 
-def call(dag: Any, order: Mapping[str, Any]) -> None:
-    """In the task's process, call a deadline's callback as Airflow's triggerer or executor would."""
+def _fields(run: Run, *, is_exact: bool) -> dict[str, Any]:
+    """Return a run as Airflow's REST API has it, apart from the fields that only its DAG knows."""
+    fields = {name: value for name, value in run.row.items() if name != "run_id"}
+    if is_exact:
+        fields |= {name: _as_json(fields[name]) for name in Dates._fields}
+    start, end = fields["start_date"], fields["end_date"]
+    notes = (entry["argument"] for entry in run.detail["run"]["audit"][:1] if entry["action"] == "run")
+    return {
+        **fields,
+        "queued_at": run.detail["run"]["created_at"],
+        "duration": (time_of(end) - time_of(start)).total_seconds() if start and end else None,
+        "triggered_by": run.triggered_by,
+        "triggering_user_name": run.user_name,
+        "note": next(notes, None) if run.user_name else None,  # otherwise prime has written it
+        "dag_versions": [],
+        **dict.fromkeys(("bundle_version", "last_scheduling_decision", "team_name")),
+    }
+
+
+def _as_json(at: datetime | str | None) -> str | None:
+    return None if at is None else time_of(at).isoformat().replace("+00:00", "Z")
+
+
+def _partition(timetable: Any, request: Mapping[str, Any] | None) -> dict[str, str | None]:
+    """Return the partition of the late run. The callback must run even if an invalid key has failed that run."""
+    if request is None:
+        return {"partition_key": None, "partition_date": None}
+    try:
+        key, date = partition_keys.partition_of(timetable, request)
+    except Exception as error:  # a timetable can be the project's code
+        say(f"the run has an invalid partition_key: {error}")
+        return {"partition_key": request["key"], "partition_date": None}
+    return {"partition_key": key, "partition_date": _as_json(date)}
+
+
+def call(dag: Any, timetable: Any, order: Mapping[str, Any]) -> None:
+    """In the task's process, call a deadline's callback as Airflow's triggerer or executor would.
+
+    timetable: the DAG's, in the scheduler's form. It is needed only if the DAG is partitioned.
+    """
     import asyncio
     import pkgutil
 
     callback = alerts_of(dag)[order["position"]].callback
     function = pkgutil.resolve_name(callback.path)
-    context = {"dag_run": order["dag_run"], "deadline": {"id": order["id"], "deadline_time": time_of(order["at"])}}
+    dag_run = {
+        **order["dag_run"],
+        "dag_display_name": dag.dag_display_name,
+        **_partition(timetable, order["partition"]),
+    }
+    context = {"dag_run": dag_run, "deadline": {"id": order["id"], "deadline_time": time_of(order["at"])}}
     parameters = inspect.signature(function).parameters.values()
     takes_context = any(one.name == "context" or one.kind is one.VAR_KEYWORD for one in parameters)
     result = function(**callback.kwargs, **({"context": context} if takes_context else {}))

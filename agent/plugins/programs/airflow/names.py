@@ -24,6 +24,7 @@ Event = dict[str, Any]
 """The `asset`, its `extra` as JSON, the `source` task instance and the time `at`.
 
 It can also have the `aliases` through which it came, and `partitions`: its keys, each with a date or None.
+If its source is a task's copy in a loop, `copy_of` has that task's ID in Airflow.
 """
 
 
@@ -34,7 +35,8 @@ def names_of(event: Event) -> set[str]:
 
 def source_fields(event: Mapping[str, Any]) -> dict[str, Any]:
     """Return the source of an event by Airflow's names."""
-    return dict(zip(_SOURCE, event["source"], strict=True))
+    fields = dict(zip(_SOURCE, event["source"], strict=True))
+    return {**fields, "source_task_id": event.get("copy_of", fields["source_task_id"])}
 
 
 class AssetNames:

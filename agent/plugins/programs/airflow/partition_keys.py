@@ -4,24 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from prime._dag_contract import PARTITION_KEY
+from prime._dag_contract import PARTITION_KEY, DagDescription
 from prime._dag_runs import DATES
 
-from .attempt import Attempt
-from .runs import EVENTS, time_of
+from .runs import EVENTS, Run, time_of
+
+if TYPE_CHECKING:
+    from .attempt import Attempt
 
 KEY_LENGTH_MAX: Final = 250  # as in Airflow
 
 
 def request_of(attempt: Attempt) -> dict[str, Any] | None:
     """Return what the process of a task needs for `partition_of`; None unless it is in a run of a partitioned DAG."""
-    if not attempt.dag["partitioned"] or attempt.role not in ("task", "callbacks"):
+    return request_for(attempt.dag, attempt.runs.own) if attempt.role in ("task", "callbacks") else None
+
+
+def request_for(dag: DagDescription, run: Run) -> dict[str, Any] | None:
+    """Return the argument of `partition_of` for a run of a DAG; None if the DAG is not partitioned."""
+    if not dag["partitioned"]:
         return None
-    run = attempt.runs.own
     is_requested_in_airflow = run.by_task or bool(run.param(DATES))
-    has_tick = attempt.dag["partitioned"] == "cron" and not (run.is_manual and is_requested_in_airflow)
+    has_tick = dag["partitioned"] == "cron" and not (run.is_manual and is_requested_in_airflow)
     return {
         "key": run.param(PARTITION_KEY) or None,
         "is_mapped": bool(run.param(EVENTS)),

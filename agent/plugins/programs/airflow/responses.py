@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from itertools import chain
+from operator import itemgetter
 from typing import Any, Final
 from urllib.parse import urlencode
 
 from prime._dag_contract import PARTITION_KEY, TaskQuestion, iteration_id, step_name
-from prime._dag_runs import DATES
+from prime._dag_runs import DATES, Dates
 
 from ..reporting import Failure, say, warn
 from . import assets, human_input, loops, past_events, record
@@ -247,6 +248,10 @@ class Responder:
 
         The key None stands for all keys. Each value is then a map.
         """
+        return next(self._xcom_by_run(message, index), (None, {}))
+
+    def _xcom_by_run(self, message: Message, index: int | None) -> Iterator[tuple[Run, dict[int, Any]]]:
+        """Yield each run that has such values, the newest first."""
         for run in self._runs_with_xcom(message):
             seen = self._seen(run, message["task_id"], previous=bool(message.get("previous_iteration")))
             if index is None and len(seen) > 1:  # a loop's values, in the order of its iterations
@@ -255,8 +260,7 @@ class Responder:
             else:
                 values = self._values(run, seen[-1], message["key"], index)
             if values:
-                return run, values
-        return None, {}
+                yield run, values
 
     def _values(self, run: Run, task_id: str, key: str | None, index: int | None) -> dict[int, Any]:
         records = run.records(task_id, index)
@@ -280,8 +284,19 @@ class Responder:
         return {"type": "XComSequenceIndexResult", "root": values[message["offset"]]}
 
     def xcom_slice(self, message: Message) -> Message:
-        values = list(self._xcom(message, None)[1].values())
+        if message.get("include_prior_dates") and self._attempt.dag["exact_context"]:
+            values = self._xcom_of_prior_runs(message)
+        else:
+            values = list(self._xcom(message, None)[1].values())
         return {"type": "XComSequenceSliceResult", "root": values[message["start"] : message["stop"] : message["step"]]}
+
+    def _xcom_of_prior_runs(self, message: Message) -> list[Any]:
+        """Return a task's values in all runs up to one, ordered as in Airflow: by map index, then the oldest first."""
+        newest_first = [values for _run, values in self._xcom_by_run(message, None)]
+        if len(newest_first) >= PRIOR_RUNS_MAX - 1:  # the own run usually has no value yet
+            self._attempt.warn(f"include_prior_dates returns only the values of the last {PRIOR_RUNS_MAX} runs")
+        pairs = (pair for values in reversed(newest_first) for pair in values.items())
+        return [value for _index, value in sorted(pairs, key=itemgetter(0))]
 
     def xcom_rows(self, message: Message) -> Message:
         """Respond to Airflow 2 with all that it stores of a task under one key, or under any."""
@@ -391,6 +406,8 @@ class Responder:
         is_held = self._attempt.dag["hold_future_runs"]
         if is_held and run_after.replace(microsecond=0) > max(at, now()):  # the logical date alone would not hold it
             params[DATES] = {"run_after": run_after.isoformat()}
+        if self._attempt.dag["exact_context"] and not message.get("logical_date"):
+            params[DATES] = {**dict.fromkeys(Dates._fields), "run_after": run_after.isoformat()}
         body = {"params": params, "scheduled_at": at.isoformat(), "reason": f"started by {sender}"}
         resets = bool(message.get("reset_dag_run"))
         key = f"{message['run_id']} {sender}" if resets else message["run_id"]
@@ -430,11 +447,12 @@ class Responder:
         return {"type": "DagRunResult", **self._named_run(message).dag_run}
 
     def previous_run(self, message: Message) -> Message:
-        run = self._runs.before(message["dag_id"], time_of(message["logical_date"]), message.get("state"))
+        run = self._runs.before(message["dag_id"], time_of(message["logical_date"]), message.get("state"), dated=True)
         return {"type": "PreviousDagRunResult", "dag_run": run and run.dag_run}
 
     def previous_success(self, _message: Message) -> Message:
-        run = self._runs.before(self._runs.own.dag_id, self._runs.own.logical_date, "success")
+        own = self._runs.own
+        run = None if own.is_undated else self._runs.before(own.dag_id, own.logical_date, "success", dated=True)
         keys = ("data_interval_start", "data_interval_end", "start_date", "end_date")
         return {"type": "PrevSuccessfulDagRunResult", **{key: run and run.dag_run[key] for key in keys}}
 

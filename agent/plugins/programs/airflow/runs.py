@@ -41,6 +41,7 @@ class Run:
         self._runs = runs
         self.dag_id = dag_id
         self._summary = summary
+        self._exactness = runs.exactness(dag_id)
         self.outputs: dict[str, dict[str, Any]] = {}  # by instance, as far as they have been read
         self.id: str | None = summary["id"]
         self.scheduled_at = time_of(summary["scheduled_at"])
@@ -87,11 +88,33 @@ class Run:
         major = self._summary.get("major") or self._runs.major
         params = self._facts["params"] or {}
         try:
-            return view.identity(
+            found = view.identity(
                 major, self.scheduled_at, (self.start, self.end), params, is_manual=self.is_manual, by_task=self.by_task
             )
         except ValueError as error:
             raise Failure(f"the run {self.id} has invalid dates: {error}") from error
+        if self._exactness is None:
+            return found
+        if inferred := self._summary.get("inferred"):  # for the own run, the task's process asks the timetable
+            interval = {f"data_interval_{end}": time_of(at) for end, at in inferred.items()}
+            found = found._replace(dates=found.dates._replace(**interval))
+        return view.exact(found, self._summary.get("initiator"), self._exactness)
+
+    @property
+    def triggered_by(self) -> str:
+        """What started it, as Airflow's REST API has it."""
+        return self._identity.triggered_by
+
+    @property
+    def user_name(self) -> str | None:
+        """Who started it by hand, or with a backfill."""
+        is_by_user = self.triggered_by in ("cli", "rest_api", "backfill")
+        return (self.detail["run"]["requested_by"] or None) if is_by_user else None
+
+    @property
+    def is_undated(self) -> bool:
+        """Whether it has no logical date, and comparisons of such dates must leave it out as in Airflow."""
+        return self._exactness is not None and self._identity.dates.logical_date is None
 
     @property
     def run_id(self) -> str:
@@ -132,7 +155,14 @@ class Run:
             "end_date": run["finished_at"],
             "consumed_asset_events": [*map(_consumed, self.param(EVENTS).get("events", ()))],
             **self._partition(),
+            **(self._history() if self._exactness is not None else {}),
         }
+
+    def _history(self) -> dict[str, Any]:
+        """Return who started it, and how often it was cleared."""
+        actions = (entry["action"] for entry in self.detail["run"].get("audit", ()))
+        clears = sum(action in ("clear", "retry") for action in actions)
+        return {"triggering_user_name": self.user_name, "clear_number": clears}
 
     def _partition(self) -> dict[str, str | None]:
         """Return its partition. Only Airflow derives that from a tick, so each task leaves it in its record."""
@@ -254,14 +284,23 @@ def _state_of(instance: Mapping[str, Any]) -> str | None:
 
 
 class Runs:
-    """The runs that one attempt can reach."""
+    """The runs that one attempt can reach. exactness: of its own DAG, and decides how it sees all runs."""
 
-    def __init__(self, dag_id: str, major: int, secrets: Mapping[str, str]) -> None:
+    def __init__(
+        self, dag_id: str, major: int, secrets: Mapping[str, str], exactness: view.Exactness | None = None
+    ) -> None:
         self._dag_id = dag_id
         self.major = major
+        self._exactness = exactness
         self.secrets = secrets
         self._warned: set[str] = set()
         self.has_agent = "PRIME_API" in os.environ
+
+    def exactness(self, dag_id: str) -> view.Exactness | None:
+        """Return the exactness for the runs of a DAG. An attempt knows only its own DAG's timetable."""
+        if self._exactness is None or dag_id == self._dag_id:
+            return self._exactness
+        return self._exactness._replace(has_partition_ticks=False)
 
     @cached_property
     def _client(self) -> Any:
@@ -295,6 +334,7 @@ class Runs:
         own = detail["run"]
         states = {one["name"]: one["state"] for one in own["instances"]}
         summary = {**own, "by_task": own["requested_by"].startswith("task:"), "instances": states}
+        summary["initiator"] = detail.get("initiator")
         summary["dated"] = view.is_dated(detail["params"] or {})
         run = Run(self, self._dag_id, {**summary, "window": detail["window"], "state": "running"})
         run.detail = detail
@@ -351,9 +391,18 @@ class Runs:
         return None
 
     def before(
-        self, dag_id: str, logical_date: datetime, state: str | None = None, *, scheduled: bool = False
+        self,
+        dag_id: str,
+        logical_date: datetime,
+        state: str | None = None,
+        *,
+        scheduled: bool = False,
+        dated: bool = False,
     ) -> Run | None:
-        """Return the last run before a logical date. state, scheduled: only runs in that state; of the schedule."""
+        """Return the last run before a logical date.
+
+        state, scheduled, dated: only runs in that state; of the schedule; that are not `is_undated`.
+        """
         logical_date = logical_date.replace(microsecond=0)
         own = self.own  # if its data ends before its tick, so does that of the run before it
         delay = own.scheduled_at - own.logical_date if dag_id == self._dag_id else timedelta()
@@ -362,7 +411,8 @@ class Runs:
         for span in _SPANS:
             earlier: dict[datetime, Run] = {}
             for run in self.listed(dag_id, since=logical_date - span, until=logical_date + max(delay, _SECOND)):
-                if run.logical_date < logical_date and not (scheduled and run.is_manual):
+                is_left_out = (scheduled and run.is_manual) or (dated and run.is_undated)
+                if run.logical_date < logical_date and not is_left_out:
                     earlier.setdefault(run.logical_date, run)  # a newer run has replaced the others of its date
             if dates := [date for date, run in earlier.items() if state in (None, run.state)]:
                 return earlier[max(dates)]

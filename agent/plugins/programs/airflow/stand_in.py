@@ -231,7 +231,8 @@ class StandIn:
         encode, decode = _codec(attempt.dag["major"])
         details = self._startup_details()
         terminal = os.dup(0)
-        infers = attempt.runs.own.is_between_ticks and not attempt.runs.own.param("data_interval")
+        run = attempt.runs.own
+        infers = run.is_between_ticks and not run.param("data_interval") and not run.is_undated
         ours, theirs = socket.socketpair()
         own = {**order, "major": attempt.dag["major"], "stdin": terminal, "infers_interval": infers}
         own["partition"] = partition_keys.request_of(attempt)
@@ -309,6 +310,7 @@ class StandIn:
                 "task_id": task_id,
                 "map_index": attempt.index,
                 "try_number": record.failures + 1,
+                "hostname": socket.gethostname(),
             },
             "ti_context": {
                 "dag_run": dag_run,

@@ -265,6 +265,7 @@ class _Task:
         dates = ("data_interval_start", "data_interval_end", "start_date", "end_date", "queued_at")
         row = {name: fields[name] for name in ("dag_id", "run_id", "run_type", "conf", "state")}
         row |= {name: _time(fields[name]) for name in dates}
+        row["clear_number"] = fields.get("clear_number", 0)
         if (key := (fields["dag_id"], fields["run_id"])) not in self._runs:
             first = 1 + 1000 * round((row["queued_at"] - self._queued_at).total_seconds() * 1000)
             self._runs[key] = next(itertools.filterfalse({*self._runs.values()}.__contains__, itertools.count(first)))

@@ -92,7 +92,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
             sys.exit(0)
         if missed := order.get("deadline"):
             with runner.set_current_context(context):
-                _ask("Failed", cause=cause_of_call(deadlines.call, instance.task.dag, missed))
+                _ask("Failed", cause=cause_of_call(_miss_deadline, instance.task.dag, missed))
             sys.exit(0)
         if order.get("failure"):  # the runner calls the callbacks for what this returns
             retries = instance._ti_context_from_server.should_retry
@@ -178,6 +178,10 @@ def _set_partition(dag: Any, context: Any, order: Mapping[str, Any]) -> None:
     run.partition_key = context["partition_key"] = key
     run.partition_date = context["partition_date"] = date
     _ask("Partition", key=key, date=date and time_of(date).isoformat())
+
+
+def _miss_deadline(dag: Any, order: Mapping[str, Any]) -> None:
+    deadlines.call(dag, order["partition"] and of_scheduler(dag.timetable), order)
 
 
 def _match_partitions(dag: Any, update: Mapping[str, Any]) -> int:

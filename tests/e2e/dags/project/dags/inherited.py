@@ -35,7 +35,8 @@ def afterwards():
     import importlib.util
     import os
 
-    return [os.environ.get("PYTHONUSERBASE"), importlib.util.find_spec("installed_by_task") is None]
+    variables = [os.environ.get(name) for name in ("PYTHONUSERBASE", "UV_COMPILE_BYTECODE")]
+    return [*variables, importlib.util.find_spec("installed_by_task") is None]
 
 
 with DAG("inherited", schedule=None):

@@ -1,9 +1,9 @@
-"""Loops, deadlines and runs for the future, which need Airflow 3.4."""
+"""Loops, deadlines, runs for the future and the exact context, which need Airflow 3.4."""
 
 from datetime import UTC, datetime, timedelta, timezone
 
 from airflow.sdk import AsyncCallback, BaseNotifier, DeadlineAlert, DeadlineReference, SyncCallback
-from shared import DAG, empty, mark, standard, task, task_group
+from shared import DAG, Asset, empty, mark, standard, task, task_group
 
 with DAG("looping", schedule=None):
 
@@ -45,7 +45,7 @@ with DAG("endless", schedule=None):
 
 
 async def overdue(context, name):
-    mark("overdue", [name, context["dag_run"]["dag_id"], context["dag_run"]["state"], context["dag_run"]["conf"]])
+    mark("overdue", [name, context["dag_run"]])
 
 
 class Page(BaseNotifier):
@@ -55,6 +55,7 @@ class Page(BaseNotifier):
 
 with DAG(
     "punctual",
+    dag_display_name="Punctual",
     schedule=None,
     deadline=[
         DeadlineAlert(DeadlineReference.DAGRUN_QUEUED_AT, timedelta(days=2), AsyncCallback(overdue, {"name": "met"})),
@@ -92,3 +93,35 @@ with DAG(
         assert mark("polled", [dag_run.run_id.partition("__")[0], *dates]) < 3
 
     poll()
+
+with DAG(
+    "statements",
+    schedule="@daily",
+    start_date=datetime(2026, 3, 1, tzinfo=UTC),
+    end_date=datetime(2026, 3, 4, tzinfo=UTC),
+):
+
+    @task
+    def send(ti=None, dag_run=None, ds=None):
+        mark("statements", [dag_run.run_type.value, ti.xcom_pull(task_ids="send", include_prior_dates=True)])
+        return ds
+
+    send()
+
+with DAG("pages", schedule=None):
+
+    @task_group
+    def fetch():
+        empty("store", outlets=[Asset("pages")])
+
+    fetch.loop(max_iterations=1, until=lambda: True)
+    trigger(task_id="undated", trigger_dag_id="on_pages", logical_date=None)
+
+with DAG("on_pages", schedule=[Asset("pages")]):
+
+    @task
+    def read(dag_run=None):
+        sources = [event.source_task_id for event in dag_run.consumed_asset_events]
+        mark("on_pages", [dag_run.run_type.value, dag_run.logical_date, sources])
+
+    read()

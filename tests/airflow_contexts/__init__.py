@@ -1,0 +1,1 @@
+"""The comparison of the values that tasks and callbacks see on Airflow and on prime."""

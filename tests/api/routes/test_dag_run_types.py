@@ -1,0 +1,125 @@
+"""The types of a DAG's runs with `airflow.exact_context`. `make airflow-contexts` compares them with Airflow's."""
+
+from __future__ import annotations
+
+import base64
+import json
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from agent.jobspec.files.airflow import AirflowConfig
+from agent.project.airflow.facts import Dag
+from agent.project.airflow.jobs import Translation
+from agent.runtable import levels
+from tests.api.dags import PAST
+from tests.api.harness import Prime, in_loop, prime
+from tests.api.repairing import REPAIRS, REPLAYS
+from tests.api.tasks import apply, running
+
+pytestmark = pytest.mark.system
+
+JOBS = "/api/v1/projects/shop/namespaces/n/jobs"
+RUNS = "/airflow/shop/api/v2/dags/orders/dagRuns"
+FAILS = {"MOCK_EXIT_CODE": "98"}
+
+
+def orders(config: dict[str, str], exact_context: bool | None = None, minor: int = 4, **facts: Any) -> dict[str, Any]:
+    """The request that applies a DAG on Airflow 3.MINOR."""
+    dag = {"dag_id": "orders", "job": "orders", "file": "dag.py", "tasks": {"load": {"step": "load"}}, **facts}
+    source = AirflowConfig(dags="dags", requirements="", exact_context=exact_context)
+    made = Translation(
+        dag=msgspec.convert(dag, Dag), source=source, major=3, minor=minor, executor="mock", config=config, consumers={}
+    )
+    job = {key: value for key, value in made.spec("team").items() if key != "files"}
+    assets = {name: base64.b64encode(data).decode() for name, data in made.assets().items()}
+    return {"specs": [{"path": "orders/job.yaml", "yaml": json.dumps(job), "assets": assets}]}
+
+
+async def put(agent: Prime, config: dict[str, str], **facts: Any) -> None:
+    await agent.ok("POST", JOBS, orders(config, **facts))
+
+
+async def types(agent: Prime, count: int) -> list[str]:
+    """Wait until so many runs have ended. Return the type of the newest run of each date, whose ID stays."""
+    rows = agent.replica.table.rows
+    await agent.until(lambda: len(rows.finished) >= count and all(one.final for one in rows.replays.values()))
+    runs = (await agent.ok("GET", f"{RUNS}?order_by=logical_date"))["dag_runs"]
+    assert all(run["dag_run_id"].startswith("scheduled__") for run in runs)
+    return [run["run_type"] for run in runs]
+
+
+@in_loop
+async def test_repairs_and_retries_keep_the_type_of_the_run_that_they_replace(tmp_path: Path) -> None:
+    daily = {**PAST, "end": "2024-01-03T12:00:00Z", "catchup": True}
+    async with prime(tmp_path) as agent:
+        agent.start("schedules")
+        await put(agent, FAILS, schedule=daily, exact_context=True)
+        assert await types(agent, 3) == ["scheduled"] * 3  # catch-up
+        await agent.ok(
+            "POST", REPLAYS, {"project": "shop", "job": "orders", "start": "2024-01-03", "end": "2024-01-03"}
+        )
+        expected = ["scheduled", "backfill", "scheduled"]
+        assert await types(agent, 4) == expected
+
+        await agent.ok("POST", REPAIRS, {"project": "shop", "older": True})
+        assert await types(agent, 7) == expected
+        await put(agent, {}, schedule=daily, exact_context=True)
+        for run in (await agent.ok("GET", RUNS))["dag_runs"]:
+            await agent.ok("POST", f"/api/v1/runs/{run['prime_run_id']}/retry", {"latest": True})
+        assert await types(agent, 10) == expected
+        (found,) = (await agent.ok("GET", f"{RUNS}?run_type=backfill"))["dag_runs"]
+        assert (found["triggered_by"], found["state"]) == ("backfill", "success")
+
+
+@pytest.mark.parametrize(("is_exact", "run_type"), [(True, "backfill"), (None, "scheduled")])
+@in_loop
+async def test_only_the_key_changes_the_type_of_a_backfill(
+    tmp_path: Path, is_exact: bool | None, run_type: str
+) -> None:
+    async with prime(tmp_path) as agent:
+        agent.start("schedules")
+        await put(agent, {}, schedule=PAST, exact_context=is_exact)
+        await agent.ok("POST", REPAIRS, {"project": "shop", "backfill": {"from": "2024-01-02", "to": "2024-01-02"}})
+        assert await types(agent, 2) == [run_type] * 2
+
+
+@in_loop
+async def test_the_repair_of_a_tick_that_predates_the_schedule_is_a_backfill(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        agent.start("schedules")
+        await put(agent, {}, schedule=PAST, exact_context=True)
+        ticks = [{"job": "orders", "scheduled_at": "2024-01-02T02:00:00Z"}]
+        await agent.ok("POST", REPAIRS, {"project": "shop", "ticks": ticks})
+        assert await types(agent, 1) == ["backfill"]
+
+
+@pytest.mark.parametrize(("minor", "run_type"), [(2, "manual"), (3, "operator_triggered")])
+@in_loop
+async def test_a_run_that_a_task_started_keeps_its_type_when_a_user_retries_it(
+    tmp_path: Path, minor: int, run_type: str
+) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, FAILS, exact_context=True, minor=minor)
+        await apply(agent, "asks", "shop", api=True)
+        task = await running(agent, "asks", "shop")
+        _status, answer = await task.ask("projects/shop/jobs/orders/runs", {"params": {"run_id": "mine"}}, "run-id:1")
+        await agent.ended(answer["run"]["id"])
+        await put(agent, {}, exact_context=True, minor=minor)
+        await agent.ok("POST", f"/api/v1/runs/{answer['run']['id']}/retry", {"latest": True})
+        run = await agent.ok("GET", f"{RUNS}/mine")
+        assert run["prime_run_id"] != answer["run"]["id"]
+        assert (run["run_type"], run["triggered_by"], run["external_trigger"]) == (run_type, "operator", True)
+        (state,) = (await task.ask("projects/shop/jobs/orders/states?run_id=mine"))[1]["runs"]
+        assert state["initiator"] == (await task.ask(f"runs/{state['id']}"))[1]["initiator"] == "task"
+
+
+@in_loop
+async def test_the_key_waits_for_the_last_upgrade(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, {})
+        agent.replica.table.rows.level = levels.PREVIOUS
+        _status, code = await agent.refused("POST", JOBS, orders({}, exact_context=True))
+        assert code == "feature_level"
