@@ -417,7 +417,12 @@ async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
     incomplete = bool(context.service.context.replica.history.gaps)
     meta = views.meta(context)
     return r.RunsAnswer(
-        runs=found, next_cursor=page.next_cursor, meta=meta, incomplete=incomplete, unchecked=page.unchecked
+        runs=found,
+        next_cursor=page.next_cursor,
+        meta=meta,
+        incomplete=incomplete,
+        unchecked=page.unchecked,
+        searched=runs.searched_view(page),
     )
 
 

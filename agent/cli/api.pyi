@@ -2104,6 +2104,7 @@ class RunsAnswer(TypedDict, closed=True):
     incomplete: bool
     named: bool
     unchecked: int
+    searched: SearchedView | None
     notes: list[str]
     replaced_by: dict[str, str]
 
@@ -2142,6 +2143,12 @@ class SchedulesAnswer(TypedDict, closed=True):
     schedules: list[ScheduleView]
     next_cursor: str | None
     meta: MetaView
+
+SearchLimit: TypeAlias = Literal["gap", "request", "retention"]
+
+class SearchedView(TypedDict, closed=True):
+    since: str | None
+    limited_by: SearchLimit | None
 
 class SecretBody(TypedDict):
     value: str

@@ -25,7 +25,7 @@ from transport.frames import Lane
 
 REMOTE: Final = frozenset(
     {
-        *("get", "find", "find_pipelines", "runs_of", "list", "last", "part", "tail"),
+        *("get", "find", "find_pipelines", "runs_of", "list", "last", "part", "tail", "thinned_until_ms"),
         *("newest", "durations", "run_of_tick", "runs_of_ticks", "summaries", "summaries_after", "counts", "among"),
     }
 )

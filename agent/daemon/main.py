@@ -185,6 +185,8 @@ async def _run(
             go("blobs", daemon.blobs.sync_forever(daemon.housekeeper.roots_of_table))
             go("backfill", daemon.history_backfill.run_forever())
             go("hand-over", daemon.hand_over.run_forever())
+            if not daemon.config.private:
+                go("param index", _index_params(daemon))
         else:
             go("output", daemon.log_sender.run_forever())
             go("alone", departure.give_up_without_leader())
@@ -230,6 +232,17 @@ async def _register(daemon: Components, registration: AgentRegistration) -> None
     await commit_first_terms(daemon.replica, round(1000 * daemon.config.lease_ttl_s))
     await refuse_short_terms(daemon.replica)
     await registration.run_forever()
+
+
+async def _index_params(daemon: Components) -> None:
+    """Keep the index that speeds up searches by params. Its modules are imported here, as private agents have none."""
+    from agent.maintenance.param_indexing import ParamIndexer
+    from agent.store.params.index import FILE, ParamIndex
+
+    data_dir = daemon.config.data_dir
+    index = ParamIndex(data_dir / FILE, daemon.replica.history, daemon.service.context.blobs)
+    daemon.service.queries.param_index = index
+    await ParamIndexer(index, data_dir, lambda: daemon.room.has_space).run_forever()
 
 
 def _leader_loops(daemon: Components) -> dict[str, Loop]:

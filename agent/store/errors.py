@@ -14,6 +14,7 @@
     │   └── AlreadyJournaled  the caller's error: an intent for an attempt that is already known (P3)
     ├── HistoryError          the history's files, or a query that they cannot answer
     │   └── HistoryFull       no space: nothing was written; the same call may succeed later
+    ├── ParamIndexError       the index of runs by params: searches work without it
     ├── MirrorError           the database: unreachable, fenced off, or not as expected
     ├── BackupStoreAway       the store of snapshots cannot be reached or refuses the data
     └── LogsError             an attempt's log segments
@@ -86,6 +87,10 @@ class HistoryError(StoreError):
 
 class HistoryFull(HistoryError):
     """No space left. Nothing was written; the same call may succeed when there is space."""
+
+
+class ParamIndexError(StoreError):
+    """The param index cannot be read or written. It is derived from the history, so nothing is lost."""
 
 
 class MirrorError(StoreError):

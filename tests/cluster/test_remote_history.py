@@ -18,7 +18,7 @@ from tests.framework.virtual_time import in_virtual_time
 from tests.runtable.builders import START_MS
 
 LOCAL = {  # writes, and what only concerns the file of this agent
-    *("used_bytes", "thin_out"),
+    *("used_bytes", "thin_out", "at", "positions_after", "list_among"),
     *("open", "close", "append", "after", "pruned", "prune", "covered_index", "set_covered", "check_covers"),
     *("gaps", "missing", "note_missing", "fill", "give_up"),
 }
@@ -32,6 +32,7 @@ QUERIES: dict[str, tuple[Any, ...]] = {
     "last": (),
     "part": (START, 1000, 1 << 20),
     "tail": (START, 2),
+    "thinned_until_ms": (RunFilter(project="p", job="j"), "watcher:"),
     "newest": (JOBS, 2),
     "durations": (JOBS, 2),
     "run_of_tick": ("p", "j", START_MS, "success"),

@@ -81,6 +81,16 @@ def test_the_project_option_works_outside_the_folder(project: Project, tmp_path)
     assert project("open", "regional", "--print").endswith("/ui/jobs/p/regional\n")
 
 
+@pytest.mark.parametrize("limited_by", ["request", "retention", "gap"])
+def test_an_empty_search_reports_its_reach_on_stderr(limited_by: str) -> None:
+    searched = {"since": "2026-03-01T10:00:00.250000Z", "limited_by": limited_by}
+    page = {"runs": [], "next_cursor": None, "unchecked": 0, "notes": [], "searched": searched}
+    with serving(says(page), says({})) as server:
+        done = prime("--host", server.url, "run", "list", "p/load", "--param", "x=1", "-o", "json")
+    assert done.json() == page
+    assert searched["since"] in done.err
+
+
 def test_a_search_follows_the_cursor_past_empty_pages() -> None:
     def page(cursor: str | None, *ids: str) -> dict:
         return {"runs": [{"id": one} for one in ids], "next_cursor": cursor, "unchecked": 1, "notes": []}

@@ -24,6 +24,7 @@ from agent.days.problems.problem_views import OutlookView
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.views.run_progress import Progress
+from agent.service.search_reach import SearchLimit
 
 
 class GivenBody(Request, frozen=True):
@@ -472,6 +473,18 @@ class PeriodClearAnswer(View, frozen=True):
     index: int | None
 
 
+class SearchedView(View, frozen=True):
+    """How far back a search by params reached.
+
+    - `since`: every run that was created at or after this time was searched. Null: back to the job's first run.
+    - `limited_by`: why it did not reach further. `request`: its own `since`. `retention`: older runs may have been
+      deleted. `gap`: some older runs are missing on this agent.
+    """
+
+    since: Moment | None
+    limited_by: SearchLimit | None
+
+
 class RunsAnswer(View, frozen=True):
     """Runs, newest first.
 
@@ -481,6 +494,7 @@ class RunsAnswer(View, frozen=True):
     - `replaced_by`: for each of the runs whose tick has a newer run, the id of that one.
     - `named`: whether the request selects one job that sets `run_name`.
     - `unchecked`: the number of runs that `param` could not be tested on, because their params are unavailable.
+    - `searched`: how far back a search by `param` reached. Only its last page has it, and only if that page is empty.
     """
 
     runs: list[RunView]
@@ -489,6 +503,7 @@ class RunsAnswer(View, frozen=True):
     incomplete: bool = False
     named: bool = False
     unchecked: int = 0
+    searched: SearchedView | None = None
     notes: list[str] = []
     replaced_by: dict[str, str] = {}
 

@@ -141,6 +141,8 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     if response.get("notes"):  # older agents send no notes
         fail("; ".join(response["notes"]), REFUSED)
     formatting.output(response, lambda _: _show_runs(response, selection, newest_only=newest_only))
+    if not response["runs"] and (searched := response.get("searched")):  # older agents do not report it
+        formatting.note(f"note: {_reach(searched)}")
     if not response["runs"] and selection["project"] and selection["job"] and not formatting.wants_document():
         with suppress(Refused):  # the job is deleted
             record = client.get(("projects", selection["project"], "jobs", selection["job"], "record"), limit=1)
@@ -165,6 +167,18 @@ def _search(client: api.Client, query: Any) -> api.RunsAnswer:
     if unchecked:
         formatting.note(f"warning: cannot search {count(unchecked, 'run')} whose params are unavailable or expired")
     return {**response, "runs": runs, "unchecked": unchecked, "notes": [] if runs else response["notes"]}
+
+
+def _reach(searched: api.SearchedView) -> str:
+    """Return how far back a search without results reached."""
+    if searched["since"] is None:
+        return "searched back to the job's first run"
+    reached = f"searched the runs created since {searched['since']}"
+    if searched["limited_by"] == "retention":
+        return f"{reached}; retention may have deleted older runs"
+    if searched["limited_by"] == "gap":
+        return f"{reached}; some older runs are missing on this agent"
+    return reached
 
 
 def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_only: bool) -> None:

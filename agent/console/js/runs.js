@@ -31,6 +31,16 @@ const STATES = ["failed", "upstream_failed", "cancelled", "running", "queued", "
 const AGES = { 1: "Last hour", 6: "Last 6 hours", 24: "Last 24 hours", 168: "Last 7 days", 720: "Last 30 days" };
 const FILTERS = ["job", "namespace", "state", "origin", "hours"];
 
+/** Say how far back a search without results reached. @param {Schemas["SearchedView"]} searched */
+function reach({ since, limited_by }) {
+  if (!since) return "Searched back to the job's first run.";
+  return [
+    "Searched the runs created since ",
+    time(since),
+    limited_by === "retention" ? ". Retention may have deleted older runs." : ".", // a gap has its own notice
+  ];
+}
+
 /** @returns {import("./session.js").Screen} */
 export default function runs() {
   /** @type {Schemas["RunsAnswer"]} */
@@ -276,6 +286,7 @@ export default function runs() {
               "div",
               { class: "empty" },
               el("p", {}, filtered ? "No runs match these filters." : "No runs yet."),
+              answer.searched && el("p", { class: "small" }, reach(answer.searched)),
               answer.notes.map((note) => el("p", { class: "small" }, withCode(note))),
               filtered &&
                 actionButton("Clear filters", () =>

@@ -10,6 +10,7 @@ The file's format and connections are described in `file.py`.
 
 from __future__ import annotations
 
+import json
 import sqlite3
 import sys
 import threading
@@ -23,9 +24,17 @@ import msgspec
 
 from agent.store.errors import HistoryError, HistoryFull
 from agent.store.history import gaps as history_gaps
+from agent.store.history import thinning
 from agent.store.history.file import open_file, pruned, transaction, used_bytes
 from agent.store.history.gaps import HistoryGap
-from agent.store.history.listing import Namespaces, RunFilter, decode_cursor, encode_cursor, select_columns
+from agent.store.history.listing import (
+    AT_POSITIONS,
+    Namespaces,
+    RunFilter,
+    decode_cursor,
+    encode_cursor,
+    select_columns,
+)
 from agent.store.history.rows import COLUMNS, START, HistoryRow, Position, StoredRun, end_of, pack
 from agent.store.history.summaries import SummaryReader
 
@@ -99,6 +108,7 @@ _LAST: Position = end_of(2**62)
 _Runs: TypeAlias = list[HistoryRow]  # `list` means the method inside the class
 _Rows: TypeAlias = list[StoredRun]
 _Ids: TypeAlias = list[str]
+_Positions: TypeAlias = list[Position]
 
 
 class History(SummaryReader):
@@ -106,6 +116,13 @@ class History(SummaryReader):
 
     Every method raises HistoryError if the file cannot be read or written: full disk, damage (P9), or use after
     `close`. A failed write leaves no trace.
+
+    The attributes let an index follow the file without reading it. They change only after a write has been committed.
+
+    Attributes:
+        newest_written: the latest position that has had a record.
+        late_writes: how many writes since `open` have added records before `newest_written`, as when a gap is filled.
+        deletions: how many calls since `open` have removed records.
     """
 
     def __init__(self, path: Path, writer: sqlite3.Connection, reader: sqlite3.Connection) -> None:
@@ -115,6 +132,10 @@ class History(SummaryReader):
         self._write_lock = threading.Lock()
         self._read_lock = threading.Lock()
         self._gaps = history_gaps.read(writer)
+        self._inserted: _Positions = []  # by the current transaction
+        self.newest_written = self._last(writer)
+        self.late_writes = 0
+        self.deletions = 0
 
     @classmethod
     def open(cls, path: Path) -> History:
@@ -165,6 +186,7 @@ class History(SummaryReader):
             f"INSERT INTO finished_run ({COLUMNS}, latest) VALUES ({'?, ' * 17}?)",  # noqa: S608 - constants only
             (*msgspec.structs.astuple(row), int(later is None)),
         )
+        self._inserted.append(at)
 
     def get(self, run_id: str) -> HistoryRow | None:
         """Return the latest end of this run, or None."""
@@ -204,8 +226,14 @@ class History(SummaryReader):
         None: no more runs. Runs are ordered by creation, so a cursor stays valid while runs end, end again or are
         pruned. Also raises HistoryError for an invalid cursor.
         """
+        return self.list_among(None, filter, limit, cursor)
+
+    def list_among(
+        self, positions: Sequence[Position] | None, selection: RunFilter, limit: int, cursor: str | None
+    ) -> tuple[_Runs, str | None]:
+        """Return runs like `list`, but only those that have a record at one of some positions. None: at any."""
         with self._read() as sql:
-            rows = [StoredRun(*row) for row in select_columns(sql, COLUMNS, filter, limit + 1, cursor)]
+            rows = [StoredRun(*row) for row in select_columns(sql, COLUMNS, selection, limit + 1, cursor, positions)]
         runs = [self._unpack(row) for row in rows[:limit]]
         more = len(rows) > limit and bool(runs)
         return runs, encode_cursor(runs[-1].created_at_ms, runs[-1].run_id) if more else None
@@ -214,6 +242,21 @@ class History(SummaryReader):
         """Return at most `limit` records after this position, in the order in which they ended."""
         with self._read() as sql:
             return [self._unpack(row) for row in self._rows(sql, (index, ordinal), _LAST, None, limit)[0]]
+
+    def positions_after(self, position: Position, limit: int) -> _Positions:
+        """Return the positions of at most `limit` records after a position, in order."""
+        with self._read() as sql:
+            return sql.execute(
+                "SELECT log_index, ordinal FROM finished_run WHERE (log_index, ordinal) > (?, ?) "
+                "ORDER BY log_index, ordinal LIMIT ?",
+                (*position, limit),
+            ).fetchall()
+
+    def at(self, positions: Sequence[Position]) -> _Runs:
+        """Return the records at these positions, as far as they exist."""
+        with self._read() as sql:
+            rows = sql.execute(f"SELECT {COLUMNS} FROM {AT_POSITIONS}", (json.dumps(positions),)).fetchall()  # noqa: S608 - constants only
+        return [self._unpack(StoredRun(*row)) for row in rows]
 
     def tail(self, position: Position, limit: int, *, count_limit: int = 100_000) -> Tail:
         """Return at most `limit` records, and some MiB, after `position`, as a consistent `Tail`.
@@ -404,6 +447,7 @@ class History(SummaryReader):
         while batch := self._prune_batch(now_ms, keep_ms, max_bytes, mirrored, unmirrored_max_bytes, blob_bytes):
             removed += batch
         if removed:
+            self.deletions += 1
             with self._write_lock, self._errors():
                 # executescript runs the statement to its end; each step frees one page.
                 self._writer.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
@@ -426,7 +470,7 @@ class History(SummaryReader):
                 "WHERE origin = 'event' AND latest = 1 AND state = 'success' AND created_at_ms < :before "
                 "AND EXISTS (SELECT 1 FROM finished_run INDEXED BY by_job_state WHERE project = own.project "
                 "AND job = own.job AND state = 'success' AND latest = 1 AND created_at_ms >= own.created_at_ms "
-                "AND origin = 'event' AND run_id <> own.run_id) "
+                "AND origin = 'event' AND instr(requested_by, :prefix) = 1 AND run_id <> own.run_id) "
                 "AND finished_at_ms < :before AND substr(requested_by, 1, length(:prefix)) = :prefix "
                 "AND (log_index, ordinal) <= (:index, :ordinal) ORDER BY created_at_ms LIMIT :most",
                 dict(zip(("index", "ordinal"), mirrored or _LAST, strict=True))
@@ -441,7 +485,13 @@ class History(SummaryReader):
                     "DELETE FROM finished_run WHERE run_id = ? AND finished_at_ms < ?",
                     [(run_id, before_ms) for (run_id,) in rows[first : first + _PRUNE_ROWS]],
                 )
+        self.deletions += 1
         return len(rows)
+
+    def thinned_until_ms(self, selection: RunFilter, requested_by: str) -> int | None:
+        """Return the latest time at which a selected run that `thin_out` deleted can have been created, if any."""
+        with self._read() as sql:
+            return thinning.thinned_until_ms(sql, selection, requested_by)
 
     def _prune_tests(self, before_ms: int) -> int:
         """Remove the records of old tests. Databases do not have them."""
@@ -511,8 +561,12 @@ class History(SummaryReader):
     def _write(self) -> Iterator[sqlite3.Connection]:
         """Run a transaction. It is on disk when the block ends, or has no effect."""
         with self._write_lock, self._errors():
+            self._inserted.clear()
             with transaction(self._writer):
                 yield self._writer
+            if self._inserted:
+                self.late_writes += min(self._inserted) <= self.newest_written
+                self.newest_written = max(self.newest_written, *self._inserted)
             self._gaps = history_gaps.read(self._writer)
 
     @contextmanager

@@ -4,11 +4,20 @@ from __future__ import annotations
 
 import base64
 import binascii
+import json
 import sqlite3
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from agent.store.errors import HistoryError
+from agent.store.history.rows import Position
+
+AT_POSITIONS: Final = (
+    "json_each(?) AS wanted CROSS JOIN finished_run "
+    "ON log_index = json_extract(wanted.value, '$[0]') AND ordinal = json_extract(wanted.value, '$[1]')"
+)
+"""The records at some positions, which are given as JSON."""
 
 Namespaces: TypeAlias = tuple[tuple[str, str], ...]
 """The namespaces that a caller may read: (project, namespace), with "" for all namespaces of the project."""
@@ -80,10 +89,19 @@ def select_columns(
     filter: RunFilter,  # noqa: A002  the field's word
     limit: int,
     cursor: str | None = None,
+    among: Sequence[Position] | None = None,
 ) -> sqlite3.Cursor:
-    """Return some columns of at most `limit` matching runs, newest first. Raises HistoryError for an invalid cursor."""
+    """Return some columns of at most `limit` matching runs, newest first. Raises HistoryError for an invalid cursor.
+
+    among: only the runs that ended at these positions, even if they have ended again since.
+    """
+    table = "finished_run"
     terms = ["latest = 1"]
     values = list[str | int]()
+    if among is not None:
+        table = "finished_run INDEXED BY by_run"
+        terms.append(f"run_id IN (SELECT run_id FROM {AT_POSITIONS})")  # noqa: S608 - constants only
+        values.append(json.dumps(among))
     for column in ("project", "namespace", "job", "state", "origin"):
         if (value := getattr(filter, column)) is not None:
             terms.append(f"{column} = ?")
@@ -112,7 +130,7 @@ def select_columns(
         terms.append("(created_at_ms, run_id) < (?, ?)")
         values.extend(decode_cursor(cursor))
     return sql.execute(
-        f"SELECT {columns} FROM finished_run WHERE {' AND '.join(terms)} "  # noqa: S608 - constants only
+        f"SELECT {columns} FROM {table} WHERE {' AND '.join(terms)} "  # noqa: S608 - constants only
         "ORDER BY created_at_ms DESC, run_id DESC LIMIT ?",
         (*values, limit),
     )

@@ -93,6 +93,10 @@ def test_an_operator_corrects_an_upload_and_finds_its_run(project: Project, brow
 
         page.goto(f"{project.agent.url}/ui/runs?job=load")
         expect(page.locator(".run-name")).to_have_text([second["sheet"]["name"], "march.csv"])
+        page.get_by_label("Param").fill("sheet=may.csv")
+        page.get_by_label("Param").press("Enter")
+        expect(page.locator(".empty")).to_contain_text("Searched back")
+        page.get_by_role("button", name="Remove sheet=may.csv").click()
         page.get_by_label("Param").fill("sheet=march.csv")
         page.get_by_label("Param").press("Enter")
         expect(page.locator(".run-name")).to_have_text(["march.csv"])
