@@ -26,6 +26,8 @@ from agent.util.text import listed
 from prime._dag_contract import DAG_FILE, EXTRA, PARTITION_KEY, asset_id, param_size, receiver_job, trigger_digest
 
 EXTRA_BYTES_MAX: Final = 48 * 1024  # with its asset and key, an event must fit into a history
+EXTRA_DEPTH_MAX: Final = 30
+_INTEGERS: Final = range(-(2**63), 2**64)  # those that Airflow can send to a task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,12 +118,10 @@ class ExternalAssets:
         return self._cached.put((project, name), found)
 
     async def post(self, asset: ExternalAsset, event: PostedEvent, caller: Caller) -> Run:
-        """Submit the run that publishes an event (P1, P2). Raises Refusal: "not_allowed", "too_large", as `submit`."""
+        """Submit the run that publishes an event (P1, P2). Raises Refusal: "not_allowed", "invalid", ..."""
         _require_rights(asset, event, caller)
         self._context.replica.refuse_newer(levels.ASSET_EVENTS, "an asset event")
-        if (size := param_size(json.dumps(event.extra))) > EXTRA_BYTES_MAX:
-            cure = "store the data elsewhere, and send its path"
-            raise Refusal("too_large", f"extra has {size} bytes, and the limit is {EXTRA_BYTES_MAX}; {cure}", 413)
+        _check_extra(event.extra)
         request = RunRequest(
             origin=Origin.EVENT,
             key=event.key,
@@ -132,6 +132,24 @@ class ExternalAssets:
         run = (await self._runs.submit(asset.project, asset.job, request, caller)).run
         assert run is not None
         return run
+
+
+def _check_extra(extra: Mapping[str, Any]) -> None:
+    """Raise Refusal for an `extra` that tasks cannot receive. In a history, it would fail every later reader too."""
+    if (size := param_size(json.dumps(extra))) > EXTRA_BYTES_MAX:
+        cure = "store the data elsewhere, and send its path"
+        raise Refusal("too_large", f"extra has {size} bytes, and the limit is {EXTRA_BYTES_MAX}; {cure}", 413)
+    _check_value(extra, 0)
+
+
+def _check_value(value: object, depth: int) -> None:
+    if depth > EXTRA_DEPTH_MAX:
+        raise Refusal("invalid", f"extra is nested more than {EXTRA_DEPTH_MAX} levels deep; flatten it", 400)
+    if isinstance(value, int) and value not in _INTEGERS:
+        raise Refusal("invalid", "extra contains an integer of more than 64 bits; send it as a string", 400)
+    if isinstance(value, dict | list):
+        for inner in value.values() if isinstance(value, dict) else value:
+            _check_value(inner, depth + 1)
 
 
 def _require_rights(asset: ExternalAsset, event: PostedEvent, caller: Caller) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,8 @@ async def test_p2_a_key_repeats_the_response_and_an_invalid_event_starts_nothing
         for body, refusal in (
             ({"asset_id": 1}, (404, "unknown_asset")),
             ({"extra": []}, (400, "invalid")),
+            ({"extra": {"ids": [2**64]}}, (400, "invalid")),
+            ({"extra": {"tree": json.loads("[" * 40 + "]" * 40)}}, (400, "invalid")),
             ({"partition_key": " "}, (400, "invalid")),
             ({"access_control": {"consumer_teams": ["ads"]}}, (400, "invalid")),
             ({"extra": {"page": "<" * 10_000}}, (413, "too_large")),

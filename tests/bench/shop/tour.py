@@ -218,9 +218,10 @@ class Tour:
         """Find and update an asset through Airflow's API, and delete its jobs again."""
         files, number = consumer_files("extra", "awaits", "drop"), asset_id("extra", "drop")
         self.call("applyJobs", {"specs": files}, namespace="extra")
+        self.call("showAssetV1", dataset="drop")
+        self.call("showAssetV2", asset=number)
         for version, event in (("V1", {"dataset_uri": "drop"}), ("V2", {"asset_id": number})):
             self.call(f"listAssets{version}")
-            self.call(f"showAsset{version}", dataset="drop", asset=str(number))
             self.call("cancelRun", WHY, run=self.call(f"submitAssetEvent{version}", event)["prime_run_id"])
         for file in files:
             self.call("deleteJob", namespace="extra", job=file["path"].removesuffix("/job.yaml"))

@@ -342,12 +342,15 @@ class _Task:
         from airflow.models.dataset import DatasetEvent, DatasetModel, association_table
 
         def source_run(event: Any) -> Any:
+            if event.source_dag_id is None:  # it came from the REST API
+                return None
             fields = self._ask("GetDagRun", dag_id=event.source_dag_id, run_id=event.source_run_id)
             return self._session().get(DagRun, self._add_run(fields))
 
         def source_instance(event: Any) -> Any:
             key = {name: getattr(event, f"source_{name}") for name in self._key}
-            source_run(event)
+            if source_run(event) is None:
+                return None
             self._insert(TaskInstance, [{**key, "state": "success", "pool": "", "end_date": event.timestamp}])
             return self._session().query(TaskInstance).filter_by(**key).one()
 
