@@ -29,7 +29,7 @@ from tests.framework.waiting import until
 EVENTS: Final = 1000
 PREFECT_EVENTS: Final = 80
 SLOTS: Final = 4  # of each agent, and of Prefect's runner
-LIMIT: Final = 0.5  # of one agent's rate, at least, on three agents that share its machine
+LIMIT: Final = 10  # times Prefect's rate, at least
 PATIENCE_S: Final = 600
 PREFECT: Final = next(one for one in ORCHESTRATORS if one.peer == "prefect")
 JOBS: Final = """
@@ -164,7 +164,7 @@ def _rate(start: Callable[[Path], AbstractContextManager[System]], warm_count: i
 
 
 def event_rate(part: float) -> bool:
-    """Print the rate of each system. Return whether three agents keep enough of one agent's."""
+    """Print the rate of each system. Return whether both of prime's are within the limit."""
     rates = []
     for name, start, warm_count, count in (
         ("one agent", partial(_on_prime, 1), 40, EVENTS),
@@ -174,4 +174,5 @@ def event_rate(part: float) -> bool:
         size = max(1, round(count * part))
         rates.append(_rate(start, warm_count, size))
         print(f"{name}: {rates[-1]:.2f} events per second; each of {size:,} ran exactly once", flush=True)
-    return rates[1] >= LIMIT * rates[0]
+    *own_rates, prefect_rate = rates
+    return min(own_rates) >= LIMIT * prefect_rate
