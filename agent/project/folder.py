@@ -170,9 +170,9 @@ class Folder(Reader):
         no jobs file is run.
         """
         dags = list(self._dags(below)) if chosen is None else []
-        inline = list(self._inline_jobs(chosen)) if self._has_project_file(below) else []
+        inline = list(self._inline_jobs(chosen)) if self._has_prime_file(below) else []
         if below is not None and below.is_file():
-            if self._has_project_file(below):
+            if self._has_prime_file(below):
                 yield from inline
                 return
             if self._has_dags(below) and not jobs_files.NAME.fullmatch(below.name) and below.suffix != ".yaml":
@@ -200,13 +200,13 @@ class Folder(Reader):
             self._warn_of_unread_modules()
         yield from dags
 
-    def _has_project_file(self, below: Path | None) -> bool:
-        """Return whether a path is the project file or its folder. None stands for the whole project."""
-        if not self.is_project:
+    def _has_prime_file(self, below: Path | None) -> bool:
+        """Return whether a path is the project's prime.yaml or its folder. None stands for the whole project."""
+        if not self.is_project or self.project_file != PRIME_FILE:
             return False
         if below is None or below.resolve() == self._real_root:
             return True
-        return location(below) == self._real_root / self.project_file
+        return location(below) == self._real_root / PRIME_FILE
 
     def read_inline(self) -> Mapping[str, tuple[InlineJob, jobs_files.Defined]]:
         """Return the jobs of a prime.yaml by their paths. The first call adds their problems."""

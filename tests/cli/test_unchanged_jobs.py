@@ -314,6 +314,26 @@ async def test_a_large_request_is_one_command_with_bounded_verdicts(
 
 
 @in_loop
+async def test_advisories_do_not_make_a_job_count_as_updated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    env = ", ".join(f"FOLDER_{number}: $HOME/{number}" for number in range(10))
+    script = "python a.py ${START_DATE:-x} ${END_DATE:-x} ${PROJECT:-x} ${NAMESPACE:-x}\\ngit log"
+    job = f'version: 3\nname: old\nenv: {{{env}}}\ntask: {{name: shell, config: {{SCRIPT: "{script}"}}}}\n'
+    async with shop(tmp_path, monkeypatch) as made:
+        write(made.root, {"m/old/job.yaml": job})
+        await made.apply()
+        done, stored = await made.apply()
+        assert (done.code, stored) == (0, set())
+        assert done.err.count("[allow: ") > 10
+
+
+@in_loop
+async def test_the_project_file_is_an_invalid_job(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with shop(tmp_path, monkeypatch) as made:
+        codes = [(await made.ask("job", verb, "optimus.yaml")).code for verb in ("validate", "plan", "apply")]
+        assert codes == [0, 4, 4]
+
+
+@in_loop
 async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with shop(tmp_path, monkeypatch) as made:
         await made.agent.replica.propose(c.DeleteJob(0, "p", "n", "raw"))

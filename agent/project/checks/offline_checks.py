@@ -53,6 +53,7 @@ from agent.jobspec.files.project import project_positions
 from agent.jobspec.instances import plugin_key, tasks_of, written_instances
 from agent.jobspec.limits import size_problems
 from agent.jobspec.partitions import key_problem, member_spec, split_member
+from agent.jobspec.project_files import OPTIMUS_FILE
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.config_names import ConfigNames, config_names
 from agent.jobspec.render.resources import Resources, job_resources, tried_resources
@@ -336,11 +337,11 @@ def resources_of_job(folder: Folder, job: FolderJob, spec: JobSpec) -> Resources
 
 
 def _is_other(folder: Folder, path: Path | None) -> bool:
-    """Return whether a path is a file of presets or a plugin. Its problems were found when it was read."""
+    """Return whether a path is optimus.yaml, the presets or a plugin. Its problems were found when it was read."""
     if path is None or not path.is_file() or not folder.is_project:
         return False
     preset_path = folder.project.preset_path if folder.project is not None else ""
-    return folder.name(path) in {preset_path, *(name for name, _text in folder.plugin_files)}
+    return folder.name(path) in {OPTIMUS_FILE, preset_path, *(name for name, _text in folder.plugin_files)}
 
 
 def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[ParsedJob, list[Problem], Resources]:

@@ -24,7 +24,7 @@ from agent.service.jobs.job_validation import known_executors, known_queues
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 
-VERDICT_BYTES_MAX: Final = 2048  # P12: a job with more warnings is checked at each apply
+VERDICT_BYTES_MAX: Final = 8192  # P12: about 20 warnings. A job with more is stored again at each apply
 VERDICTS_BYTES_MAX: Final = 1024 * 1024  # of one request, whose command must fit into a frame
 
 
