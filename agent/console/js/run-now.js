@@ -21,6 +21,7 @@ async function others(row, scope) {
   const own = `${row.project}/`;
   return ids.filter((id) => id !== own + row.name).map((id) => (id.startsWith(own) ? id.slice(own.length) : id));
 }
+const thisMinute = () => Math.floor(now() / MINUTE) * MINUTE;
 /** The fields for the day of the data, or else for a time. @param {string | undefined} day */
 function timeFields(day) {
   if (day)
@@ -28,13 +29,14 @@ function timeFields(day) {
       formField("Data date", el("input", { type: "date", name: "day", value: day, required: true })),
       el("div", { hidden: true }, formField("Window", el("select", { name: "at" }))),
     ];
-  const value = local(Math.floor(now() / MINUTE) * MINUTE);
   return formField(
     "Scheduled time",
-    el("input", { type: "datetime-local", name: "at", value, required: true }),
+    el("input", { type: "datetime-local", name: "at", value: local(thisMinute()), required: true }),
     el("small", {}, `${ZONE}. Determines the run's data window.`),
   );
 }
+/** Return the time in the form's field, or the current minute if that is empty. @param {HTMLFormElement} form */
+const scheduledAt = (form) => new Date(form.at.value || thisMinute()).toISOString();
 /** The field for the time of a job without a window. Few runs need it, so it starts out collapsed. */
 const optionalTime = () =>
   el(
@@ -209,7 +211,7 @@ export function runNow(detail, job, day, keys, earlier) {
       const row = chosen(form);
       const scope = form.scope?.value;
       const answer = await postOnce(`${pathOf(row)}/${scope ? "pipelines" : "runs"}`, {
-        ...(form.at?.value && { scheduled_at: new Date(form.at.value).toISOString() }),
+        ...(form.at && { scheduled_at: scheduledAt(form) }),
         ...(scope ? { scope } : { check_dependencies: Boolean(form.wait?.checked) }),
         params: await uploaded(row, values(fields), status, closed.signal),
       });

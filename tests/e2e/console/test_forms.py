@@ -152,6 +152,16 @@ def test_a_job_without_a_window_asks_for_no_time(project: Project, page: Page) -
     assert project.client.request(f"runs/{project.latest('cleanup')}")["run"]["scheduled_at"].startswith("2020-03-0")
 
 
+def test_a_scheduled_job_without_a_window_runs_as_of_the_current_minute(project: Project, page: Page) -> None:
+    page.goto(f"{project.agent.url}/ui/jobs/p/cleanup#run")
+    dialog = page.get_by_role("dialog")
+    expect(dialog.locator(".effect")).to_contain_text("Starts a run")
+    with page.expect_request("**/jobs/cleanup/runs") as sent:
+        dialog.get_by_role("button", name="Run now").click()
+    assert json.loads(sent.value.post_data or "")["scheduled_at"].endswith(":00.000Z")
+    expect(page.locator("h1 + .state")).to_have_text("Succeeded")
+
+
 def test_items_that_are_maps_are_labelled_by_what_differs(project: Project, page: Page) -> None:
     page.goto(f"{project.agent.url}/ui/runs/{project.client.run('sync')}")
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
