@@ -74,7 +74,7 @@ class _Upload:
             yield piece
         if os.fstat(self._file.fileno()).st_mtime_ns != modified_ns:  # not an error, because a touch changes no data
             risk = "so the run may get a mix of old and new data; upload a copy"
-            sys.stderr.write(f"warning: {self._file.name} was modified during the upload, {risk}\n")
+            _print_warnings([f"warning: {self._file.name} was modified during the upload, {risk}"])
 
 
 class Client:
@@ -465,7 +465,7 @@ def _check_json(name: str, value: object) -> None:
 
 
 def _print_warnings(notes: Iterable[str]) -> None:
-    """Print the warnings among an accepted run's notes. A caller that got an error would start the run again.
+    """Print the warnings among some notes. It never raises, because the caller would then start its run again.
 
     A program may have no stderr, or may have replaced it with an object that only has `write`.
     """

@@ -203,6 +203,17 @@ def test_the_python_client_warns_if_a_file_is_modified_during_its_upload(tmp_pat
     assert ("sheet.csv" in capsys.readouterr().err) == is_modified
 
 
+def test_the_warning_about_a_modified_upload_needs_no_stderr(tmp_path, monkeypatch):
+    sheet = tmp_path / "sheet.csv"
+    sheet.write_bytes(b"rows")
+    monkeypatch.setattr("sys.stderr", None)
+    with sheet.open("rb") as file:
+        pieces = iter(_client._Upload(file, 4))
+        assert next(pieces) == b"rows"
+        os.utime(sheet, (0, 0))
+        assert list(pieces) == []
+
+
 @pytest.mark.parametrize("has_stderr", [False, True])
 def test_the_python_client_starts_a_run_whatever_has_replaced_stderr(shop, monkeypatch, has_stderr):
     lines = []
