@@ -80,6 +80,7 @@ async def test_a_search_finds_every_match_across_its_pages(tmp_path: Path, monke
         assert await agent.refused("GET", f"{RUNS}&param=acme") == (422, "invalid")
         assert await agent.refused("GET", "/api/v1/runs?param=customer=acme") == (422, "invalid")
         assert (await agent.ok("GET", f"{RUNS}&param=custmer=acme&state=failed"))["notes"]
+        assert (await agent.ok("GET", f"{RUNS}&param=customer.name=acme&state=failed"))["notes"]  # it has no fields
 
 
 @in_loop
