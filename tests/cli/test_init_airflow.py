@@ -255,6 +255,7 @@ def test_a_project_with_the_official_compose_file(init: Init, tmp_path: Path) ->
         ("data", "models", "src"),
     )
     assert (made.airflow.workspace, made.airflow.exact_context, made.airflow.upgraded_from) == (True, True, "2.9.3")
+    assert made.airflow.external_assets == ()
     assert made.airflow.env == {
         "AIRFLOW__CORE__EXECUTOR": "CeleryExecutor",
         "PYTHONPATH": "/opt/airflow/src",

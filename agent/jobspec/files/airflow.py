@@ -35,7 +35,8 @@ class AirflowConfig:
         queues: the `queue` of a task counts.
         deadlines: the callbacks of missed deadlines are called.
         hold_future_runs: a run that a task triggers for the future waits until then.
-        external_assets: the names or URIs of assets that accept events from the REST API.
+        external_assets: the names or URIs of assets that accept events from the REST API, in addition to those without
+            a producer. None = the project does not have the key, so no asset accepts them.
         exact_context: runs have Airflow's own types and dates; None = the project does not have the key.
         workspace: the default of `behavior.workspace` for its DAGs; None = the project does not have the key.
         shared_home: the tasks of a run with a workspace have one copy of the home and the mounts.
@@ -58,7 +59,7 @@ class AirflowConfig:
     deadlines: bool = False
     hold_future_runs: bool = False
     exact_context: bool | None = None
-    external_assets: tuple[str, ...] = ()
+    external_assets: tuple[str, ...] | None = None
     workspace: bool | None = None
     shared_home: bool = False
     secret_files: dict[str, str] = field(default_factory=dict)
@@ -136,7 +137,7 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         queues=reader.boolean("queues", False),
         deadlines=reader.boolean("deadlines", False),
         hold_future_runs=reader.boolean("hold_future_runs", False),
-        external_assets=reader.strings("external_assets"),
+        external_assets=reader.strings("external_assets") if reader.has("external_assets") else None,
         exact_context=reader.boolean("exact_context", False) if reader.has("exact_context") else None,
         workspace=reader.boolean("workspace", False) if reader.has("workspace") else None,
         shared_home=reader.boolean("shared_home", False),

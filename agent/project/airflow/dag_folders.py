@@ -124,11 +124,12 @@ class _Links:
     def of(cls, dags: Sequence[Dag], version: str, order: DagImport) -> _Links:
         publishers = watchers.publishers_of(dags)
         dags = [*dags, *publishers]
-        external = receivers.receivers_of(order.namespace, dags, order.source.external_assets)
+        names = order.source.external_assets
+        external = [] if names is None else receivers.receivers_of(order.namespace, dags, names)
         consumers = consumers_of([*dags, *external])
         awaited = {name for one in consumers.values() for name in one.assets}
         producers = {name: dag for dag in dags for task in dag.tasks.values() for name in updated_by(task, awaited)}
-        producers |= receivers.declared(external, order.source.external_assets)
+        producers |= receivers.declared(external, names or ())
         return cls(publishers, external, consumers, producers, histories_of(dags) if version.startswith("3.") else None)
 
     @property
@@ -170,7 +171,7 @@ def _translated(
         result.problems += (Problem(file, dag.line, 1, dag.dag_id, text) for text in errors)
         result.problems += () if errors else _warnings(dag, file, links, int(facts.version[0]))
         result.secrets.update(dag.secrets)
-    for name in receivers.unknown(links.receivers, source.external_assets):
+    for name in receivers.unknown(links.receivers, source.external_assets or ()):
         text = f"airflow.external_assets lists {name}, but no accepted DAG uses an asset with that name or URI"
         result.problems.append(Problem(source.dag_sources[0], 1, 1, "", text, Severity.WARNING))
     if source.exact_context is None:

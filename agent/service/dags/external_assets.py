@@ -88,7 +88,7 @@ class ExternalAssets:
         """Return the asset with an ID or a URI. Raises Refusal: "unknown_asset", "ambiguous_asset", as `all`."""
         found = [asset for asset in await self.all(project, reach) if wanted in (asset.id, asset.uri)]
         if not found:
-            cure = "if it has a producer, or no DAG is scheduled on it, add it to airflow.external_assets and apply"
+            cure = "add it to airflow.external_assets in the project file, and apply"
             raise Refusal("unknown_asset", f"there is no external asset {wanted!r:.250} in {project}; {cure}", 404)
         if len(found) > 1:
             namespaces = listed(sorted(asset.row.namespace for asset in found))

@@ -23,6 +23,12 @@ pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 DROP = "s3://drop/orders"
 
 
+def accept_events(project: DagProject, assets: list[str]) -> None:
+    settings = json.loads((file := project.root / "optimus.yaml").read_text())
+    settings["namespaces"][0]["airflow"]["external_assets"] = assets
+    file.write_text(json.dumps(settings))
+
+
 @pytest.fixture(scope="module", params=VERSIONS)
 def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DagProject]:
     if request.param.startswith("3.2"):
@@ -32,9 +38,7 @@ def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     (checks := made.root / "dags/checks").mkdir()
     (made.root / "dags/freshness_check.py").rename(checks / "freshness_check.py")
     (checks / "this.yaml").write_text("dependencies: [{job: write, trigger_rule: always}]")
-    settings = json.loads((file := made.root / "optimus.yaml").read_text())
-    settings["namespaces"][0]["airflow"]["external_assets"] = ["ready", "rates", "raets"]
-    file.write_text(json.dumps(settings))
+    accept_events(made, ["ready", "rates", "raets"])
     with systems.with_agent(made):
         said = made.prime("job", "apply")
         assert ("outlet s3://drop/orders" in said, "outlet rates" in said, "lists raets" in said) == (True, False, True)
@@ -120,6 +124,7 @@ def test_p2_each_event_counts_once_although_the_leader_is_killed(tmp_path: Path)
     try:
         agents.start()
         project = DagProject(tmp_path, agents.members[0], NEWEST, ["external.py"])
+        accept_events(project, [])
         project.apply()
         numbers = [*range(1, 10)]
         for batch in (numbers[:3], numbers[3:6], numbers[6:]):
