@@ -284,6 +284,15 @@ def test_a_repair_passes_on_the_initiator_and_a_backfill_becomes_it(
     assert [run.initiator for run in driver.going()] == [initiator]
 
 
+def test_a_backfill_keeps_the_initiator_of_a_waiting_run_that_it_replaces() -> None:
+    driver, b, _c = late_report()
+    driver.repair(*ALL, backfill=BackfillTerms("2024-01-01", "2024-01-01"))
+    driver.lead()
+    driver.finish("a0")
+    driver.lead()
+    assert [(run.repeats, run.initiator) for run in driver.going()] == [(b, Initiator.OTHER)]
+
+
 def test_a_tick_that_a_backfill_excludes_keeps_that_cause_until_it_runs() -> None:
     driver = cluster()
     for name in "fg":
