@@ -99,7 +99,7 @@ class Service:
         self.pipelines = Pipelines(context, self.catalog, self.queries, self.runs)
         self.replays = Replays(context, self.catalog, self.runs)
         self.scheduled_runs = ScheduledRuns(context, self.catalog, self.runs)
-        self.triggered_runs = TriggeredRuns(context, self.catalog, self.runs)
+        self.triggered_runs = TriggeredRuns(context, self.catalog, self.queries, self.runs)
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.publishers = Publishers(context, self.catalog, self.dags, self.schedules, self.applier)

@@ -17,20 +17,24 @@ from agent.runtable.rows.triggered_rows import Triggered
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest, new_id
 from agent.service.jobs.catalog import Catalog
+from agent.service.queries import Queries
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.runs import Runs, this_second
 from agent.service.submit.scheduled_runs import SCHEDULE
+from agent.store.history.history import RunFilter
 from agent.util.timestamps import milliseconds, moment
 
+IMPORTS_MAX: Final = 1000  # the last imports of a DAG, among which it looks for its newest run (P12)
 _UNRENDERED: Final = RunRequest(origin=Origin.EVENT)  # a template error fails the run, which is then reported
 
 
 class TriggeredRuns:
     """Makes runs for the leader's loop (`leader/triggered_runs.py`)."""
 
-    def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
         self._context = context
         self._catalog = catalog
+        self._queries = queries
         self._runs = runs
 
     async def make(self, project: str, name: str) -> c.SubmitRun:
@@ -42,7 +46,9 @@ class TriggeredRuns:
             raise Refusal("stale", f"job {name} was changed", 409)
         at = this_second(context)
         blob = await self._catalog.job_blob(job)
-        request = replace(_UNRENDERED, interval=_data_interval(row, at)) if is_dag(blob.job) else _UNRENDERED
+        request = _UNRENDERED
+        if is_dag(blob.job):
+            request = replace(request, interval=_data_interval(await self._position_ms(project, name, row), at))
         prepared = await self._runs.prepare(project, job.namespace, blob, request, at)
         await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.blobs, names=[prepared.digest])
         requester = BY_SUCCESS + row.cause
@@ -56,8 +62,17 @@ class TriggeredRuns:
             depends_on_past=False,
         )
 
+    async def _position_ms(self, project: str, name: str, row: Triggered) -> int:
+        """Return where a DAG continues: at its previous run, else at its newest imported run or its start date."""
+        if row.started_ms != NEVER:
+            return row.started_ms
+        if not row.starts.continuous:
+            return row.starts.first_ms
+        like = RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value)
+        imported = await self._queries.summaries(like, IMPORTS_MAX)
+        return max([row.starts.first_ms, *(run.scheduled_at_ms for run in imported)])
 
-def _data_interval(row: Triggered, at: datetime) -> Interval | None:
-    """Return the data interval of a continuous DAG's run, which begins at the previous run or at the start date."""
-    start_ms = row.starts.first_ms if row.started_ms == NEVER else row.started_ms
+
+def _data_interval(start_ms: int, at: datetime) -> Interval | None:
+    """Return the data interval of a continuous DAG's run."""
     return Interval(moment(start_ms), at) if NEVER < start_ms < milliseconds(at) else None

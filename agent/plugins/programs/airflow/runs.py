@@ -51,6 +51,9 @@ class Run:
         window = summary["window"] or dict.fromkeys(("start", "end"), self.scheduled_at)
         self.start = time_of(window["start"])
         self.end = time_of(window["end"])
+        self.is_continuous: bool = summary["origin"] == "continuous"
+        if summary["origin"] == "external" and runs.is_own_continuous(dag_id):
+            self.start = self.end - _SECOND  # only its end is known, which is the logical date of the next run
         is_dated = bool(summary.get("dated"))  # Airflow's API has given it all its dates
         self.is_between_ticks = self.start < self.scheduled_at < self.end and not is_dated
         self.logical_date = view.logical_date(
@@ -301,6 +304,10 @@ class Runs:
         if self._exactness is None or dag_id == self._dag_id:
             return self._exactness
         return self._exactness._replace(has_partition_ticks=False)
+
+    def is_own_continuous(self, dag_id: str) -> bool:
+        """Return whether this attempt belongs to a run of a DAG's `@continuous` schedule."""
+        return dag_id == self._dag_id and self.own.is_continuous
 
     @cached_property
     def _client(self) -> Any:
