@@ -214,10 +214,11 @@ class StateRowBody(s.Request, frozen=True):
 
 
 class StateRowView(s.View, frozen=True):
-    """An extra state row."""
+    """An extra state row. at_ms: the time of the run table at which it was written, unless it is missing."""
 
     value: Any = None
     version: int = 0
+    at_ms: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class StateRowsAnswer(s.View, frozen=True):
@@ -490,7 +491,7 @@ async def _write_row(request: web.Request, sent: StateRowBody) -> StateRowView:
 
 
 def _row_view(row: StoredState) -> StateRowView:
-    return StateRowView(value=msgspec.json.decode(row.value), version=row.version)
+    return StateRowView(value=msgspec.json.decode(row.value), version=row.version, at_ms=row.at_ms or 0)
 
 
 @_TASK_ROUTES.read("/api/v1/projects/{project}/jobs/{job}/states", "listStates", Within.IN_PROJECT)

@@ -57,6 +57,7 @@ programs:
   - lib/prime/_batch_run.py
   - lib/prime/_client.py
   - lib/prime/_contract.py
+  - lib/prime/_dag_assets.py
   - lib/prime/_dag_contract.py
   - lib/prime/_dag_runs.py
   - lib/prime/_data_report.py

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from agent.jobspec.files.airflow import AirflowConfig
-from agent.project.airflow.consumers import consumers_of
+from agent.project.airflow.consumers import consumers_of, histories_of
 from agent.project.airflow.facts import Dag, Task, Timing, Watcher
 from agent.project.airflow.jobs import Translation
 from agent.project.airflow.receivers import receivers_of
@@ -65,7 +65,8 @@ def _files(
         executor="mock",
         config=config or {},
         publishers=publishers,
-        **{"consumers": {}, **links},
+        histories=histories_of([dag]),
+        **{"consumers": consumers_of([dag]) if dag.schedule.partitioned == "assets" else {}, **links},
     )
     specs = (made.spec("team"), *made.companions("team"))
     jobs = [{key: value for key, value in spec.items() if key != "files"} for spec in specs]

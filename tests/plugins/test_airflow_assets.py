@@ -8,6 +8,7 @@ from agent.plugins.programs.airflow import assets, names, past_events, pending_s
 from agent.plugins.programs.airflow.stand_in import retry_delay
 from agent.project.airflow.consumers import consumers_of
 from agent.project.airflow.facts import Dag, Task, Timing
+from prime._dag_assets import RUN_BYTES_MAX
 
 
 def event(uri: str, extra: str = "") -> dict:
@@ -35,7 +36,7 @@ def test_a_large_set_keeps_its_newest_events_and_one_of_each_asset() -> None:
     events = [event("rare"), *(event("frequent", f"{number:01000}") for number in range(500))]
     first, *others = kept = assets.newest_that_fit(events)
     assert (first, others) == (events[0], events[-len(others) :])
-    assert assets.BYTES_MAX - 2000 < len(json.dumps(kept, separators=(",", ":"))) <= assets.BYTES_MAX + 1
+    assert RUN_BYTES_MAX - 2000 < len(json.dumps(kept, separators=(",", ":"))) <= RUN_BYTES_MAX + 1
 
 
 def test_an_asset_gets_the_folders_of_the_next_task_and_other_values_stay() -> None:

@@ -14,7 +14,7 @@ from agent.cli.terminal import formatting
 
 @click.command(cls=Command)
 def capture() -> None:
-    """Print the script that captures a running Airflow: its packages, settings, secrets, pools and DAGs.
+    """Print the script that captures a running Airflow: its packages, settings, secrets, DAGs and assets.
 
     Pipe this read-only script into Python on your Airflow scheduler. The output contains passwords, so save it in a
     private file outside your repository. Pass that file to `init`, `secret import`, `job plan` or `run import`.

@@ -24,7 +24,7 @@ from agent.cli.terminal import formatting
 @click.option("--at", help="The run's scheduled time (RFC 3339).", type=TIME)
 @day_option
 @click.option("--state", type=click.Choice(IMPORTED_STATES), help="The run's result. Required without --capture.")
-@capture_option("Import the last successful scheduled run of each DAG, or only of JOB.")
+@capture_option("Import each DAG's last scheduled success, asset state and asset events, or only those of JOB.")
 @project_option
 @format_option
 @online

@@ -132,14 +132,14 @@ def last_steps(file: Path, active: list[str]) -> list[str]:
     enable = "next: take over each DAG that should run, with `prime job enable JOB`"
     if active:
         steps += [
-            f"next: pause these DAGs in Airflow, each after its last run has finished: {', '.join(active)}",
+            f"next: pause these DAGs in Airflow, producers first, once their runs have finished: {', '.join(active)}",
             f"next: capture Airflow again with your first command, such as `{capture_command(str(file))}`",
             f"next: update the Variables that tasks have changed since, with `prime secret import {name}`",
         ]
         enable = f"next: take them over with `prime job enable {' '.join(map(job_name, active))}`"
     return [
         *steps,
-        f"next: import their last successes with `prime run import --capture {name}`",
+        f"next: import their last successes and asset state with `prime run import --capture {name}`",
         enable,
         f"next: delete the passwords with `rm {name}`",
     ]

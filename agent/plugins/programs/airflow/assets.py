@@ -13,15 +13,16 @@ from itertools import chain, groupby
 from operator import itemgetter
 from typing import Any, Final
 
-from prime._dag_contract import ALIAS, partitions_job
+from prime._dag_assets import QUEUED, holds, newest_that_fit, param_size
+from prime._dag_contract import ALIAS, job_name, partitions_job
 
 from ..reporting import Failure, say, warn
 from . import past_events, record
 from .attempt import Attempt
 from .names import Event, names_of
 from .runs import EVENTS, now, time_of
+from .shelves import Row, Shelf, code_of
 
-BYTES_MAX: Final = 96 * 1024  # of the events of a run: its params are one environment variable
 UPDATE_BYTES_MAX: Final = 64 * 1024
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
@@ -116,7 +117,7 @@ def _check(attempt: Attempt, events: Sequence[Event]) -> None:
         uri = event["asset"]["uri"]
         record.refuse_secrets(f"the extra of the event of {uri}", json.loads(event["extra"]), attempt.hidden)
         record.refuse_secrets(f"a partition key of {uri}", [*event.get("partitions", ())], attempt.hidden)
-    if (size := _size(needed)) > UPDATE_BYTES_MAX:
+    if (size := param_size(needed)) > UPDATE_BYTES_MAX:
         cure = "store the data elsewhere, and pass its path in extra"
         cure += ", or divide the partition keys among mapped tasks" if keyed else ""
         raise Failure(f"the events of this task have {size} bytes, and prime passes on {UPDATE_BYTES_MAX}; {cure}")
@@ -124,12 +125,6 @@ def _check(attempt: Attempt, events: Sequence[Event]) -> None:
 
 def _without(event: Event, *fields: str) -> Event:
     return {field: value for field, value in event.items() if field not in fields}
-
-
-def _size(value: object) -> int:
-    """Return at least the bytes that a value has in the params of a task. `toJson` escapes the characters of HTML."""
-    text = json.dumps(value, separators=(",", ":"))
-    return len(text) + 5 * sum(map(text.count, "<>&"))
 
 
 def publish(attempt: Attempt, update: Update, paused: Collection[str] | None = None) -> None:
@@ -227,25 +222,6 @@ def _start(attempt: Attempt, dag_id: str, updates: Sequence[Update], name: str, 
     return attempt.runs.start(dag_id, {"params": params, "reason": reason}, name)
 
 
-def newest_that_fit(events: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return the events that fit into a param, in their order. The newest event of each asset goes first."""
-    newest = {event["asset"]["uri"]: at for at, event in enumerate(events)}.values()
-    room = BYTES_MAX
-    kept = []
-    for at in dict.fromkeys((*newest, *reversed(range(len(events))))):
-        if (room := room - _size(events[at]) - 1) < 0:
-            break
-        kept.append(at)
-    return [events[at] for at in sorted(kept)]
-
-
-def holds(condition: Any, updated: Collection[str]) -> bool:
-    """Return whether a condition holds for the updated assets. It is a name, or `all` or `any` with conditions."""
-    if isinstance(condition, str):
-        return condition in updated
-    return (all if condition[0] == "all" else any)(holds(part, updated) for part in condition[1:])
-
-
 def complete_sets(condition: Any, updates: Iterable[Stamped]) -> Iterator[tuple[int, list[Update]]]:
     """Yield each complete set with the time of its last update. The updates of one millisecond stay together."""
     pending: list[Update] = []
@@ -277,11 +253,25 @@ def start_sets(attempt: Attempt) -> int:
         say("waiting for the cluster clock to pass the time of the asset update")
         return attempt.wait(now())
     for dag_id in (one for one in consumers if one in attempt.dag["consumers"]):  # a repair keeps older updates
+        imported = _imported_set(attempt, dag_id)
         after_ms = _last_set_ms(attempt, dag_id)
-        while (taken_ms := _start_sets(attempt, dag_id, after_ms, listed.read_ms)) is not None:
+        while (taken_ms := _start_sets(attempt, dag_id, imported, after_ms, listed.read_ms)) is not None:
             if (after_ms := _last_set_ms(attempt, dag_id)) <= taken_ms:
                 raise Failure(f"another run of the DAG {dag_id} has the id of its next set, or is not listed yet")
+        if imported.value and imported.at_ms <= _last_set_ms(attempt, dag_id):  # it would outlast the run that used it
+            Shelf(runs, "imports").put(imported, None)
     return attempt.end("success")
+
+
+def _imported_set(attempt: Attempt, dag_id: str) -> Row:
+    """Return the row with the incomplete set that Airflow had for a DAG. It counts as one update. Raises Failure."""
+    name = QUEUED + job_name(dag_id)
+    try:
+        return Shelf(attempt.runs, "imports").get(name)
+    except Failure as failure:
+        if code_of(failure) != "invalid":  # from an agent of 0.29.0, whose cluster cannot have imported one
+            raise
+        return Row(name)
 
 
 def _last_set_ms(attempt: Attempt, dag_id: str) -> int:
@@ -296,12 +286,12 @@ def _last_set_ms(attempt: Attempt, dag_id: str) -> int:
     return 0
 
 
-def _start_sets(attempt: Attempt, dag_id: str, after_ms: int, before_ms: int) -> int | None:
+def _start_sets(attempt: Attempt, dag_id: str, imported: Row, after_ms: int, before_ms: int) -> int | None:
     """Start a run for each complete set between two times. If another step was faster, return where that set begins."""
     consumer = attempt.dag["consumers"][dag_id]
     span = range(after_ms + 1, before_ms)
     sources = [_updates(attempt, dag_id, producer, task_id, span) for producer, task_id in consumer["producers"]]
-    firsts: list[Stamped] = []
+    firsts: list[Stamped] = [(imported.at_ms, imported.value)] if imported.value and imported.at_ms in span else []
     for source in sources:  # the newest update of a task has all its assets, unless they vary
         if first := next(source, None):
             firsts += (first, *(source if first[1].get("varies") else ()))

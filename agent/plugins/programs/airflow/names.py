@@ -6,7 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from prime._dag_contract import ALIAS
+from prime._dag_assets import Event as Event
+from prime._dag_assets import names_of as names_of
 
 SKIP_KEY: Final = "skipmixin_key"  # the XCom key under which Airflow lists skipped tasks
 _ABOVE_ASSETS: Final = (
@@ -19,18 +20,6 @@ _ABOVE_ASSETS: Final = (
     "dest_asset_key",
 )
 _SOURCE: Final = ("source_dag_id", "source_run_id", "source_task_id", "source_map_index")
-
-Event = dict[str, Any]
-"""The `asset`, its `extra` as JSON, the `source` task instance and the time `at`.
-
-It can also have the `aliases` through which it came, and `partitions`: its keys, each with a date or None.
-If its source is a task's copy in a loop, `copy_of` has that task's ID in Airflow.
-"""
-
-
-def names_of(event: Event) -> set[str]:
-    """Return the names in a condition that an event updates: the URI of its asset, and its aliases."""
-    return {event["asset"]["uri"], *(ALIAS + alias for alias in event.get("aliases", ()))}
 
 
 def source_fields(event: Mapping[str, Any]) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from prime._dag_assets import HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX
 from prime._dag_contract import ALIAS
 
 from ..reporting import Failure, warn
@@ -23,8 +24,6 @@ from .names import Event, names_of, source_fields
 from .runs import now, time_of
 from .shelves import Row, Shelf, code_of
 
-EVENTS_MAX: Final = 100
-BYTES_MAX: Final = 240 * 1024  # of a history; a row holds 256 KiB
 EVENT_BYTES_MAX: Final = 64 * 1024
 TRIES_MAX: Final = 200  # of a write that other tasks overtake
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -94,7 +93,7 @@ def _append(shelf: Shelf, name: str, entries: Sequence[Event], *, may_grow: bool
     for _ in range(TRIES_MAX):
         row = shelf.get(name)
         history = row.value or _EMPTY
-        room = BYTES_MAX if may_grow else _size(history)
+        room = HISTORY_BYTES_MAX if may_grow else _size(history)
         if (longer := with_entries(history, entries, room)) == history:
             return history
         try:
@@ -108,7 +107,7 @@ def _append(shelf: Shelf, name: str, entries: Sequence[Event], *, may_grow: bool
     raise Failure("too many tasks update it at once")
 
 
-def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BYTES_MAX) -> History:
+def with_entries(history: History, entries: Sequence[Event], bytes_max: int = HISTORY_BYTES_MAX) -> History:
     """Return a history that ends with the entries of one update.
 
     They replace the placeholders of the same task instance, and different entries from an earlier try of the update.
@@ -122,7 +121,7 @@ def with_entries(history: History, entries: Sequence[Event], bytes_max: int = BY
     events = [*others, *_after_newest(history, entries)]
     count = 1  # the newest always stays
     size = _size({"events": events[-1:], "dropped": events[-1]["at"]})
-    for event in reversed(events[-EVENTS_MAX:-1]):
+    for event in reversed(events[-HISTORY_EVENTS_MAX:-1]):
         if (size := size + _size(event) + 1) > bytes_max:
             break
         count += 1
@@ -241,11 +240,14 @@ def selected(history: History, query: Mapping[str, Any]) -> tuple[list[Event], b
 
 
 def _numbered(events: Sequence[Event]) -> Iterator[Event]:
-    """Yield events with increasing IDs: their times in microseconds, unless an earlier event has that ID."""
+    """Yield events with increasing IDs: their times in microseconds, unless an earlier event has that ID.
+
+    An imported event keeps Airflow's ID, which a cursor may hold.
+    """
     number = 0
     for event in events:
         number = max(number + 1, round(time_of(event["at"]).timestamp() * 1e6))
-        yield {**event, "id": number}
+        yield {"id": number, **event}
 
 
 def _is_within(at: datetime, after: datetime | None, before: datetime | None) -> bool:

@@ -13,30 +13,19 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from prime._dag_assets import EMPTY_SET, PENDING, PendingSet, holds, names_in, with_events
 from prime._dag_contract import PARTITION_KEY, partitions_job
 
 from ..reporting import Failure, say, warn
-from .assets import holds, newest_that_fit
 from .attempt import Attempt
-from .names import AssetNames, Event, names_of
+from .names import AssetNames, Event
 from .partition_keys import check_key
 from .runs import EVENTS, Runs, time_of
 from .shelves import Row, Shelf, code_of
 
-SET: Final = "set:"  # and the consumer's key: the name of a row
 MAPPERS: Final = "mappers"  # the row with a digest of the mappers that have filled the sets
 DONE: Final = "done:"  # and the name of an update whose run failed: the row that lists what it had processed by then
 NAMED_MAX: Final = 30  # missing keys in one line of the log
-
-PendingSet = dict[str, Any]
-"""The events for one key of the consumer.
-
-- `assets`: by URI, the `name` of each asset with events, its source `keys`, and its `names` in a condition.
-- `events`: the newest that fit into a run, and how many others were `omitted`.
-- `dates`: the partition dates that the mappers have carried over.
-- `run_id`: of the run that it starts if it is complete. Each update changes it.
-"""
-_EMPTY: Final[PendingSet] = {"assets": {}, "events": [], "omitted": 0, "dates": [], "run_id": ""}
 
 
 def order_of(attempt: Attempt, names: AssetNames) -> dict[str, Any]:
@@ -101,7 +90,7 @@ class Matcher:
 
     def _cure_for_mapper(self) -> str:
         cure = "rerun the producer with a valid key, or fix the mapper, apply the DAGs and retry this run with --latest"
-        if self._shelf.all(SET):
+        if self._shelf.all(PENDING):
             cure += f"; to change the mapper's arguments, first {self._reset}, and later rerun their producers"
         return cure
 
@@ -118,17 +107,25 @@ class Matcher:
         row = self._shelf.get(MAPPERS)
         if row.value == digest:
             return
-        if pending := [one.name.removeprefix(SET) for one in self._shelf.all(SET)]:
+        pending = [one.name.removeprefix(PENDING) for one in self._shelf.all(PENDING)]
+        if pending and row.value is not None:  # sets from Airflow are there before the first run
             text = f"the assets or mappers of {self._dag_id} changed while partitions were pending ({_named(pending)})"
             cure = f"restore them, or {self._reset}; then retry this run with --latest"
             raise self._final(f"{text}; {cure}")
         self._shelf.put(row, digest)
 
     def _list(self) -> None:
-        rows = self._shelf.all(SET)
+        """Start the DAG for the complete sets, which an import can leave, and list the others."""
+        rows = []
+        for row in self._shelf.all(PENDING):
+            if self._is_complete(key := row.name.removeprefix(PENDING), row.value):
+                self._start(key, row.value)
+                self._shelf.put(row, None)
+            else:
+                rows.append(row)
         say(f"pending partitions of {self._dag_id}: {len(rows)}")
         for row in rows:
-            self._say_missing(row.name.removeprefix(SET), row.value)
+            self._say_missing(row.name.removeprefix(PENDING), row.value)
 
     # -- mapping -------------------------------------------------------------------------------------------------------
 
@@ -170,11 +167,11 @@ class Matcher:
 
     def _add(self, key: str, run_id: str, mapped: Sequence[tuple[Event, str | None]]) -> None:
         """Add events to the set of a key, and start the DAG if that completes it. Any step can be repeated."""
-        row = self._shelf.get(SET + key)
+        row = self._shelf.get(PENDING + key)
         if row.value and self._is_complete(key, row.value):  # an attempt ended before it could delete the set
             self._start(key, row.value)
             row = self._shelf.put(row, None)
-        pending = with_events(row.value or _EMPTY, mapped, run_id)
+        pending = with_events(row.value or EMPTY_SET, mapped, run_id)
         is_complete = self._is_complete(key, pending)
         if is_complete and not row.value:
             self._start(key, pending)
@@ -195,7 +192,7 @@ class Matcher:
         except Failure as failure:
             if code_of(failure) not in ("shelf_full", "invalid"):
                 raise
-            text = f"there is no room for the pending partition {row.name.removeprefix(SET)} ({failure})"
+            text = f"there is no room for the pending partition {row.name.removeprefix(PENDING)} ({failure})"
             raise self._final(f"{text}; {self._reset}, and retry this run") from failure
 
     def _missing(self, key: str, uri: str, asset: Mapping[str, Any]) -> list[str] | None:
@@ -218,7 +215,7 @@ class Matcher:
 
     def _say_missing(self, key: str, pending: PendingSet) -> None:
         present = {name for asset in pending["assets"].values() for name in asset["names"]}
-        awaited = [name for name in dict.fromkeys(_names_in(self._order["condition"])) if name not in present]
+        awaited = [name for name in dict.fromkeys(names_in(self._order["condition"])) if name not in present]
         for uri, asset in pending["assets"].items():
             if missing := self._missing(key, uri, asset):
                 awaited.append(f"{uri} ({_named(missing)})")
@@ -260,30 +257,6 @@ def canonical(mappers: Mapping[str, Any]) -> str:
     return json.dumps(json.loads(text, object_hook=ordered), sort_keys=True)
 
 
-def with_events(pending: PendingSet, mapped: Sequence[tuple[Event, str | None]], run_id: str) -> PendingSet:
-    """Return a set with further events, each with one key. It is unchanged if it already has them."""
-    new = [event for event, _date in mapped if event not in pending["events"]]
-    if not new or pending["run_id"] == run_id:
-        return pending
-    assets = dict(pending["assets"])
-    for event in new:
-        uri = event["asset"]["uri"]
-        known = assets.get(uri, {"keys": [], "names": []})
-        assets[uri] = {
-            "name": event["asset"].get("name", uri),
-            "keys": sorted({*known["keys"], *event["partitions"]}),
-            "names": sorted({*known["names"], *names_of(event)}),
-        }
-    kept = newest_that_fit(events := [*pending["events"], *new])
-    return {
-        "assets": assets,
-        "events": kept,
-        "omitted": pending["omitted"] + len(events) - len(kept),
-        "dates": sorted({*pending["dates"], *(date for _event, date in mapped if date)}),
-        "run_id": run_id,
-    }
-
-
 def _single(events: Sequence[Event]) -> Iterator[Event]:
     """Yield an event for each partition key, as Airflow has them."""
     for event in events:
@@ -315,13 +288,6 @@ def _is_filter(error: Exception) -> bool:
 
     *_outer, (frame, _line) = traceback.walk_tb(error.__traceback__)
     return isinstance(error, ValueError) and frame.f_code is AllowedKeyMapper.to_downstream.__code__
-
-
-def _names_in(condition: Any) -> Iterator[str]:
-    if isinstance(condition, str):
-        yield condition
-    else:
-        yield from (name for part in condition[1:] for name in _names_in(part))
 
 
 def _named(keys: Sequence[str]) -> str:

@@ -10,15 +10,19 @@ from .runs import Runs
 
 
 class Row(NamedTuple):
-    """A row as it was read. A missing row has the value None and the version 0."""
+    """A row as it was read. A missing row has the value None and the version 0.
+
+    at_ms: the time of the run table at which it was written.
+    """
 
     name: str
     value: Any = None
     version: int = 0
+    at_ms: int = 0
 
 
 class Shelf:
-    """The rows of the shelf `job` or `events`. All methods raise Failure."""
+    """The rows of the shelf `job`, `events` or `imports`. All methods raise Failure."""
 
     def __init__(self, runs: Runs, kind: str) -> None:
         self._runs = runs
@@ -40,7 +44,7 @@ class Shelf:
 
     def _read(self, **query: str) -> list[Row]:
         found = self._runs.request(f"state-rows?{urlencode({'shelf': self._kind, **query})}")["rows"]
-        return [Row(name, row["value"], row["version"]) for name, row in sorted(found.items())]
+        return [Row(name, row["value"], row["version"], row.get("at_ms", 0)) for name, row in sorted(found.items())]
 
 
 def code_of(failure: Failure) -> str:

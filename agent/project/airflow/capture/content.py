@@ -9,8 +9,9 @@ from typing import Annotated, Any
 
 import msgspec
 
+from agent.project.airflow.capture.events import CapturedConsumer, CapturedHistory
 from agent.project.airflow.capture.frame import Damaged, unframed
-from agent.project.airflow.capture.script import OF_THE_DATABASE
+from agent.project.airflow.capture.script import OF_THE_DATABASE, sentence_of
 from agent.util.text import listed
 
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
@@ -34,8 +35,26 @@ class CapturedDag(msgspec.Struct, frozen=True, kw_only=True):
     last_success: Success | None = None
 
 
+class Assets(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of assets by their names, their histories by URI or alias, and what waits for each DAG."""
+
+    states: dict[str, dict[str, Any]] = {}
+    histories: dict[str, CapturedHistory] = {}
+    consumers: dict[str, CapturedConsumer] = {}
+
+
+class Note(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that stays in Airflow. dag: "" = it concerns all DAGs."""
+
+    dag: str = ""
+    what: str
+
+    def __str__(self) -> str:
+        return sentence_of(self.dag, self.what)
+
+
 class Capture(msgspec.Struct, frozen=True, kw_only=True):
-    """A running Airflow. A part that is in `unread` is empty."""
+    """A running Airflow. A part that is in `unread` is empty. The script of 0.29.0 did not read `assets`."""
 
     captured_at: _Time
     airflow: _Version
@@ -53,6 +72,8 @@ class Capture(msgspec.Struct, frozen=True, kw_only=True):
     variables: dict[str, str] = {}
     pools: dict[str, int] = {}
     dags: dict[str, CapturedDag] = {}
+    assets: Assets | None = None
+    left_behind: tuple[Note, ...] = ()
     left_out: tuple[str, ...] = ()
     unread: dict[str, str] = {}
 
@@ -65,7 +86,7 @@ class Capture(msgspec.Struct, frozen=True, kw_only=True):
         for part, reason in self.unread.items():
             parts.setdefault(reason, []).append(part)
         for reason, names in parts.items():
-            needs_database = not set(names).isdisjoint(OF_THE_DATABASE)
+            needs_database = not set(names).isdisjoint((*OF_THE_DATABASE, "assets", "left_behind"))
             cure = _WITH_DATABASE if needs_database else "set the values that tasks need with `prime secret set`"
             yield f"is missing {listed(names, 20)}, because {reason}; {cure}"
 

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from agent.jobspec.guarded_secrets import is_sensitive
 from agent.project.airflow.capture.content import Capture
 from agent.project.airflow.capture.script import fields_in, password_of
 from agent.project.airflow.secrets import checked
@@ -107,6 +108,16 @@ def secrets_of(capture: Capture) -> Secrets:
     values = {name: value for name, value in values.items() if uses[name] == 1}  # else one would get the other's value
     keys = {secret_name(prefix, key): key for prefix, key, _value in stored}
     return Secrets(values, keys, refused)
+
+
+def guarded_values(capture: Capture) -> dict[str, str]:
+    """Return the values that prime stores only as secrets, each with a description."""
+    passwords = (one for one in _passwords(capture) if _looks_generated(one) or len(one) >= 2 * _DISTINCT_MIN)
+    found = dict.fromkeys(passwords, "a password")
+    for name, value in secrets_of(capture).values.items():
+        if is_sensitive(name, value) and len(value.strip()) >= _DISTINCT_MIN:
+            found[value.strip()] = f"the secret {name}"
+    return {value: what for value, what in found.items() if value not in capture.files}
 
 
 def _is_for_tasks(name: str) -> bool:

@@ -1,0 +1,304 @@
+"""The use cases that load a DAG's asset state and events from Airflow (docs/design/capture.md, "Assets")."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import state
+from agent.project.airflow.capture.events import CapturedConsumer, CapturedHistory
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.handlers.states import rows_of
+from agent.runtable.rows.state_rows import NO_ROW, ROW_BYTES_MAX, RowChange, Shelf, StoredState
+from agent.service.auth.caller import Caller
+from agent.service.context import Context, RunRequest, SuppressRefusal, refuse_large
+from agent.service.dags import imported_assets
+from agent.service.dags.dag_runs import EXISTS, DagRuns
+from agent.service.dags.dags import Dag, Dags
+from agent.service.dags.imported_assets import Events
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dag_descriptions import decoded_description
+from agent.service.submit.runs import Runs
+from agent.util.text import listed
+from prime._dag_assets import PENDING, QUEUED, newest_that_fit
+from prime._dag_contract import DAG_FILE, TaskDescription, partitions_job
+
+TRIES_MAX: Final = 20  # of an import that tasks overtake
+STARTED_MAX: Final = 2000  # the runs of one DAG that imports remember having started (P12)
+_EVENTS: Final = "asset_events"  # the param of a DAG that is scheduled on assets
+_MISSING: Final = StoredState(NO_ROW)
+
+Schedule = Literal["assets", "partitions", "other"]
+Kind = Literal["state", "history", "set", "partition", "run"]
+Result = Literal["imported", "unchanged", "removed", "kept"]
+
+
+class DagAssetsView(msgspec.Struct, frozen=True, kw_only=True):
+    """What a DAG can take over from Airflow.
+
+    - `states`: the names of the assets whose state its tasks and watchers can use.
+    - `histories`: the URIs and aliases whose past events its tasks can read.
+    - `schedule`: whether it is scheduled on `assets`, on their `partitions`, or on neither.
+    """
+
+    states: list[str]
+    histories: list[str]
+    schedule: Schedule
+
+
+class AssetImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What Airflow had for a DAG. Each part replaces that of an earlier import, unless prime has changed it since.
+
+    - `states`: by asset name. An empty one removes an imported state.
+    - `histories`: by URI or alias. They are merged with prime's own events.
+    - `consumer`: the events that wait for the DAG; null = leave them as they are.
+    - `paused`: Airflow will not run these events, so prime creates the runs for the complete sets.
+    """
+
+    captured_at: Annotated[datetime, msgspec.Meta(tz=True)]
+    states: dict[str, dict[str, Any]] = {}
+    histories: dict[str, CapturedHistory] = {}
+    consumer: CapturedConsumer | None = None
+    paused: bool = False
+
+
+class ImportOutcomeView(msgspec.Struct, frozen=True):
+    """The result for one part of an import. `kept`: prime has its own value, so Airflow's was not imported.
+
+    - `name`: of the asset, its URI, the URIs in the incomplete set, the partition key, or Airflow's run ID.
+    """
+
+    kind: Kind
+    name: str
+    result: Result
+
+
+class _Receipt(msgspec.Struct, frozen=True):
+    """The rows that imports have written for one subject, with the digests of their values."""
+
+    captured_at: datetime
+    digests: dict[str, str] = {}
+
+
+class AssetImports:
+    """The use cases. They raise Refusal."""
+
+    def __init__(self, context: Context, catalog: Catalog, dags: Dags, dag_runs: DagRuns, runs: Runs) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._dags = dags
+        self._dag_runs = dag_runs
+        self._runs = runs
+
+    async def uses(self, project: str, name: str) -> DagAssetsView:
+        """Return what a DAG can take over."""
+        dag = await self._dag(project, name)
+        jobs = [job for job in (name, *dag.publishers) if job in self._catalog.table.rows.jobs[project]]
+        tasks = [task for job in jobs for task in await self._tasks(project, job)]
+        return DagAssetsView(
+            states=sorted({asset["name"] for task in tasks for asset in task["assets"]}),
+            histories=sorted({inlet for task in tasks for inlet in task["inlets"]}),
+            schedule=_schedule_of(dag),
+        )
+
+    async def _dag(self, project: str, name: str) -> Dag:
+        if (dag := await self._dags.find(project, name)) is None:
+            raise Refusal("not_a_dag", f"the job {name} is not an Airflow DAG, so it has no assets to import", 422)
+        return dag
+
+    async def _tasks(self, project: str, name: str) -> list[TaskDescription]:
+        """Return the tasks of a DAG, or of a publisher, which has a description although it is no DAG."""
+        blob = await self._catalog.job_blob(self._catalog.job(project, name))
+        if DAG_FILE not in blob.assets:
+            return []
+        description = await asyncio.to_thread(decoded_description, await self._context.load(blob.assets[DAG_FILE]))
+        return [] if description is None else list(description["tasks"].values())
+
+    async def load(self, project: str, name: str, sent: AssetImportBody, caller: Caller) -> list[ImportOutcomeView]:
+        """Import what Airflow had for a DAG. Every step can be repeated, so a failed import can be too."""
+        context = self._context
+        context.replica.refuse_newer(levels.IMPORTED_ASSETS, "importing asset state and events")
+        _check(sent, name, await self.uses(project, name))
+        dag = await self._dag(project, name)
+        owner = partitions_job(dag.id) if dag.partitioned == "assets" else name
+        for _try in range(TRIES_MAX):
+            plan = _Plan(dag, sent, self._shelves(dag, owner))
+            await asyncio.to_thread(plan.make)
+            what = f"import the assets of {project}/{name} from Airflow"
+            changes = tuple(plan.changes)
+            command = c.PutStateRows(
+                context.now_ms(), project, dag.row.namespace, owner, changes, caller.by(context.agent), what
+            )
+            refuse_large(command, "let Airflow complete some partitions first")
+            for run_id, update in plan.runs.items():
+                await self._start(dag, run_id, update, caller)
+            with SuppressRefusal("state_moved"):
+                if changes:
+                    await context.propose(command)
+                if sent.paused and plan.partitions_digest:
+                    await self._match_partitions(dag, plan.partitions_digest, caller)
+                return plan.outcomes
+        raise Refusal("overloaded", "running tasks keep changing these assets; try again", 429, retry_after_s=1)
+
+    def _shelves(self, dag: Dag, owner: str) -> dict[Shelf | None, dict[str, StoredState]]:
+        table = self._context.replica.table
+        return {shelf: dict(rows_of(table, dag.project, dag.row.namespace, owner, shelf)) for shelf in (None, *Shelf)}
+
+    async def _start(self, dag: Dag, run_id: str, update: Mapping[str, Any], caller: Caller) -> None:
+        """Create the run for a complete set. As with a task's request, it waits while the DAG is paused."""
+        kept = newest_that_fit(update["events"])
+        params = {"run_id": run_id, _EVENTS: {"events": kept, "omitted": len(update["events"]) - len(kept)}}
+        if update["interval"] and "data_interval" in dag.params:
+            params["data_interval"] = "/".join(update["interval"])
+        request = RunRequest(params=params, body_hash=run_id, why="Airflow had queued its events", pausable=True)
+        with SuppressRefusal(EXISTS):
+            await self._dag_runs.start(dag, run_id, request, caller)
+
+    async def _match_partitions(self, dag: Dag, digest: str, caller: Caller) -> None:
+        """Run `DAG--partitions` without events, because only Airflow's mappers can tell which sets are complete."""
+        job = partitions_job(dag.id)
+        key = f"import:{dag.project}/{job}/{digest}", self._context.replica.table.rows.limits.request_keep_ms
+        request = RunRequest(body_hash=digest, shared_key=key, why="partitions were imported from Airflow")
+        await self._runs.submit(dag.project, job, request, caller)
+
+
+def _schedule_of(dag: Dag) -> Schedule:
+    if dag.partitioned == "assets":
+        return "partitions"
+    return "assets" if _EVENTS in dag.params else "other"
+
+
+def _check(sent: AssetImportBody, job: str, uses: DagAssetsView) -> None:
+    """Raise Refusal("invalid") for a part that a DAG cannot use."""
+    for part, names, known in (("states", sent.states, uses.states), ("histories", sent.histories, uses.histories)):
+        if unused := sorted(names.keys() - set(known)):
+            raise Refusal("invalid", f"{part}: the DAG {job} does not use {listed(unused)}; omit them", 422)
+    for name, value in sent.states.items():
+        try:
+            state.changed(value, value)
+        except ValueError as error:
+            raise Refusal("invalid", f"states: {name}: {error}", 422) from error
+    if sent.consumer and sent.consumer.queued and uses.schedule != "assets":
+        raise Refusal("invalid", f"consumer.queued: the DAG {job} is not scheduled on whole assets; omit them", 422)
+    if sent.consumer and sent.consumer.partitions and uses.schedule != "partitions":
+        raise Refusal("invalid", f"consumer.partitions: the DAG {job} is not scheduled on partitions; omit them", 422)
+
+
+class _Plan:
+    """What one import changes, given the rows that its DAG has now.
+
+    Attributes:
+        runs: the update for each run to create, by Airflow's run ID.
+        partitions_digest: identifies the captured partitions; "" = there are none.
+    """
+
+    def __init__(
+        self, dag: Dag, sent: AssetImportBody, shelves: Mapping[Shelf | None, Mapping[str, StoredState]]
+    ) -> None:
+        self._dag = dag
+        self._sent = sent
+        self._shelves = shelves
+        self.changes: list[RowChange] = []
+        self.outcomes: list[ImportOutcomeView] = []
+        self.runs: dict[str, dict[str, Any]] = {}
+        self.partitions_digest = ""
+
+    def make(self) -> None:
+        """Fill in the attributes. Raises Refusal."""
+        sent = self._sent
+        for name, value in sent.states.items():
+            for result in self._replace(f"state:{name}", None, {name: state.encoded(value)} if value else {}).values():
+                self.outcomes.append(ImportOutcomeView("state", name, result))
+        for name, history in sent.histories.items():
+            own = msgspec.json.decode(self._row(Shelf.EVENTS, name).value)
+            merged = imported_assets.merged_history(own, history)
+            if merged != own:
+                self._put(Shelf.EVENTS, name, msgspec.json.encode(merged))
+            self.outcomes.append(ImportOutcomeView("history", name, "unchanged" if merged == own else "imported"))
+        if sent.consumer is not None and self._dag.partitioned == "assets":
+            self._partitions(sent.consumer)
+        elif sent.consumer is not None:
+            self._queue(sent.consumer)
+
+    def _partitions(self, consumer: CapturedConsumer) -> None:
+        sets = {PENDING + key: imported_assets.pending_set(key, one) for key, one in consumer.partitions.items()}
+        wanted = {name: msgspec.json.encode(one) for name, one in sets.items() if one["assets"]}
+        for name, result in self._replace(f"partitions:{self._dag.name}", Shelf.JOB, wanted).items():
+            self.outcomes.append(ImportOutcomeView("partition", name.removeprefix(PENDING), result))
+        self.partitions_digest = _digest(b"".join(wanted.values())) if wanted else ""
+
+    def _queue(self, consumer: CapturedConsumer) -> None:
+        complete, rest = imported_assets.sets_of(consumer)
+        name = QUEUED + self._dag.name
+        wanted = {name: msgspec.json.encode(imported_assets.as_update(rest, consumer.condition))} if rest else {}
+        for result in self._replace(name, Shelf.IMPORTS, wanted).values():
+            self.outcomes.append(ImportOutcomeView("set", ", ".join(sorted({one.uri for one in rest})), result))
+        if complete and self._sent.paused:
+            self._runs(complete, consumer.condition)
+
+    def _runs(self, complete: list[Events], condition: Any) -> None:
+        """Plan the runs that no import has created. Their request keys would not outlast retention."""
+        name = f"receipt:runs:{self._dag.name}"
+        started: list[str] = msgspec.json.decode(self._row(Shelf.IMPORTS, name).value) or []
+        kind = "dataset" if self._dag.major == 2 else "asset"
+        for events in complete:
+            run_id = f"{kind}_triggered__{imported_assets.name_of(events)}"
+            if run_id not in started:
+                self.runs[run_id] = imported_assets.as_update(events, condition)
+            self.outcomes.append(ImportOutcomeView("run", run_id, "unchanged" if run_id in started else "imported"))
+        self._put(Shelf.IMPORTS, name, msgspec.json.encode([*started, *self.runs][-STARTED_MAX:]))
+
+    def _replace(self, subject: str, shelf: Shelf | None, wanted: Mapping[str, bytes]) -> dict[str, Result]:
+        """Replace the rows that earlier imports wrote for a subject, apart from those that prime has changed since."""
+        receipt = self._receipt(subject)
+        digests = dict(receipt.digests)
+        results: dict[str, Result] = {}
+        for name in sorted(wanted.keys() | digests.keys()):
+            row = self._row(shelf, name)
+            was_deleted = row is _MISSING and name in digests
+            is_primes = bool(row.run) or was_deleted
+            if name in wanted and digests.get(name) == _digest(wanted[name]):
+                results[name] = "unchanged"
+            elif name in wanted and is_primes:
+                results[name] = "unchanged" if row.value == wanted[name] else "kept"
+            elif name in wanted:
+                self._put(shelf, name, wanted[name])
+                digests[name] = _digest(wanted[name])
+                results[name] = "imported"
+            elif not is_primes:
+                self._put(shelf, name, NO_ROW)
+                del digests[name]
+                results[name] = "removed"
+        self._put(Shelf.IMPORTS, f"receipt:{subject}", msgspec.json.encode(_Receipt(self._sent.captured_at, digests)))
+        return results
+
+    def _receipt(self, subject: str) -> _Receipt:
+        """Return what imports have written for a subject. Raises Refusal if one of them had a newer capture."""
+        captured_at = self._sent.captured_at
+        receipt = msgspec.json.decode(self._row(Shelf.IMPORTS, f"receipt:{subject}").value, type=_Receipt | None)
+        if receipt is not None and receipt.captured_at > captured_at:
+            text = f"a newer capture, from {receipt.captured_at:%Y-%m-%dT%H:%M:%SZ}, was already imported"
+            raise Refusal("stale", text, 409, hint="use that capture, or take a new one")
+        return receipt or _Receipt(captured_at)
+
+    def _row(self, shelf: Shelf | None, name: str) -> StoredState:
+        return self._shelves[shelf].get(name, _MISSING)
+
+    def _put(self, shelf: Shelf | None, name: str, value: bytes) -> None:
+        if len(value) > ROW_BYTES_MAX:
+            text = f"the row {name} would have {len(value)} bytes, and the limit is {ROW_BYTES_MAX}"
+            raise Refusal("too_large", text, 413, hint="let Airflow run the waiting events first, and capture again")
+        row = self._row(shelf, name)
+        if row.value != value:
+            self.changes.append(RowChange(shelf, name, row.version, value))
+
+
+def _digest(value: bytes) -> str:
+    return hashlib.sha256(value).hexdigest()[:16]

@@ -1,0 +1,177 @@
+"""The positions in each Airflow version's database, and their import. `make airflow-cutover` plays a whole move."""
+
+from __future__ import annotations
+
+import json
+import os
+import sqlite3
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import pytest
+
+from agent.client.client import path
+from agent.project.airflow.capture import script
+from agent.project.airflow.capture.content import read_capture
+from tests.e2e.dags import systems
+from tests.e2e.dags.dag_project import PATIENCE_S, VERSIONS, DagProject, long
+from tests.framework.postgresql import NoDatabase, own_server, without_database
+from tests.framework.waiting import until
+
+pytestmark = pytest.mark.timeout(1800)
+DRIVERS: Final = "psycopg2-binary\nasyncpg"
+STORY: Final = """\
+import airflow, pendulum
+from airflow.models import DagModel, DagRun
+from airflow.utils.session import create_session
+import moved_sets
+
+def write(name, batch):
+    assert moved_sets.WRITERS[name].test(run_conf={"batch": batch}).state == "success"
+
+def pause(*names):
+    with create_session() as session:
+        for dag in session.query(DagModel):
+            dag.is_paused = dag.dag_id in names
+
+pause()
+write("orders", "o1")
+write("orders", "o2")
+pause("report", "notify")
+write("notices", "n1")
+end = pendulum.datetime(2026, 3, 1, 2, 0, 0, 250_000)
+date = {"execution_date": end} if airflow.__version__.startswith("2.") else {"logical_date": end, "run_after": end}
+with create_session() as session:
+    session.add(DagRun("copy", "last", run_type="scheduled", state="success", data_interval=(end, end), **date))
+    session.add(DagRun("notify", "by_hand", run_type="manual", state="queued", data_interval=(end, end), **date))
+"""
+CONTINUOUS: Final = """\
+from datetime import datetime
+from shared import DAG, mark, task  # airflow
+
+with DAG("copy", schedule="@continuous", start_date=datetime(2026, 1, 1), max_active_runs=1):
+
+    @task(doc="include_prior_dates")
+    def rows(data_interval_start=None, prev_data_interval_end_success=None):
+        mark("copied", [at and at.timestamp() for at in (data_interval_start, prev_data_interval_end_success)])
+
+    rows()
+"""
+
+
+class Airflow(NamedTuple):
+    """An Airflow without running services."""
+
+    project: DagProject
+    python: Path
+    variables: dict[str, str]
+
+    def run(self, *words: str) -> bytes:
+        done = subprocess.run([self.python, *words], env=self.variables, capture_output=True, check=False)
+        assert done.returncode == 0, (done.stdout + done.stderr).decode()[-4000:]
+        return done.stdout
+
+    def capture(self) -> Path:
+        (file := self.project.root.with_name("airflow.capture")).touch(0o600)
+        file.write_bytes(self.run("-c", Path(script.__file__).read_text()))
+        return file
+
+
+def played(root: Path, version: str, database: str) -> Airflow:
+    """Return an Airflow with an incomplete set, an event that a paused DAG ignored, and an unfinished run."""
+    project = DagProject(root, None, version, ["moved_sets.py"])
+    (project.root / "dags/copy_rows.py").write_text(CONTINUOUS)
+    paths = [project.root / "dags", project.root / "include"]
+    if database.startswith("postgresql"):
+        paths += project.python(DRIVERS).parents[1].glob("lib/*/site-packages")
+    variables = {
+        "PATH": os.defpath,
+        "PYTHONPATH": os.pathsep.join(map(str, paths)),
+        "AIRFLOW_HOME": str(root / "airflow"),
+        "AIRFLOW__CORE__DAGS_FOLDER": str(project.root / "dags"),
+        "AIRFLOW__CORE__FERNET_KEY": "",
+        "AIRFLOW__CORE__LOAD_EXAMPLES": "False",
+        "AIRFLOW__DATABASE__SQL_ALCHEMY_CONN": database,
+    }
+    airflow = Airflow(project, project.python(), variables)
+    airflow.run("-m", "airflow", "db", "migrate")
+    airflow.run("-m", "airflow", "dags", "reserialize")
+    airflow.run("-c", STORY)
+    return airflow
+
+
+def check(file: Path) -> None:
+    capture = read_capture(file.read_bytes())
+    assert capture.assets is not None, capture.unread
+    ((name, report),) = capture.assets.consumers.items()
+    assert (name, report.condition, capture.unread) == ("report", ["all", "orders", "rates"], {})
+    assert [(one.uri, json.loads(one.extra), one.source[0]) for one in report.queued] == [
+        ("orders", {"batch": batch}, "write_orders") for batch in ("o1", "o2")
+    ]
+    assert {name: len(one.events) for name, one in capture.assets.histories.items()} == {"orders": 2, "notices": 1}
+    named = ("notices", "by_hand", "include_prior_dates")
+    found = [(note.dag, next(word for word in named if word in note.what)) for note in capture.left_behind]
+    assert found == [("notify", "notices"), ("notify", "by_hand"), ("copy", "include_prior_dates")]
+    success = capture.dags["copy"].last_success
+    assert success is not None
+    assert (success.run_after or success.data_interval_end).microsecond == 250_000
+
+
+@pytest.fixture(scope="module", params=VERSIONS)
+def with_sqlite(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Airflow, Path]:
+    root = tmp_path_factory.mktemp("captured")
+    return played(root, request.param, f"sqlite:///{root}/airflow.db"), root / "airflow.db"
+
+
+def test_every_table_of_airflow_is_captured_irrelevant_or_reported(with_sqlite: tuple[Airflow, Path]) -> None:
+    with closing(sqlite3.connect(with_sqlite[1])) as database:
+        tables = [name for (name,) in database.execute("select name from sqlite_master where type = 'table'")]
+    assert "dag_run" in tables
+    assert script.unclassified(tables) == [], "add each to CAPTURED, REPORTED or IRRELEVANT in the capture script"
+    assert script.unclassified([*tables, "asset_cursor"]) == ["asset_cursor"]
+
+
+def test_a_capture_has_the_waiting_events_and_names_what_stays_behind(with_sqlite: tuple[Airflow, Path]) -> None:
+    check(with_sqlite[0].capture())
+
+
+def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_sqlite: tuple[Airflow, Path]) -> None:
+    project, file = with_sqlite[0].project, str(with_sqlite[0].capture())
+    settings = json.loads((project.root / "optimus.yaml").read_text())
+    settings["project"]["config"] = {"scheduler": "external"}
+    (project.root / "optimus.yaml").write_text(json.dumps(settings))
+    with systems.with_agent(project) as agent:
+        project.prime("job", "apply")
+        project.prime("run", "import", "--capture", file)
+        project.prime("job", "enable", "report", "copy")
+        first, *_later = until(lambda: project.marked("copied"), "the first interval", PATIENCE_S)
+        project.prime("job", "disable", "copy", "--reason", "it has run")
+        assert first == [datetime(2026, 3, 1, 2, 0, 0, 250_000, UTC).timestamp()] * 2
+
+        for batch in ("r1", "r2"):
+            assert project.result(project.start("write_rates", batch=batch))[0] == "success"
+            project.prime("run", "import", "--capture", file)
+        assert project.result(project.start("write_orders", batch="o3"))[0] == "success"
+        project.runs("report", 2)
+        assert project.marked("reports") == [["o1", "o2", "r1"], ["o3", "r2"]]
+        until(lambda: all(run["finished_at"] for run in agent.client().get(path("runs"))["runs"]), "idle", PATIENCE_S)
+
+
+@pytest.fixture
+def postgresql() -> Iterator[str]:
+    with ExitStack() as stack:
+        try:
+            url = stack.enter_context(own_server()).url
+        except NoDatabase as reason:
+            without_database(reason)
+        yield "postgresql+psycopg2://" + url.partition("://")[2]
+
+
+@long
+@pytest.mark.parametrize("version", {version[0]: version for version in VERSIONS}.values())
+def test_the_same_is_read_from_postgresql(tmp_path: Path, postgresql: str, version: str) -> None:
+    check(played(tmp_path, version, postgresql).capture())
