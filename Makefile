@@ -94,6 +94,8 @@ airflow-examples: setup ## run Airflow's example DAGs on its own scheduler and o
 	.venv/bin/python -m tests.airflow_examples $(ARGS)
 airflow-contexts: setup ## compare every field that tasks and callbacks see on Airflow and on prime: ARGS="--version 2.11.2"
 	.venv/bin/python -m tests.airflow_contexts $(ARGS)
+airflow-cutover: setup ## move from a running Airflow to prime, and compare the rows with an Airflow that keeps running: ARGS="--version 2.11.2"
+	.venv/bin/python -m tests.airflow_cutover $(ARGS)
 warehouses: setup ## test the `sql` task with the Snowflake, BigQuery, ClickHouse, Trino and Databricks drivers, on loopback
 	.venv/bin/pytest tests/warehouses/drivers.py
 dbt-preview: setup ## test the `dbt` task on dbt 2's preview, in a network namespace with only loopback; needs root and micromamba

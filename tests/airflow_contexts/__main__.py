@@ -7,11 +7,9 @@ It exits with 1 if a field differs that `differences.py` does not list.
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 
 from tests.airflow_contexts import differences, runs
-from tests.airflow_examples.__main__ import ISOLATED, restart_isolated
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import NEWEST
 
@@ -20,8 +18,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--version", default=NEWEST, help="of Airflow")
     version = parser.parse_args().version
-    if ISOLATED not in os.environ:
-        restart_isolated(version)
+    systems.restart_isolated(version)
     with systems.scratch_project(version) as project:
         runs.add_dags(project)
         airflow, prime = runs.in_airflow(project), runs.on_prime(project)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import re
 import shutil
 import sys
@@ -34,7 +33,6 @@ RESULTS: Final = Path(__file__).parents[2] / "build/airflow-examples"
 FOLDERS: Final = {"core": "example_dags", "standard": "providers/standard/example_dags"}
 NEEDS_HOST: Final = re.compile(r"\b(requests|httpx2?)\.get\(|VirtualenvOperator\(|@task\.\w*virtualenv|from kubernetes")
 """A web service, a package index or a cluster."""
-ISOLATED: Final = "AIRFLOW_EXAMPLES_ISOLATED"  # set inside the network namespace
 LEFT_OUT: Final = {
     "example_asset_sensor": "waits a week for asset events that no example produces",
     "example_external_task_marker_child": "waits ten minutes for a task group that does not exist",
@@ -50,15 +48,6 @@ RUN: Final = "(run)"
 
 States = dict[str, str]
 """By the names of prime's instances, and the run's own state under RUN."""
-
-
-def restart_isolated(version: str) -> None:
-    """Install Airflow, then restart this program without a network, because a new example may call the internet."""
-    with systems.scratch_project(version) as project:
-        systems.interpreter(project)
-    unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
-    command = [*unshare, "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.orig_argv[1:]]
-    os.execvpe(command[0], command, os.environ | {ISOLATED: "1", "UV_OFFLINE": "1"})
 
 
 def copy_examples(project: DagProject) -> list[str]:
@@ -238,8 +227,7 @@ def main() -> None:
     parser.add_argument("--only", choices=("airflow", "prime"), help="run only this system")
     parser.add_argument("dags", nargs="*", help="run only these DAGs, also if they have a result")
     given = parser.parse_args()
-    if ISOLATED not in os.environ:
-        restart_isolated(given.version)
+    systems.restart_isolated(given.version)
     folder = RESULTS / f"{given.version}{'-own' if given.own else ''}"
     if not given.resume:
         shutil.rmtree(folder, ignore_errors=True)

@@ -112,11 +112,12 @@ class AirflowHome:
                 os.killpg(part.pid, signal.SIGKILL)
             part.wait()
 
-    def command(self, *words: str, program: str = "airflow") -> None:
-        """Do something on Airflow's command line, or with another program of its environment."""
+    def command(self, *words: str, program: str = "airflow") -> bytes:
+        """Do something on Airflow's command line, or with another program of its environment. Return its stdout."""
         command = [str(self._program.with_name(program)), *words]
         done = subprocess.run(command, env=self._environment, capture_output=True, check=False)
         assert done.returncode == 0, done.stderr.decode()[-4000:]
+        return done.stdout
 
     def query(self, statement: str, *values: object) -> list[Any]:
         """Run a statement in its database, and return the rows."""

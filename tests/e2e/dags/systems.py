@@ -1,4 +1,4 @@
-"""A real Airflow and an agent for the same DAG files and packages. `make airflow-examples` and a benchmark use them."""
+"""A real Airflow and an agent for the same DAG files and packages. Comparisons and a benchmark use them."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from tests.plugins.real_packages import CACHE
 BETWEEN_TICKS: Final = "2026-03-04T10:17:23+00:00"  # both systems take it as the logical date of a manual run
 CONF: Final = {"required_field": "a given text"}  # of every run; one example needs it
 SLOTS: Final = 3
+ISOLATED: Final = "AIRFLOW_TESTS_ISOLATED"  # set inside the network namespace
 _SETTINGS: Final = {
     "CORE__DAGS_ARE_PAUSED_AT_CREATION": "True",
     "CORE__EXECUTOR": "LocalExecutor",
@@ -74,6 +75,17 @@ def scratch_project(version: str, dags: Sequence[str] = ()) -> Iterator[DagProje
         settings["namespaces"][0]["airflow"]["env"]["AIRFLOW_CONN_FS_DEFAULT"] = "fs://"
         file.write_text(json.dumps(settings))
         yield project
+
+
+def restart_isolated(version: str) -> None:
+    """Install Airflow, then restart this program without a network, because a DAG may call the internet."""
+    if ISOLATED in os.environ:
+        return
+    with scratch_project(version) as project:
+        interpreter(project)
+    unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    command = [*unshare, "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.orig_argv[1:]]
+    os.execvpe(command[0], command, os.environ | {ISOLATED: "1", "UV_OFFLINE": "1"})
 
 
 def enable_unscheduled(project: DagProject) -> None:
