@@ -169,6 +169,17 @@ class ArtifactView(TypedDict, closed=True):
 class ArtifactsAnswer(TypedDict, closed=True):
     artifacts: list[AttemptArtifactsView]
 
+class AssetImportAnswer(TypedDict, closed=True):
+    outcomes: list[ImportOutcomeView]
+    index: int
+
+class AssetImportBody(TypedDict):
+    captured_at: str
+    states: NotRequired[Mapping[str, Mapping[str, Any]]]
+    histories: NotRequired[Mapping[str, CapturedHistory]]
+    consumer: NotRequired[CapturedConsumer | None]
+    paused: NotRequired[bool]
+
 class AssetsAnswer(TypedDict, closed=True):
     assets: list[AssetsView]
 
@@ -266,6 +277,32 @@ class CancelBody(TypedDict):
 class CancelReplayBody(TypedDict):
     assume_stopped: NotRequired[bool]
     reason: NotRequired[str]
+
+class CapturedConsumer(TypedDict):
+    condition: Any
+    queued: NotRequired[Sequence[CapturedEvent]]
+    partitions: NotRequired[Mapping[str, CapturedPartition]]
+
+class CapturedEvent(TypedDict):
+    id: int
+    uri: str
+    name: NotRequired[str]
+    asset_extra: NotRequired[Mapping[str, Any]]
+    extra: NotRequired[str]
+    source: NotRequired[Sequence[Any]]
+    at: str
+    key: NotRequired[str | None]
+    aliases: NotRequired[Sequence[str]]
+    interval: NotRequired[Sequence[str]]
+    lost: NotRequired[str]
+
+class CapturedHistory(TypedDict):
+    events: NotRequired[Sequence[CapturedEvent]]
+    dropped: NotRequired[str | None]
+
+class CapturedPartition(TypedDict):
+    events: Sequence[CapturedEvent]
+    date: NotRequired[str | None]
 
 class Challenge(TypedDict, closed=True):
     url: str
@@ -394,6 +431,11 @@ class CreatedTestView(TypedDict, closed=True):
     project: str
     dir: str | None
     index: int
+
+class DagAssetsView(TypedDict, closed=True):
+    states: list[str]
+    histories: list[str]
+    schedule: Literal["assets", "other", "partitions"]
 
 DataDays = TypedDict("DataDays", {
     "label": str,
@@ -809,6 +851,11 @@ class GridRunView(TypedDict, closed=True):
 class HandOverView(TypedDict, closed=True):
     waits: list[str]
     warnings: list[str]
+
+class ImportOutcomeView(TypedDict, closed=True):
+    kind: Literal["history", "partition", "run", "set", "state"]
+    name: str
+    result: Literal["imported", "kept", "removed", "unchanged"]
 
 Including: TypeAlias = Literal["full_refresh", "name", "older", "stale"]
 
@@ -2939,6 +2986,8 @@ class Client(client.Client):
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["state"]], **query: Unpack[ReadQuery]) -> StateValueAnswer: ...
     @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-assets"]], **query: Unpack[ReadQuery]) -> DagAssetsView: ...
+    @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["old-code"]], **query: Unpack[ReadQuery]) -> OldCodeAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["codes"]], **query: Unpack[ReadQuery]) -> JobCodesAnswer: ...
@@ -3052,6 +3101,8 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["repair-plans"]], body: RepairBody | None = None, *, key: str = ..., read_s: float | None = ...) -> RepairPlanAnswer: ...
     @overload
     def post(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["partitions"], str], body: PartitionsBody, *, key: str = ..., read_s: float | None = ...) -> PartitionsChangedView: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-assets"]], body: AssetImportBody, *, key: str = ..., read_s: float | None = ...) -> AssetImportAnswer: ...
     @overload
     def post(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["decision"]], body: DecisionBody, *, key: str = ..., read_s: float | None = ...) -> AcceptedAnswer: ...
     @overload
