@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.cli.commands import goals, replay
-from agent.cli.commands.goal_plans import show_plan
+from agent.cli.commands.goal_plans import note_left_out, show_plan
 from agent.cli.commands.problems import show_outlook
 from agent.client.client import Client
 from tests.cli.project import Prime, shell_job
@@ -112,6 +112,15 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
     show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0}, "repair")
     out, err = capsys.readouterr()
     assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected day is missing")
+
+
+@pytest.mark.parametrize(("reasons", "noted"), [(["superseded"] * 2, []), (["superseded", "older"], ["1"])])
+def test_a_finished_repair_does_not_call_a_run_missing_that_a_later_one_covers(
+    capsys: pytest.CaptureFixture[str], reasons: list[str], noted: list[str]
+) -> None:
+    left = [{"reason": reason, "under_way": False} for reason in reasons]
+    note_left_out({"left_out": left, "left_out_total": len(left), "under_way_total": 0}, is_backfill=False)
+    assert [word for word in capsys.readouterr().err.split() if word.isdigit()] == noted
 
 
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:

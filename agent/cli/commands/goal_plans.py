@@ -127,6 +127,18 @@ def excluded(plan: api.RepairPlanView) -> int:
     return plan["left_out_total"] - plan["under_way_total"]
 
 
+def note_left_out(plan: api.RepairPlanView, *, is_backfill: bool) -> None:
+    """Say what finished work has left undone. After a repair, a tick that a later run covers is not missing."""
+    if is_backfill:
+        undone = excluded(plan)
+    else:
+        covered = [tick for tick in all_left_out(plan) if tick["reason"] == "superseded" and not tick["under_way"]]
+        undone = excluded(plan) - len(covered)
+    if undone:
+        rest = "the plan above says why" if is_backfill else "`prime problems` shows what is still missing"
+        formatting.note(f"the plan leaves out {count(undone, 'run')}; {rest}")
+
+
 def _summary(plan: api.RepairPlanView, kind: str) -> str:
     left_out = count(excluded(plan), "run")
     if plan["total"]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 import click
 
 from agent.cli.commands import replay
-from agent.cli.commands.goal_plans import all_left_out, excluded, show_plan
+from agent.cli.commands.goal_plans import all_left_out, note_left_out, show_plan
 from agent.cli.commands.submission import submit_once
 from agent.cli.common import RUN_FAILED, USAGE, F, count, fail, format_option, listed, reason_option, with_reason
 from agent.cli.project.unapplied import wait_for_dev
@@ -230,9 +230,8 @@ def _show(response: api.StartedRepairAnswer) -> None:
         return
     click.echo(_result(started))
     replay.show_warnings(started)
-    if excluded(response["plan"]) and not response["duplicate"]:
-        rest = "the plan above says why" if started.get("backfill") else "`prime problems` shows what is still missing"
-        formatting.note(f"the plan leaves out {count(excluded(response['plan']), 'run')}; {rest}")
+    if not response["duplicate"]:
+        note_left_out(response["plan"], is_backfill=bool(started.get("backfill")))
 
 
 def _result(ended: api.RepairView | api.ReplayView) -> str:
