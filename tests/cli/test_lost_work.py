@@ -56,6 +56,9 @@ def test_a_backfill_warns_once_per_job_about_killed_processes(ask: Prime, folder
     (instance,) = ask("run", "show", "export", "-o", "json").json()["run"]["instances"]
     assert instance["attempts"][0]["facts"]["killed_processes"] == "tail"
     assert len(warnings(ask, "run", "show", "export")) == 1
+    for options in (["--wait"], ["--follow"], ["--follow", "--downstream"]):
+        (warning,) = warnings(ask, "job", "run", "export", *options)
+        assert "(tail)" in warning
 
 
 def test_a_window_that_cuts_through_a_day_is_printed_with_a_warning(ask: Prime, folder: Path) -> None:
