@@ -16,6 +16,7 @@ import re
 import unicodedata
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final
 
 import yaml
@@ -52,12 +53,14 @@ class Scalar:
     """A text. `plain` = written without quotes, so that `null` and `true` can have their YAML meaning.
 
     `is_block` = written after `|`, so that each of its lines is a line of the file.
+    `folded_lines` = its lines in the file, if there are several and YAML joins them with spaces.
     """
 
     text: str
     plain: bool
     position: Position
     is_block: bool = False
+    folded_lines: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, eq=False)
@@ -244,7 +247,7 @@ def compose(text: str, file: str, problems: Problems) -> Node | None:
             message += "remove it, or write it as an escape in double quotes"
         problems.add(Position(file, line, column), "", message)
         return None
-    composer = _Composer(file, problems)
+    composer = _Composer(text, file, problems)
     try:
         for event in yaml.parse(text, Loader=yaml.CSafeLoader):
             composer.handle(event)
@@ -326,8 +329,9 @@ class _Open:
 class _Composer:
     """Builds nodes from parser events without recursion: a counter limits the depth, not the stack."""
 
-    def __init__(self, file: str, problems: Problems) -> None:
+    def __init__(self, text: str, file: str, problems: Problems) -> None:
         self.root: Node | None = None
+        self._text = text
         self._file = file
         self._problems = problems
         self._open: list[_Open] = []
@@ -342,6 +346,8 @@ class _Composer:
                 self._check_tag(event.tag, position)
             # A tag defines the type of the text: `!!str null` is the word, not a missing value.
             node = Scalar(event.value, bool(event.implicit[0]) and not event.tag, position, event.style == "|")
+            if not node.is_block:
+                node.folded_lines = self._folded_lines(event)
             self._add(node, 1, 0)
             if event.anchor is not None:
                 self._anchors[event.anchor] = (node, 1, 0)
@@ -362,6 +368,22 @@ class _Composer:
             self._alias(str(event.anchor), self._at(event))
         elif isinstance(event, yaml.DocumentStartEvent) and self.root is not None:
             raise _Refused(self._at(event), "a second document starts here; use only one YAML document per file")
+
+    @cached_property
+    def _lines(self) -> list[str]:
+        return self._text.removeprefix("\ufeff").splitlines()
+
+    def _folded_lines(self, event: yaml.ScalarEvent) -> tuple[str, ...]:
+        start, end = event.start_mark, event.end_mark
+        assert start is not None  # the parser marks every event
+        assert end is not None
+        if start.line == end.line:
+            return ()
+        lines = self._lines[start.line : end.line + 1]
+        if len(lines) > end.line - start.line:  # otherwise the text ends before that line
+            lines[-1] = lines[-1][: end.column]
+        lines[0] = lines[0][start.column :]
+        return tuple(lines[1:] if event.style == ">" else lines)
 
     def _at(self, event: yaml.Event) -> Position:
         mark = event.start_mark

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from agent.jobspec.errors import Position
@@ -33,6 +34,12 @@ _MANUAL: Final = "see `prime help reference/project`"
 _LITERAL: Final = re.compile(r"true|false|-?(0|[1-9][0-9]{0,17})(\.[0-9]{1,17})?")
 _LOOKS_TYPED: Final = re.compile(r"True|TRUE|False|FALSE|-?(0|[1-9][0-9]{0,17})\.[0-9]{1,17}")
 _IN_JSON: Final = re.compile(r"(state|params\.\w+\.default|behavior\.webhook.*\.body)[.\[]")  # where types matter
+_RUN_KEY: Final = re.compile(r"(steps\.[^.]+\.|hooks\[\d+\]\.)?run")
+# These programs rarely take another command as their arguments, unlike `uv run`, `ssh` or `docker run`.
+_COMMAND: Final = re.compile(
+    r"(python[\d.]*|pip3?|bash|sh|node|Rscript|echo|cd|cp|mv|rm|mkdir|curl|wget|git|psql|dbt) +\S|\./\S+\.(sh|py)\b"
+)
+_CONTINUES: Final = ("&", "|", ";", "(", " --")
 
 
 class _Mistake(NamedTuple):
@@ -65,12 +72,24 @@ def scalar_warning(path: str, node: Scalar) -> str:
     """Return a warning about how a value is written, or "". The job's reader sees only the lowered value."""
     if "${{" in node.text:
         return "the `$` before {{ stays in the text, because prime's templates are written {{ ... }}; remove it"
+    if _RUN_KEY.fullmatch(path) and (command := _swallowed_command(node)):
+        return f"YAML joins these lines, so {shorten(command)} becomes arguments of the line before it; write `run: |`"
     if not node.plain or misleading(node.text, plain=False):  # the reader reports invisible characters
         return ""
     if _IN_JSON.match(path) and _LOOKS_TYPED.fullmatch(node.text) and isinstance(literal(node), str):
         typed = json.dumps(json.loads(node.text.lower()))
         return f'{node.text} is the string "{node.text}" here; write {typed}, or quote it to keep the string'
     return misleading(node.text, plain=True)
+
+
+def _swallowed_command(node: Scalar) -> str:
+    """Return the first line that looks like a command of its own, but that YAML has joined to the previous one."""
+    for first, second in pairwise(line.strip() for line in node.folded_lines):
+        are_commands = _COMMAND.match(first) and _COMMAND.match(second)
+        is_joined = f"{first} {second}" in node.text  # a `>` block keeps the breaks around more indented lines
+        if are_commands and is_joined and not first.endswith(_CONTINUES):
+            return second
+    return ""
 
 
 def _is_text(node: Node) -> bool:

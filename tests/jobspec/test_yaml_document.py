@@ -255,3 +255,17 @@ def test_a_value_with_a_colon_in_it_needs_quotes() -> None:
 
 def test_other_errors_do_not_ask_for_quotes() -> None:
     assert not any("in quotes" in message for message in refused("a: 'b\nc: d\n") + refused("a:\n\tb: c\n"))
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        ("a: one two\n", ()),
+        ("a: |\n  one\n  two\n", ()),
+        ("\ufeffa: é\n  two # a comment\n", ("é", "  two")),
+        ("a: >\n  one\n  two\n", ("  one", "  two")),
+        ("a: >\r\n  one\r\n  two", ("  one", "  two")),
+    ],
+)
+def test_a_folded_text_keeps_its_lines(text, lines):
+    assert composed(text).entries["a"].value.folded_lines == lines

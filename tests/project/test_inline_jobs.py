@@ -203,6 +203,29 @@ def test_a_value_that_does_not_mean_what_it_seems_gets_a_warning(tmp_path: Path,
     assert [warning["key"] for warning in reported(tmp_path, f"  export: {job}", "warnings")] == [f"jobs.export.{key}"]
 
 
+@pytest.mark.parametrize(
+    ("style", "lines", "is_mistake"),
+    [
+        ("", ["python3 fetch.py", "python3 load.py"], True),
+        (">", ["echo é", "./load.sh"], True),
+        (">- # nightly", ["cd /srv &&", "python3 fetch.py --full", "python3 load.py"], True),
+        ("|", ["python3 fetch.py", "python3 load.py"], False),
+        (">", ["python3 fetch.py", "", "python3 load.py"], False),
+        (">", ["python3 fetch.py", "  python3 load.py"], False),
+        (">", ["python3 fetch.py &&", "python3 load.py"], False),
+        (">", ["python3 fetch.py", "--full"], False),
+        ("", ["uv run", "python3 load.py"], False),
+    ],
+)
+@pytest.mark.parametrize("end", ["", "\n", "\n    retries: 1\n"])
+def test_commands_that_yaml_joins_get_a_warning(
+    tmp_path: Path, style: str, lines: list[str], is_mistake: bool, end: str
+) -> None:
+    job = "\n      ".join([f"  export:\n    run: {style}", *lines]) + end
+    keys = [warning["key"] for warning in reported(tmp_path, job, "warnings")]
+    assert keys == (["jobs.export.run"] if is_mistake else [])
+
+
 @pytest.mark.parametrize("keyword", sorted(KEYWORDS))
 def test_no_value_of_a_keyword_raises_an_exception(tmp_path: Path, keyword: str) -> None:
     inner = ["5", "[[a]]", "{a: [b]}", "null"]
