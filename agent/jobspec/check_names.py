@@ -32,6 +32,7 @@ class Check(StrEnum):
     IGNORED_FAILURE = "ignored_failure"
     MISSING_WORKDIR = "missing_workdir"
     UNSEEN_ARTIFACTS = "unseen_artifacts"
+    UNORDERED_STEPS = "unordered_steps"
     UNCONVERTED_ITEM = "unconverted_item"
     MISSING_REPOSITORY = "missing_repository"
     UNSENT_DOTENV = "unsent_dotenv"

@@ -300,9 +300,32 @@ a failure in a container:
   edition_warnings: [ignored_failure]
 a script that stops: {run: "set -eu\npsql -f a.sql\necho done"}
 a script that reads the exit code: {run: "psql -f a.sql\nstatus=$?\nexit $status"}
-a script that chains its commands: {run: "psql -f a.sql &&\npsql -f b.sql\ncurl example.com || true\necho done"}
+a script that chains its commands:
+  run: "psql -f a.sql &&\npsql -f b.sql\ncurl example.com || true\necho done"
+  edition_warnings: [ignored_failure]
+a chain in the middle: {run: "cd /srv && python a.py && python b.py\necho done", edition_warnings: [ignored_failure]}
+a chain at the end: {run: "echo starting\npython a.py && python b.py"}
+a chain that ends with the work: {run: "cd /srv && python a.py\necho done"}
+a chain that handles its failure: {run: "python a.py && python b.py || exit 1\necho done"}
+a chain as a condition: {run: "curl -f example.com && exit 0\nif true && curl example.com && true\nthen echo up\nfi\necho down"}
+a chain whose exit code is read: {run: "python a.py && python b.py\nexit $?"}
 a script with its own interpreter: {run: "#!/bin/bash\npsql -f a.sql\necho done"}
 work only in the last command: {run: "echo starting\nmkdir -p out\npsql -c 'select 1;\npsql'\n# done"}
+
+# unordered_steps
+steps that share a folder without an order:
+  job:
+    workdir: shared
+    steps: &unordered {fetch: &step {task: shell, config: {SCRIPT: "true"}}, load: *step}
+  warnings: [unordered_steps]
+  edition_warnings: [unordered_steps]
+concurrent steps in their own folders: {job: {steps: *unordered}}
+concurrent steps that share a folder with a hook:
+  job: {workdir: shared, steps: *unordered, hooks: [{name: shell, hooktype: post, config: {SCRIPT: "true"}}]}
+concurrent steps before a last one:
+  job:
+    workdir: shared
+    steps: {fetch: *step, load: *step, send: {task: shell, after: [fetch, load], config: {SCRIPT: "true"}}}
 
 # missing_workdir
 a deployed script without a workdir: {run: ./bin/backup.sh, files: {bin/backup.sh: "true"}, warnings: [missing_workdir]}

@@ -10,8 +10,14 @@ from agent.jobspec.checks.mistakes.events import ignored_event, overlapping_runs
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
 from agent.jobspec.checks.mistakes.repository import missing_repository
-from agent.jobspec.checks.mistakes.shell_scripts import ignored_failures, missing_workdir, unseen_artifacts
+from agent.jobspec.checks.mistakes.shell_scripts import (
+    ignored_failures,
+    ignored_failures_in_lists,
+    missing_workdir,
+    unseen_artifacts,
+)
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
+from agent.jobspec.checks.mistakes.step_order import unordered_steps
 from agent.jobspec.checks.mistakes.variables import misread_variables
 from agent.jobspec.errors import Problem
 from agent.jobspec.python_calls import step_kind
@@ -26,9 +32,11 @@ _CHECKS: Final = (
     overlapping_runs,
     silent_problem_alerts,
     ignored_failures,
+    ignored_failures_in_lists,
     missing_workdir,
     missing_repository,
     unseen_artifacts,
+    unordered_steps,
 )
 
 

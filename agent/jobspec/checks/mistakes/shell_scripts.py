@@ -24,6 +24,8 @@ _WORK: Final = re.compile(
     r"|sqlite3|duckdb|pg_dump|mysqldump|bq|curl|wget|aws|gsutil|gcloud|rclone|rsync|scp|sftp|spark-submit"
     r"|[\w./-]+\.(?:sh|py))(?!\S))(?:[^|&;]|>&)*"
 )
+_DECIDES_ITSELF: Final = re.compile(r"\bset\s+\+\w*e|\$\{?\?")
+_IS_CONDITIONAL: Final = re.compile(r"^\s|^(if|elif|while|until)\b|\|\||[;()]|\b(exit|break|continue|return)\b")
 _CONTINUATION: Final = re.compile(r"(?:(?<=&&)|(?<=\|))[ \t]*\n")
 _NOT_COMMANDS: Final = frozenset({"", "fi", "done", "esac", "else", "}", ")", "exit"})
 _FINDS_FILES: Final = re.compile(r"\b(cd|pushd|JOB_DIR|WORKSPACE)\b")
@@ -35,12 +37,29 @@ def ignored_failures(code: JobCode) -> Iterator[Problem]:
     for path, spec, name, text in _shell_scripts(code):
         if text.startswith("#!") or _stops_at_failures(code, spec) or _HANDLES_FAILURES.search(text):
             continue
-        lines = _CONTINUATION.sub(" ", shell_code(text.replace("\\\n", " "), keep_text=False)).splitlines()
-        commands = [line for line in lines if line.strip() not in _NOT_COMMANDS]
-        if work := next(filter(None, map(_WORK.fullmatch, commands[:-1])), None):
+        if work := next(filter(None, map(_WORK.fullmatch, _commands(text)[:-1])), None):
             message = f"if `{work['program']}` fails, {name} continues and the task can still succeed"
             hint = "start the script with `set -e`"
             yield advisory(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
+
+
+def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
+    """Yield a warning for each strict script that goes on after `a && b`, because `set -e` ignores a failure of `a`."""
+    for path, spec, name, text in _shell_scripts(code):
+        if text.startswith("#!") or not _stops_at_failures(code, spec) or _DECIDES_ITSELF.search(text):
+            continue
+        lists = [line for line in _commands(text)[:-1] if not _IS_CONDITIONAL.search(line)]
+        unchecked = (command.strip() for line in lists for command in line.split("&&")[:-1])
+        if work := next(filter(None, map(_WORK.fullmatch, unchecked)), None):
+            message = f"if `{work['program']}` fails before `&&`, {name} continues and the task can still succeed"
+            hint = "put each command on its own line"
+            yield advisory(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
+
+
+def _commands(text: str) -> list[str]:
+    """Return the commands of a script, each on one line."""
+    lines = _CONTINUATION.sub(" ", shell_code(text.replace("\\\n", " "), keep_text=False)).splitlines()
+    return [line for line in lines if line.strip() not in _NOT_COMMANDS]
 
 
 def _stops_at_failures(code: JobCode, spec: TaskSpec | HookSpec) -> bool:
