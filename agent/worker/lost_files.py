@@ -27,7 +27,7 @@ from agent.worker.folder_changes import FileState, Folder, Listing, edits, new_f
 from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
 from agent.worker.workdir_listing import WorkdirListing, entries_beside
 from prime import _left_files as words
-from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, VALUES_FOLDER
+from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, OUTPUTS_FILE, STATE_FILE, STATE_KEY, VALUES_FOLDER
 
 # The names that prime itself uses in each folder
 _IN_INPUTS: Final = frozenset({".env", ".secret", VALUES_FOLDER}).__contains__
@@ -35,6 +35,8 @@ _IN_ATTEMPT: Final = re.compile(r"in|out|workspace|\.env|\.secret|\.volume-\d+")
 _IN_HOME: Final = re.compile(r"in|out|workspace|\..*").fullmatch  # the attempt's directory may be its user's HOME
 _OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
 _UNKNOWN_STATE: Final = FileState(size=-1, written_ns=0, read_ns=0)  # every file differs from it
+_MEANT_AS_STATE: Final = frozenset({STATE_FILE, OUTPUTS_FILE, f"$JOB_DIR/{OUTPUTS_FILE}"})
+_HOW_TO_SET_STATE: Final = f'write {{"{STATE_KEY}": {{"KEY": VALUE}}}} to $JOB_DIR/out/{OUTPUTS_FILE}'
 _NOT_SHARED: Final = f"{words.DELETED_WITH_ATTEMPT}, because steps share files only with `workdir: shared`"
 
 
@@ -112,8 +114,11 @@ class FileCheck:
         warnings = list(edits_found.warnings)
         logged = list(edits_found.logged)
         for place in places:
-            if place.created:
-                warning = words.new_files_warning(place.created, place.fate, self._lasting_place, place.download)
+            misplaced = _MEANT_AS_STATE.intersection(place.created) if self.job.state else frozenset()
+            if misplaced:
+                warnings.append(f"writing {words.named(misplaced)} does not change the state; {_HOW_TO_SET_STATE}")
+            if created := set(place.created) - misplaced:
+                warning = words.new_files_warning(created, place.fate, self._lasting_place, place.download)
                 warnings.append(warning)
                 logged += [warning] if place.is_logged else []
         return LostFiles(edits_found.error, tuple(warnings), tuple(logged))

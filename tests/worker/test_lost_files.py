@@ -85,6 +85,22 @@ def test_edits_deletions_and_new_files_are_reported(attempt):
     assert reported(check) == ["data/seen.txt", "inbox/a.csv", "done/"]
 
 
+def test_a_commit_in_a_clone_from_an_earlier_step_loses_no_file(shared):
+    write(shared.folder, {".git/HEAD": "main", "prices.json": "old"})
+    check = shared.start()
+    write(shared.folder, {".git/COMMIT_EDITMSG": "new", ".git/objects/0f/a": "new", "prices.json": "longer"})
+    assert reported(check) == []
+
+
+@pytest.mark.parametrize("path", [".state.json", "outputs.json"])
+def test_state_in_the_wrong_file_gets_the_right_place_as_advice(attempt, path):
+    with_state, without = attempt.start(state={"last": 0}), attempt.start()
+    write(attempt.folder, {path: "{}", "rows.csv": "new"})
+    about_state, about_rows = with_state.result().warnings
+    assert (path in about_state, "$JOB_DIR/out/outputs.json" in about_state, path in about_rows) == (True, True, False)
+    assert reported(without) == [f"{path}, rows.csv"]
+
+
 def test_a_restarted_agent_reports_the_same_files(attempt):
     write(attempt.folder, dict.fromkeys(["query.sql", "unused.sql"], "old"))
     if attempt.workdir:
