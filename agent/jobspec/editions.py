@@ -98,5 +98,6 @@ def rules_of(job: JobSpec) -> Rules:
 
 def hides_ticks(job: JobSpec) -> bool:
     """Return whether output about a job avoids ticks and windows, because the job has no use for them."""
-    has_no_window = bool(job.feeds) or job.task.window == WindowSpec(truncate_to=NO_TRUNCATION)
+    zone = job.task.window.location if job.task.window else ""  # `timezone` sets it, even without a window
+    has_no_window = bool(job.feeds) or job.task.window == WindowSpec(truncate_to=NO_TRUNCATION, location=zone)
     return rules_of(job).hides_ticks and has_no_window

@@ -31,7 +31,9 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     if job.edition:
         plain["edition"] = int(job.edition)
     if hides_ticks(job):
-        plain["task"].pop("window", None)
+        window = plain["task"].pop("window", {})
+        if "location" in window:
+            plain["task"]["window"] = {"location": window["location"]}
     if job.schedule.start_date == NO_START:
         del plain["schedule"]["start_date"]
     if job.schedule.continuous:
