@@ -276,12 +276,6 @@ def _as_word(asset: str) -> str:
     return re.sub(r"[^A-Za-z0-9]+", "_", asset).strip("_")[:100] or "asset"
 
 
-def param_size(value: object) -> int:
-    """Return at least the bytes that a value has in the params of a task. `toJson` escapes the characters of HTML."""
-    text = json.dumps(value, separators=(",", ":"))
-    return len(text) + 5 * sum(map(text.count, "<>&"))
-
-
 def trigger_digest(job: str) -> str:
     """Return the digest in a name from `publisher_job`, or "" for any other name."""
     found = re.fullmatch(r"\w+-([0-9a-f]{8})--publish", job)

@@ -23,7 +23,8 @@ from agent.service.submit.runs import Runs
 from agent.util.pacing import in_slices
 from agent.util.recent import Recent
 from agent.util.text import listed
-from prime._dag_contract import DAG_FILE, EXTRA, PARTITION_KEY, asset_id, param_size, receiver_job, trigger_digest
+from prime._dag_assets import param_size
+from prime._dag_contract import DAG_FILE, EXTRA, PARTITION_KEY, asset_id, receiver_job, trigger_digest
 
 EXTRA_BYTES_MAX: Final = 48 * 1024  # with its asset and key, an event must fit into a history
 EXTRA_DEPTH_MAX: Final = 30
