@@ -11,6 +11,7 @@ import yaml
 
 from agent.cli.commands.catalog import secrets_in
 from agent.cli.cron.crontab import read_crontab
+from agent.cli.cron.hidden_failures import hidden_failures
 from agent.cli.cron.host import Cron, Owner, find_cron
 from agent.cli.cron.jobs import convert
 from agent.cli.cron.names import job_name
@@ -140,9 +141,23 @@ def test_without_an_agent_the_switch_is_not_offered(run_import):
 
 def test_a_second_import_gets_its_own_project(run_import, tmp_path):
     run_import(CRONTAB, "--out", "first")
+    others = {
+        "more-lines": (tmp_path / "first/after.cron").read_text() + "@daily ./export.sh\n",
+        "without-the-moved-lines": "@daily ./export.sh\n",
+        "line-removed": CRONTAB.replace("*/5", "# */5"),
+        "variable-changed": CRONTAB.replace("eu west", "us"),
+    }
+    for folder, crontab in others.items():
+        run_import(crontab, "--out", folder)
+    names = {project_in(tmp_path, folder)["project"] for folder in ("first", *others)}
+    assert len(names) == 5
+    assert all(name.startswith("cron-web1-3fa2-deploy-") for name in names)
+
+
+def test_a_line_that_was_moved_and_added_again_gets_its_own_project(run_import, tmp_path):
+    run_import("@daily ./export.sh\n", "--out", "first")
     run_import((tmp_path / "first/after.cron").read_text() + "@daily ./export.sh\n")
-    assert project_in(tmp_path, "first")["project"] == "cron-web1-3fa2-deploy"
-    assert project_in(tmp_path)["project"] == "cron-web1-3fa2-deploy-2"
+    assert project_in(tmp_path)["project"] == project_in(tmp_path, "first")["project"] + "-2"
 
 
 def test_text_stays_text(run_import, tmp_path):
@@ -203,7 +218,7 @@ def test_passwords_in_commands_are_noticed(command, expected):
     ("crontab", "subject"),
     [
         ("@daily mysqldump -psesame shop", "password"),
-        ("@daily ./load.sh || true", "exits with 0"),
+        ("@daily ./load.sh || true", "cannot see"),
         ("MAILTO=ops@example.com\n@daily ./load.sh", "MAILTO"),
         ("PATH=$PATH:/opt/bin\n@daily ./load.sh", "PATH"),
         ("TZ=Pacific/Chatham\n@daily ./load.sh", "TZ"),
@@ -217,9 +232,51 @@ def test_what_remains_different_is_reported(run_import, crontab, subject):
     assert subject in run_import(crontab, "--notify", "slack://#ops").err
 
 
+def test_jobs_that_start_at_different_times_need_no_more_slots(run_import):
+    assert "slots" not in run_import("".join(f"0 {hour} * * * ./load.sh\n" for hour in range(4, 9))).err
+
+
+@pytest.mark.parametrize(
+    ("command", "is_hidden"),
+    [
+        ("false || true", True),
+        ("false; exit 0", True),
+        ('false >> log 2>&1; echo "code $?" >> log 2>&1', True),
+        ("false || echo failed", True),
+        ("false 2>&1 | tee -a log", True),
+        ("false | /bin/gzip > dump.gz && echo done", True),
+        ("false && echo done", False),
+        ("date; false", False),
+        ("true; echo start && false", False),
+        ("set -e; false; echo done", False),
+        ("false || { echo failed; exit 1; }", False),
+        ("set -o pipefail; false | gzip > dump.gz", False),
+        ("false || tee < missing", False),
+        ("echo '| tee' | false # || true", False),
+    ],
+)
+def test_a_line_is_reported_if_the_shell_hides_its_failure(tmp_path, command, is_hidden):
+    code = subprocess.run(["bash", "-c", command], cwd=tmp_path, capture_output=True, check=False).returncode
+    assert (any(hidden_failures(command)), code == 0) == (is_hidden, is_hidden)
+
+
+@pytest.mark.parametrize(
+    ("command", "is_hidden"),
+    [
+        ("/usr/bin/curl -s https://example.com/cron > /dev/null 2>&1", True),
+        ("curl -sSf https://example.com/cron", False),
+        ("curl --fail-with-body https://example.com/cron", False),
+        ("./load.sh && curl https://example.com/ping", False),
+    ],
+)
+def test_a_request_that_ignores_http_errors_is_reported(command, is_hidden):
+    assert any(hidden_failures(command)) is is_hidden
+
+
 @pytest.mark.parametrize(
     "crontab",
     [
+        *(f"0 0 1 * * {sixth} ./load.sh" for sixth in ("*", "?", "1-5", "MON-FRI", "2030")),
         *(f"{schedule} ./load.sh" for schedule in ("0 5 */2 * 1", "0 5 1 * */2", "0 22-2 * * *", "0 0 * * fri-mon")),
         *(f"{schedule} ./load.sh" for schedule in ("0 0 30 2 *", "0 0 * * 1#2", "5/15 * * * *", "0 0 L * *")),
         *(f"{schedule} ./load.sh" for schedule in ("0~30 * * * *", "*/0 * * * *", "60 * * * *", "0 0 * *")),
@@ -248,6 +305,7 @@ def test_a_line_that_would_change_its_meaning_stays(crontab):
         "@daily ./a && ./b >> log 2>&1 || ./c >&2",
         "@daily curl 'https://example.com/?a=1&b=2' \\& > /var/log/mail",
         "@daily ./manage.py mail # with sudo & nohup",
+        "0 1 * * * 2> log monitor --all",
         "@daily ssh web2 sudo ./a",
         "@daily bash -lc './a &> log'",
         "SHELL=/bin/bash\n@daily ./a &> log |& cat",

@@ -62,15 +62,16 @@ def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], own
         raise CannotImport(f"cannot import {source}: {error}", error.hint) from None
     daemon = host.find_cron()
     agent = host.find_agent()
-    # A second import gets its own project, because undoing it disables every job in the project.
-    name = unused(slug(f"cron-{agent.host}-{owner.name}"), crontab.earlier_projects)
-    project = Project(name, agent.host, owner.name, channels)
 
     if os.path.realpath(source).startswith(_SYSTEM_CRONTABS):
         reason = StaysInCron("a system crontab names a user on each line", "move the line to that user's own crontab")
         conversion = Conversion(staying={entry.number: reason for entry in crontab.entries})
     else:
-        conversion = validated(convert(crontab.entries, owner, daemon), project)
+        conversion = convert(crontab.entries, owner, daemon)
+    # Each import gets its own project, because the switch and its undo act on every job in the project.
+    name = unused(slug(f"cron-{agent.host}-{owner.name}-{conversion.fingerprint}"), crontab.earlier_projects)
+    project = Project(name, agent.host, owner.name, channels)
+    conversion = validated(conversion, project)
     if not conversion.jobs:
         _show_lines(conversion)
         fail(f"nothing was written, because {source} has no line that can become a job", RUN_FAILED)

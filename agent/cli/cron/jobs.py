@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import posixpath
 import re
 import shlex
@@ -61,6 +62,12 @@ class Conversion:
     jobs: list[Job] = field(default_factory=list)
     staying: dict[int, StaysInCron] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def fingerprint(self) -> str:
+        """Four hex digits that depend on what the jobs run and when, but not on the values of their secrets."""
+        content = [(job.schedule.expression, job.script, job.settings) for job in self.jobs]
+        return hashlib.sha256(repr(content).encode()).hexdigest()[:4]
 
 
 def convert(entries: Iterable[Entry], owner: Owner, cron: Cron) -> Conversion:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
+from itertools import product
 from pathlib import Path
 from typing import Final
 
+from agent.cli.cron.hidden_failures import hidden_failures
 from agent.cli.cron.host import Cron, LocalAgent, crontab_program
 from agent.cli.cron.jobs import Conversion, Job, looks_expandable
 from agent.cli.cron.project_file import Project
@@ -23,7 +26,6 @@ SECRETS: Final = "secrets.env"
 _YEAR: Final = timedelta(days=366)
 _AT_SECOND_10: Final = "sleep $(( (70 - $(date +%-S)) % 60 ))"  # both schedulers start their commands at second 0
 _REDIRECTION: Final = re.compile(r">(?!&)")
-_HIDES_FAILURE: Final = re.compile(r"(?:\|\||;)\s*(?:true|:|exit 0)\s*$")
 
 
 def job_warnings(job: Job, now: datetime) -> Iterator[str]:
@@ -33,8 +35,7 @@ def job_warnings(job: Job, now: datetime) -> Iterator[str]:
             "the command seems to contain a password, which every viewer of the job can read; "
             "move it to a variable such as DB_PASSWORD in the crontab, and import again"
         )
-    if _HIDES_FAILURE.search(shell_code(job.command, keep_text=False)):
-        yield "the command always exits with 0, so prime cannot see it fail"
+    yield from hidden_failures(job.command)
     zone = job.settings.timezone
     for change, only_cron, only_prime in job.schedule.clock_differences(zone, now, now + _YEAR):
         yield (
@@ -58,10 +59,12 @@ def general_warnings(jobs: Sequence[Job], project: Project, cron: Cron, agent: L
         )
     elif any(name == "MAILTO" and value for name, value in variables):
         yield "prime ignores MAILTO: it alerts when a command fails, and keeps the output in its logs"
-    if len(jobs) > agent.slots:
+    starts = Counter(time for job in jobs for time in product(job.schedule.hours, job.schedule.minutes))
+    (hour, minute), together = starts.most_common(1)[0]
+    if together > agent.slots:
         yield (
-            f"the agent runs at most {agent.slots} of these {len(jobs)} jobs at once, and a run that waits too long "
-            "fails as late; raise `slots` in its settings"
+            f"up to {together} jobs start at {hour:02}:{minute:02}, but the agent runs only {agent.slots} at once, "
+            "and a run that waits too long fails as late; raise `slots` in its settings"
         )
     literal = (name for name, value in variables if looks_expandable(value) and not is_secret(name, value))
     for name in dict.fromkeys(literal):

@@ -31,6 +31,7 @@ _MACROS: Final = {
     "@hourly": "0 * * * *",
 }
 _ENTRY: Final = re.compile(r"(?P<schedule>@[^ \t]+|[0-9*~][^ \t]*(?:[ \t]+[^ \t]+){4})[ \t]+(?P<command>[^ \t].*)")
+_EXTRA_FIELD: Final = re.compile(r"(?i:[0-9*?,/-]|sun|mon|tue|wed|thu|fri|sat)+[ \t]")
 _ITEM: Final = re.compile(r"(?:\*|(?P<low>\w+)-(?P<high>\w+))(?:/(?P<step>[0-9]{1,4}))?|(?P<only>\w+)")
 
 
@@ -119,6 +120,9 @@ def split_entry(text: str) -> tuple[CronSchedule, str]:
     entry = _ENTRY.fullmatch(text)
     if entry is None:
         raise StaysInCron("it is not a schedule followed by a command")
+    if _EXTRA_FIELD.match(entry["command"]):
+        hint = "cron would run the sixth field as the command; remove the seconds or the year"
+        raise StaysInCron("its schedule has more than five fields", hint)
     return _read_schedule(entry["schedule"]), entry["command"]
 
 

@@ -59,7 +59,8 @@ def check_command(command: str, shell: str) -> None:
         if "&>" in code and script_shell != "bash":
             raise StaysInCron("sh reads &> as &, and runs the command in the background", "write > FILE 2>&1")
         if _BACKGROUND.search(code):
-            raise StaysInCron("prime stops background processes when the command ends", "remove the &")
+            hint = "remove the &, or quote the URL or argument that contains it"
+            raise StaysInCron("prime stops background processes when the command ends", hint)
 
 
 def simple_commands(script: str) -> list[list[str]]:

@@ -123,3 +123,15 @@ def test_no_minute_is_lost_or_doubled_by_a_switch_an_undo_and_another_switch(ser
     if takes_minutes:
         numbers = [int(minute) for minute, _job in minutes()]
         assert numbers == list(range(numbers[0], numbers[-1] + 1))
+
+
+def test_a_line_that_was_removed_during_the_switch_is_not_enabled_by_the_next_import(server):
+    server.run("crontab -", "@yearly ./kept.sh\n@yearly ./removed.sh\n")
+    switch, _undo = printed_commands(server.run("prime cron import"))
+    server.run("crontab -", "@yearly ./kept.sh\n")
+    assert server.attempt(f"sleep() {{ :; }}; {switch}").returncode == 1
+
+    switch, _undo = printed_commands(server.run("rm -r crontab && prime cron import"))
+    server.run(f"sleep() {{ :; }}; {switch}")
+    enabled = server.run("prime schedule list --state enabled -o json")
+    assert ("kept" in enabled, "removed" in enabled) == (True, False)
