@@ -1,7 +1,8 @@
 """Counts the instructions of a run with Callgrind. Unlike CPU time, the count hardly depends on the machine's load.
 
-It covers the agent, its helpers (the supervisor and the fork server) and each Python task, up to the removal of the
-attempt. It leaves out the kernel, the client, and the shells that the supervisor starts.
+It covers the agent, its helpers (the supervisor and the fork server) and each Python task, and the work that the
+agent does within ten seconds of a run, such as removing its attempts. It leaves out the kernel, the client, and the
+shells that the supervisor starts.
 """
 
 from __future__ import annotations
@@ -122,9 +123,13 @@ class CountedContender(Contender):
     def _settle(self):
         """Let the agent do what it has put off, such as removing attempts, and wait until it is idle."""
         until(self._is_idle, "the agent is idle")
+        until(self._skip_ahead, "all attempts are removed")
+
+    def _skip_ahead(self):
+        """Return whether that has removed all attempts. It may not have if a stalled agent only looked idle."""
         os.kill(self._agent.pid, slow_agent.SKIP)
         until(self._is_idle, "the agent is idle")
-        assert not [*self._agent.data_dir.glob("attempts/*/*")], "an attempt has not been removed"
+        return not any(self._agent.data_dir.glob("attempts/*/*"))
 
     def _is_idle(self):
         before_s = sum(map(tree_cpu_s, self._processes))

@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 
 SKIP = signal.SIGRTMIN
-SKIP_S = 1.3  # the agent removes an attempt one second after its end
+SKIP_S = 10.5  # the agent removes an attempt after a second, and indexes new runs every ten
 SLOWDOWN = 100  # enough for a busy machine too
 
 
