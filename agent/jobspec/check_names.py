@@ -47,6 +47,7 @@ class Check(StrEnum):
     EDITED_FILES = "edited_files"
     NEW_FILES = "new_files"
     OLD_FILES = "old_files"
+    UNSAVED_STATE = "unsaved_state"
     MISSING_VALUE = "missing_value"
 
 

@@ -35,6 +35,7 @@ class Rules:
         alerts_without_schedule: `on: problem` also reports the failures of on-demand and webhook jobs.
         error_checks: the named checks that reject a job instead of warning, unless it lists them in `allow`.
         edited_files_fail: an attempt that changes or deletes a deployed file fails, and is not retried.
+        unsaved_state_fails: a run fails if it has new values for its state among its outputs, but no `_state`.
         fresh_folder_for_new_code: the repair of a changed job keeps nothing from the run's shared folder.
         manual_run_at_latest_tick: a manual run with an incremental window covers the latest tick's period.
         ignores_temporary_files: `trigger.files` skips writers' temporary names, unless its pattern names them.
@@ -50,6 +51,7 @@ class Rules:
     alerts_without_schedule: bool = False
     error_checks: frozenset[Check] = frozenset()
     edited_files_fail: bool = False
+    unsaved_state_fails: bool = False
     fresh_folder_for_new_code: bool = False
     manual_run_at_latest_tick: bool = False
     ignores_temporary_files: bool = False
@@ -82,6 +84,7 @@ RULES: Final[Mapping[Edition, Rules]] = {
             }
         ),
         edited_files_fail=True,
+        unsaved_state_fails=True,
         fresh_folder_for_new_code=True,
         manual_run_at_latest_tick=True,
         ignores_temporary_files=True,

@@ -94,6 +94,10 @@ class _Job:
         job = self.bundle.job
         return bool(job.files) and self.runs_own_code() and not is_allowed(job, Check.EDITED_FILES)
 
+    def may_misplace_state(self) -> bool:
+        job = self.bundle.job
+        return bool(job.state) and not is_allowed(job, Check.UNSAVED_STATE)
+
     def shares_a_folder(self) -> bool:
         return has_workspace(self.bundle) and not is_allowed(self.bundle.job, Check.OLD_FILES)
 
@@ -133,6 +137,7 @@ _RULES: Final = {
     "serial_success_runs": _Rule(_Job.gets_other_limit, "only one run is active at a time"),
     "alerts_without_schedule": _Rule(_Job.gets_other_alerts, "failed runs alert the `on: problem` endpoints"),
     "edited_files_fail": _Rule(_Job.may_edit_files, "a task fails if it changes or deletes one of its `files`"),
+    "unsaved_state_fails": _Rule(_Job.may_misplace_state, "a run fails if it outputs its state without `_state`"),
     "fresh_folder_for_new_code": _Rule(_Job.shares_a_folder, "after a code change, a repair reruns every step"),
     "manual_run_at_latest_tick": _Rule(_Job.is_incremental, "a manual run loads the latest complete period"),
     "ignores_temporary_files": _Rule(_Job.watches_files, "files with temporary names start no run"),

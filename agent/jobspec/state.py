@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -63,6 +63,17 @@ def changes_in(outputs: bytes | None, *, dropped: bool = False) -> object:
     if not is_intact:
         raise ValueError("a job with state needs valid outputs, because they have its changes")
     return decoded(outputs or b"{}").get(STATE_KEY, {}) if header is None else header.state
+
+
+def misplaced_keys(loaded: State, outputs: Sequence[bytes]) -> list[str]:
+    """Return the keys of a state that have other values in a run's outputs, unless one of them has a `_state`.
+
+    A step may pass such an output to the step that saves it. A function's return value is never meant as state.
+    """
+    written = [decoded(data) for data in outputs if header_of(data) is None]
+    if any(STATE_KEY in one for one in written) or any(map(changes_in, outputs)):
+        return []
+    return [key for key, value in loaded.items() if any(one.get(key, value) != value for one in written)]
 
 
 def for_templates(job: JobSpec, outputs: Mapping[str, TaskOutputs] | None) -> dict[str, State]:

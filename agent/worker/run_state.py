@@ -12,6 +12,8 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec import state, state_merge
+from agent.jobspec.check_names import Check, is_allowed
+from agent.jobspec.editions import rules_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import shorten
 from agent.rendering.renderer import Renderer
@@ -25,7 +27,7 @@ from agent.runtable.runs import state_hooks
 from agent.util.text import listed
 from agent.worker.attempt import EndNote, LocalAttempt
 from agent.worker.results.output_collector import CollectedOutputs
-from prime._contract import STATE_BYTES_MAX, STATE_LOAD
+from prime._contract import STATE_BYTES_MAX, STATE_KEY, STATE_LOAD, WARNINGS_FACT
 
 log = logging.getLogger(__name__)
 
@@ -56,7 +58,10 @@ class RunStates:
         before = frozenset(_plan(run, attempt).after)
         digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
         value, conflicts = await asyncio.to_thread(self._merged, loaded.value, digests)
+        misplaced = await asyncio.to_thread(self._check_misplaced, run.bundle, loaded.value, digests)
         outputs = msgspec.json.encode(await self._save(attempt, run, loaded, value))
+        if misplaced:
+            return EndNote(None, None, "", None, self._replica.clock_ms(), {WARNINGS_FACT: misplaced}, None, outputs)
         if not conflicts:
             return outputs
         keys = listed([shorten(key) for key in conflicts])
@@ -138,6 +143,23 @@ class RunStates:
 
     def _job(self, bundle: str) -> JobSpec:
         return self._renderer.bundle(bundle).job
+
+    def _check_misplaced(self, bundle: str, loaded: state.State, outputs: Iterable[str]) -> str:
+        """Return a warning if outputs were meant as changes of the state, or "". An edition makes it an error."""
+        job = self._job(bundle)
+        if is_allowed(job, Check.UNSAVED_STATE):
+            return ""
+        keys = state.misplaced_keys(loaded, [self._renderer.blobs.get(digest) for digest in outputs])
+        if not keys:
+            return ""
+        problem = (
+            f"the state was not saved, because the run wrote {listed([shorten(key) for key in keys])} to its outputs "
+            f'without `{STATE_KEY}`; write {{"{STATE_KEY}": {{"KEY": VALUE}}}} instead, or set '
+            f"`allow: [{Check.UNSAVED_STATE}]` if these are ordinary outputs"
+        )
+        if rules_of(job).unsaved_state_fails:
+            raise ValueError(problem)
+        return problem
 
     def _merged(self, loaded: state.State, outputs: Iterable[str]) -> tuple[state.State, list[str]]:
         """Return the state after the changes in some outputs, and the keys on which they disagree."""

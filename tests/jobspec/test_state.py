@@ -76,3 +76,19 @@ def test_changes_outlast_a_gone_value_and_are_never_dropped_silently() -> None:
     for outputs in (None, b"{}", gone_blob("no value")):
         with pytest.raises(ValueError, match="outputs"):
             state.changes_in(outputs, dropped=True)
+
+
+@pytest.mark.parametrize(
+    ("outputs", "keys"),
+    [
+        ([b'{"a": 5, "b": 0, "rows": 1}'], ["a"]),
+        ([b'{"b": null}', b'{"a": 5}'], ["a", "b"]),
+        ([b'{"a": 5, "_state": {}}'], []),
+        ([b'{"a": 5}', b'{"_state": {"a": 4}}'], []),
+        ([b'{"a": 5}', gone_blob("too large", Header(about=About("list"), state={"a": 5}))], []),
+        ([b'{"a": 5}', gone_blob("too large", Header(about=About("list")))], ["a"]),
+        ([], []),
+    ],
+)
+def test_outputs_are_mistaken_for_state_only_if_nothing_sets_it(outputs: list[bytes], keys: list[str]) -> None:
+    assert state.misplaced_keys({"a": 0, "b": 0}, outputs) == keys

@@ -13,7 +13,7 @@ import pytest
 
 from agent.runtable import levels
 from executors.base import AttemptSpec, Started
-from prime._contract import VALUES
+from prime._contract import VALUES, WARNINGS_FACT
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import PLANS, Warehouse, day, hook, job, settle, warehouse
 from tests.api.tasks import CONFIG, apply, running
@@ -94,6 +94,21 @@ async def test_users_set_a_version_and_runs_with_other_code_only_read(tmp_path: 
         assert (await agent.ok("GET", STATE))["value"] == {"seen": "axxx", "more": 1}
         await house.apply(poll(outputs='{"_state": 1}', state=None))
         assert ((await run(agent))["state"], await agent.refused("GET", STATE)) == ("success", (404, "no_state"))
+
+
+@in_loop
+async def test_state_that_is_written_as_a_plain_output_is_reported(tmp_path: Path) -> None:
+    async with with_outputs(tmp_path) as house:
+        for keys, expected in (
+            ({}, ("success", True)),
+            ({"edition": 2027}, ("failed", False)),
+            ({"edition": 2027, "allow": ["unsaved_state"]}, ("success", False)),
+        ):
+            await house.apply(poll(outputs='{"seen": "x"}', **keys))
+            ended = await run(house.agent)
+            (save,) = ended["instances"][-1]["attempts"]
+            assert (ended["state"], WARNINGS_FACT in save["facts"]) == expected
+            assert await seen(house.agent) == ""
 
 
 @in_loop

@@ -44,6 +44,8 @@ def changes(before, after, assets=None, **keys):
         ({"task": SQL | {"config": {PARAMS_JSON: "{{ toJson .params }}"}}}, set()),
         ({"env": {"REGION": "{{ .params.region }}"}}, {"strict_templates"}),
         ({"assets": {"query.sql": b"select {{ .state.id }}"}}, {"strict_templates"}),
+        ({"state": {"last": 0}}, {"unsaved_state_fails"}),
+        ({"state": {"last": 0}, "allow": ["unsaved_state"]}, set()),
         ({"trigger": {"success": "load"}}, {"serial_success_runs"}),
         ({"trigger": {"success": "load"}, "behavior": {"max_active_runs": 2}}, set()),
         ({"behavior": ALERTED}, {"alerts_without_schedule"}),
