@@ -91,6 +91,25 @@ def test_an_empty_search_reports_its_reach_on_stderr(limited_by: str) -> None:
     assert searched["since"] in done.err
 
 
+@pytest.mark.parametrize(
+    ("wanted", "status", "shown"),
+    [
+        ("event.path=a.csv", {"waiting": 0}, {"/in/*.csv"}),
+        ("event.path=a.csv", {"waiting": 17}, {"/in/*.csv", "17"}),
+        ("event.path=a.csv", {"state": "failing"}, {"failing"}),
+        ("event.name=a.csv", {"waiting": 17}, {"event.path="}),
+        ("event.id=1", {}, set()),
+    ],
+)
+def test_an_empty_search_says_why_an_event_may_have_no_run(wanted: str, status: dict, shown: set[str]) -> None:
+    page = {"runs": [], "next_cursor": None, "unchecked": 0, "notes": []}
+    watcher = {"job": "load", "source": "/in/*.csv", "state": "watching", "waiting": None} | status
+    with serving(says(page), says({}), says({"watchers": [watcher]}), says({"former_names": []})) as server:
+        done = prime("--host", server.url, "run", "list", "p/load", "--param", wanted)
+    assert done.code == 0
+    assert {text for text in ("/in/*.csv", "17", "failing", "event.path=") if text in done.err} == shown
+
+
 def test_a_search_follows_the_cursor_past_empty_pages() -> None:
     def page(cursor: str | None, *ids: str) -> dict:
         return {"runs": [{"id": one} for one in ids], "next_cursor": cursor, "unchecked": 1, "notes": []}

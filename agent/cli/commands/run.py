@@ -12,6 +12,7 @@ import click
 
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
+from agent.cli.commands import triggers
 from agent.cli.commands.approval import approve, reject, show_questions
 from agent.cli.commands.artifacts import artifacts, download
 from agent.cli.commands.days import (
@@ -144,6 +145,7 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     if not response["runs"] and (searched := response.get("searched")):  # older agents do not report it
         formatting.note(f"note: {_reach(searched)}")
     if not response["runs"] and selection["project"] and selection["job"] and not formatting.wants_document():
+        triggers.note_missing_event(client, selection["project"], selection["job"], selection["param"])
         with suppress(Refused):  # the job is deleted
             record = client.get(("projects", selection["project"], "jobs", selection["job"], "record"), limit=1)
             for name in dict.fromkeys(former["name"] for former in record["former_names"]):

@@ -1,17 +1,19 @@
-"""How `prime job list` and `prime job show` present triggered jobs and their watchers."""
+"""How `prime job list`, `prime job show` and `prime run list` present triggered jobs and their watchers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from agent.cli.terminal import formatting
 from agent.cli.terminal.formatting import cell
+from agent.client.errors import ClientError
 
 if TYPE_CHECKING:
     from agent.cli import api
 
 Watchers = Mapping[str, "api.WatcherView"]  # by the job that each one starts
+_FILE_FIELDS: Final = frozenset({"path", "size", "modified"})  # those of a file's event
 
 
 def watchers_of(client: api.Client, jobs: Sequence[api.JobView]) -> Watchers:
@@ -65,6 +67,38 @@ def note_deliveries(watchers: Watchers) -> None:
             formatting.note(f"{job}: {waiting:,} {'file is' if waiting == 1 else 'files are'} waiting for a run")
         for warning in watcher.get("warnings", ()):
             formatting.note(f"warning: {job}: {cell(warning['message'])}")
+
+
+def note_missing_event(client: api.Client, project: str, job: str, filters: Sequence[str]) -> None:
+    """Print to stderr why a search may have found no run for a field of a watcher's event. filters: NAME=VALUE."""
+    names = (written.partition("=")[0] for written in filters)
+    fields = {name.removeprefix("event.") for name in names if name.startswith("event.")}
+    if not fields:
+        return
+    try:
+        watchers = client.get(("projects", project, "watchers"), job=job)["watchers"]
+    except ClientError as error:  # the search has succeeded, and decides the exit code
+        formatting.note(f"note: cannot check the job's watcher: {error}")
+        return
+    for watcher in watchers:
+        if watcher["job"] == job:
+            for text in _reasons_for_no_run(watcher, fields):
+                formatting.note(f"note: {text}")
+
+
+def _reasons_for_no_run(watcher: api.WatcherView, fields: set[str]) -> Iterator[str]:
+    waiting = watcher.get("waiting")
+    lists_files = waiting is not None
+    if lists_files and (unknown := sorted(fields - _FILE_FIELDS)):
+        yield f"a file's event has no {cell(unknown[0])}; to find a file's runs, use `--param event.path=NAME`"
+        return
+    if watcher["state"] != "watching":
+        yield f"the watcher is {watcher['state']}, so new events may have no run yet; see `prime job list --watchers`"
+    if waiting:
+        yield f"{waiting:,} {'file is' if waiting == 1 else 'files are'} waiting for a run"
+    if lists_files and "path" in fields:
+        yield "`event.path` needs the file's whole name, in the same case and without wildcards"
+        yield f"only files that match {cell(watcher['source'])} get a run, unless they are excluded or ignored"
 
 
 def _remark(watcher: api.WatcherView) -> str | None:
