@@ -155,7 +155,7 @@ class AssetImports:
         """Create the run for a complete set. As with a task's request, it waits while the DAG is paused."""
         kept = newest_that_fit(update["events"])
         params = {"run_id": run_id, _EVENTS: {"events": kept, "omitted": len(update["events"]) - len(kept)}}
-        if update["interval"] and "data_interval" in dag.params:
+        if update["interval"]:
             params["data_interval"] = "/".join(update["interval"])
         request = RunRequest(params=params, body_hash=run_id, why="Airflow had queued its events", pausable=True)
         with SuppressRefusal(EXISTS):
@@ -237,11 +237,16 @@ class _Plan:
     def _queue(self, consumer: CapturedConsumer) -> None:
         complete, rest = imported_assets.sets_of(consumer)
         name = QUEUED + self._dag.name
-        wanted = {name: msgspec.json.encode(imported_assets.as_update(rest, consumer.condition))} if rest else {}
+        wanted = {name: msgspec.json.encode(self._update(rest, consumer.condition))} if rest else {}
         for result in self._replace(name, Shelf.IMPORTS, wanted).values():
             self.outcomes.append(ImportOutcomeView("set", ", ".join(sorted({one.uri for one in rest})), result))
         if complete and self._sent.paused:
             self._runs(complete, consumer.condition)
+
+    def _update(self, events: Events, condition: Any) -> dict[str, Any]:
+        """Return events as an update. Only in Airflow 2 does a run span the intervals of its producers."""
+        update = imported_assets.as_update(events, condition)
+        return update if "data_interval" in self._dag.params else {**update, "interval": []}
 
     def _runs(self, complete: list[Events], condition: Any) -> None:
         """Plan the runs that no import has created. Their request keys would not outlast retention."""
@@ -251,7 +256,7 @@ class _Plan:
         for events in complete:
             run_id = f"{kind}_triggered__{imported_assets.name_of(events)}"
             if run_id not in started:
-                self.runs[run_id] = imported_assets.as_update(events, condition)
+                self.runs[run_id] = self._update(events, condition)
             self.outcomes.append(ImportOutcomeView("run", run_id, "unchanged" if run_id in started else "imported"))
         self._put(Shelf.IMPORTS, name, msgspec.json.encode([*started, *self.runs][-STARTED_MAX:]))
 

@@ -107,7 +107,8 @@ async def test_p2_each_complete_set_gets_one_waiting_run_once_airflow_is_paused(
     async with prime(tmp_path) as agent:
         await consumer(agent)
         together = {"source": ["load", "both", "write", -1]}
-        events = [event(1), event(2), event(3, "rates"), event(4, "rates", **together), event(5, **together), event(6)]
+        events = [event(1), event(2), event(3, "rates"), event(4, "rates", **together), event(5, **together)]
+        events.append(event(6, interval=[EARLIER, LATER]))
         queue = {"condition": ["all", "orders", "rates"], "queued": events}
         assert await load(agent, "report", consumer=queue) == ["set imported"]
         assert await params_of_runs(agent, "report") == []
@@ -116,6 +117,7 @@ async def test_p2_each_complete_set_gets_one_waiting_run_once_airflow_is_paused(
         runs = [params["asset_events"]["events"] for params in await params_of_runs(agent, "report")]
         assert [[one["source"][1] for one in events] for events in runs] == [["run1", "run2", "run3"], ["both"] * 2]
         assert [one["source"][1] for one in shelf(agent, "p/n/imports")["queued:report"]["events"]] == ["run6"]
+        assert shelf(agent, "p/n/imports")["queued:report"]["interval"] == []  # a run on Airflow 3 takes none
 
         assert await load(agent, "report", LATER, consumer={"condition": "orders"}) == ["set removed"]
         assert "queued:report" not in shelf(agent, "p/n/imports")
