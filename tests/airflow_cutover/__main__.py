@@ -173,6 +173,8 @@ def moved(version: str, story: Story) -> Rows:
             load()  # prime has used up all that it imported, and must get none of it again
             until(is_idle, "prime is idle", PATIENCE_S)
             project.prime("problems", "--strict")
+            if any(step.dag == INBOX for step in story.after):  # the agent waits for its watcher to stop
+                project.prime("job", "disable", "receive", "--reason", "the story is over")
         return rows_of(project)
 
 

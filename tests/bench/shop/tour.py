@@ -223,6 +223,10 @@ class Tour:
         for version, event in (("V1", {"dataset_uri": "drop"}), ("V2", {"asset_id": number})):
             self.call(f"listAssets{version}")
             self.call("cancelRun", WHY, run=self.call(f"submitAssetEvent{version}", event)["prime_run_id"])
+        self.call("listImportableAssets", job="awaits")
+        queued = [{"id": one, "uri": "drop", "at": "2024-01-01T00:00:00Z"} for one in range(1000)]
+        consumer = {"condition": ["all", "drop", "other"], "queued": queued}
+        self.call("importAssets", {"captured_at": "2024-01-02T00:00:00Z", "consumer": consumer}, job="awaits")
         for file in files:
             self.call("deleteJob", namespace="extra", job=file["path"].removesuffix("/job.yaml"))
 

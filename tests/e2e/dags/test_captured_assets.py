@@ -81,6 +81,11 @@ class Airflow(NamedTuple):
         return file
 
 
+def can_test_dags(version: str) -> bool:
+    """Return whether `DAG.test` works. That of Airflow 3.2 fails with the current Pydantic."""
+    return not version.startswith("3.2.")
+
+
 def played(root: Path, version: str, database: str) -> Airflow:
     """Return an Airflow with an incomplete set, an event that a paused DAG ignored, and an unfinished run."""
     project = DagProject(root, None, version, ["moved_sets.py"])
@@ -100,7 +105,8 @@ def played(root: Path, version: str, database: str) -> Airflow:
     airflow = Airflow(project, project.python(), variables)
     airflow.run("-m", "airflow", "db", "migrate")
     airflow.run("-m", "airflow", "dags", "reserialize")
-    airflow.run("-c", STORY)
+    if can_test_dags(version):
+        airflow.run("-c", STORY)
     return airflow
 
 
@@ -135,12 +141,19 @@ def test_every_table_of_airflow_is_captured_irrelevant_or_reported(with_sqlite: 
     assert script.unclassified([*tables, "asset_cursor"]) == ["asset_cursor"]
 
 
-def test_a_capture_has_the_waiting_events_and_names_what_stays_behind(with_sqlite: tuple[Airflow, Path]) -> None:
-    check(with_sqlite[0].capture())
+@pytest.fixture
+def with_story(with_sqlite: tuple[Airflow, Path]) -> Airflow:
+    if not can_test_dags(with_sqlite[0].project.version):
+        pytest.skip("this Airflow cannot run a DAG without its services")
+    return with_sqlite[0]
 
 
-def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_sqlite: tuple[Airflow, Path]) -> None:
-    project, file = with_sqlite[0].project, str(with_sqlite[0].capture())
+def test_a_capture_has_the_waiting_events_and_names_what_stays_behind(with_story: Airflow) -> None:
+    check(with_story.capture())
+
+
+def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_story: Airflow) -> None:
+    project, file = with_story.project, str(with_story.capture())
     settings = json.loads((project.root / "optimus.yaml").read_text())
     settings["project"]["config"] = {"scheduler": "external"}
     (project.root / "optimus.yaml").write_text(json.dumps(settings))
