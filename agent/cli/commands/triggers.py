@@ -90,7 +90,7 @@ def _reasons_for_no_run(watcher: api.WatcherView, fields: set[str]) -> Iterator[
     waiting = watcher.get("waiting")
     lists_files = waiting is not None
     if lists_files and (unknown := sorted(fields - _FILE_FIELDS)):
-        yield f"a file's event has no {cell(unknown[0])}; to find a file's runs, use `--param event.path=NAME`"
+        yield f"a file's event has no field {unknown[0]!r}; to find a file's runs, use `--param event.path=NAME`"
         return
     if watcher["state"] != "watching":
         yield f"the watcher is {watcher['state']}, so new events may have no run yet; see `prime job list --watchers`"
