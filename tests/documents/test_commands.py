@@ -203,6 +203,7 @@ def test_every_key_of_a_job_is_one() -> None:
         for document in DOCUMENTS
         for _line, text, block in _code(document)
         if not block and (found := re.match(rf"({parts})\.[a-z_.\[\]]*[a-z]", text))
+        if text != "params.db"  # a file
     }
     assert len(named) > 10
     assert [one for one in named if not any(key.startswith((f"{one[1]}.", f"{one[1]}[].")) for key in keys)] == []

@@ -306,6 +306,7 @@ async def test_p8_a_task_has_few_routes_and_of_another_team_only_states(tmp_path
         assert set(served["pay"]) == {"listRuns", "listStates"}
         first = json.loads(served["pay"]["listStates"].text)["runs"][-1]
         times = {"scheduled_at", "created_at", "started_at", "finished_at", "window"}
-        assert first.keys() == {"id", "origin", "by_task", "dated", "major", "params", "state", "instances", *times}
+        start = {"origin", "by_task", "initiator", "dated", "inferred"}
+        assert first.keys() == {"id", "major", "params", "state", "instances", *start, *times}
         assert first["params"] == {}
         assert (first["id"], first["scheduled_at"], first["instances"]) == (None, TICK, {"container": "failed"})
