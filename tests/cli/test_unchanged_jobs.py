@@ -296,21 +296,23 @@ def test_all_jobs_are_sent_to_an_agent_of_an_older_release(tmp_path: Path, statu
     assert server.asked[-1].path.endswith("/unchanged")
 
 
+@pytest.mark.parametrize("lacking", [0, 1])
 @in_loop
 async def test_a_large_request_is_one_command_with_bounded_verdicts(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lacking: int
 ) -> None:
     specs = [{"path": f"job{number}", "yaml": job_yaml(f"job{number}")} for number in range(201)]
     specs[0]["yaml"] += "metadata: {scheduler: {queue: unserved}}\n"
-    monkeypatch.setattr(unchanged_jobs, "VERDICTS_BYTES_MAX", 100 * len(specs))
     async with prime(tmp_path) as agent:
         url, table = f"{P}/namespaces/n/jobs", agent.replica.table
-        await agent.ok("POST", url, {"specs": specs[:1]})
-        assert len(table.rows.jobs["p"]["job0"].verdict) > 100
+        await agent.ok("POST", url, {"specs": specs[:2]})
+        with_warning, plain = (len(row.verdict) for row in table.rows.jobs["p"].values())
+        assert with_warning > plain
+        monkeypatch.setattr(unchanged_jobs, "VERDICTS_BYTES_MAX", with_warning + 200 * plain - lacking)
         limits = msgspec.structs.replace(table.rows.limits, bytes_max=table.bytes_used + 1)
         await agent.replica.propose(c.SetLimits(0, limits))  # a second command would be refused
         await agent.ok("POST", url, {"specs": specs})
-        assert [bool(row.verdict) for row in table.rows.jobs["p"].values()] == [False] + [True] * 200
+        assert [bool(row.verdict) for row in table.rows.jobs["p"].values()] == [not lacking] + [True] * 200
 
 
 @in_loop

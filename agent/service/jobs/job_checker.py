@@ -59,7 +59,7 @@ from agent.service.jobs.job_validation import (
 )
 from agent.service.jobs.late_rows import follower_window_problems
 from agent.service.jobs.trigger_links import trigger_problems
-from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of
+from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of, within_budget
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.util.timestamps import moment
@@ -145,10 +145,11 @@ class JobChecker:
         for file, result in zip(files, checked, strict=True):
             blob = _blob(file, result.parsed, {path: next(digests) for path in file.assets})
             accepted.blobs.append(blob)
-            verdict = verdict_of(file, blob.job, surroundings, result.problems, len(files)) if surroundings else b""
+            verdict = verdict_of(file, blob.job, surroundings, result.problems) if surroundings else b""
             accepted.verdicts.append(verdict)
             if result.resources != JobResources():
                 accepted.resources[blob.job.name] = result.resources
+        accepted.verdicts[:] = within_budget(accepted.verdicts)
         return accepted
 
     def file_check(

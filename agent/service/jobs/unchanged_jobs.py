@@ -89,13 +89,24 @@ def _sqlglot_version() -> str:
         return ""
 
 
-def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterable[Problem], jobs: int) -> bytes:
-    """Return the `Job.verdict` of a job that has passed its checks. jobs: the number of jobs in its request."""
+def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterable[Problem]) -> bytes:
+    """Return the `Job.verdict` of a job that has passed its checks."""
     from agent.project.checks.task_inputs import lacks_inputs  # slow to import, and this function runs in a thread
 
     verdict = _Verdict(job_digest(file, file.files), surroundings, lacks_inputs(job, file.assets), tuple(warnings))
     data = msgspec.msgpack.encode(verdict)
-    return data if len(data) <= min(VERDICT_BYTES_MAX, VERDICTS_BYTES_MAX // jobs) else b""
+    return data if len(data) <= VERDICT_BYTES_MAX else b""
+
+
+def within_budget(verdicts: Sequence[bytes]) -> list[bytes]:
+    """Return the verdicts of one request, with b"" in place of the largest ones if they do not all fit."""
+    kept = list(verdicts)
+    room = VERDICTS_BYTES_MAX
+    for position in sorted(range(len(kept)), key=lambda position: len(kept[position])):
+        room -= len(kept[position])
+        if room < 0:
+            kept[position] = b""
+    return kept
 
 
 def _verdict(job: Job | None, surroundings: str) -> _Verdict | None:
