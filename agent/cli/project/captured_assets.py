@@ -98,7 +98,7 @@ class AssetImport:
             self.outcomes.append({"dag": dag_id, **outcome})
             if outcome["result"] == "kept":
                 subject = _SUBJECTS[outcome["kind"]].format(outcome["name"])
-                self._leave(f"{subject} was not imported for {dag_id}, because tasks on prime have already written it")
+                self._leave(f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime")
 
     def _leave(self, text: str) -> None:
         if text not in self.left_behind:

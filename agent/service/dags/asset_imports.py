@@ -230,8 +230,11 @@ class _Plan:
     def _partitions(self, consumer: CapturedConsumer) -> None:
         sets = {PENDING + key: imported_assets.pending_set(key, one) for key, one in consumer.partitions.items()}
         wanted = {name: msgspec.json.encode(one) for name, one in sets.items() if one["assets"]}
+        is_emptied = not self._shelves[Shelf.JOB]  # by a reset or a deletion, because a run leaves at least one row
         for name, result in self._replace(f"partitions:{self._dag.name}", Shelf.JOB, wanted).items():
-            self.outcomes.append(ImportOutcomeView("partition", name.removeprefix(PENDING), result))
+            was_discarded = is_emptied and result == "unchanged"
+            key = name.removeprefix(PENDING)
+            self.outcomes.append(ImportOutcomeView("partition", key, "kept" if was_discarded else result))
         self.partitions_digest = _digest(b"".join(wanted.values())) if wanted else ""
 
     def _queue(self, consumer: CapturedConsumer) -> None:

@@ -154,6 +154,18 @@ async def test_a_partition_that_prime_has_completed_does_not_return(tmp_path: Pa
 
 
 @in_loop
+async def test_a_partition_that_was_deleted_with_its_job_does_not_count_as_imported(tmp_path: Path) -> None:
+    pending = {"condition": "orders", "partitions": {"week1": {"events": [event(1, key="day1")]}}}
+    async with prime(tmp_path) as agent:
+        await consumer(agent, timetable="PartitionedAssetTimetable", partitioned="assets")
+        assert await load(agent, "report", consumer=pending) == ["partition imported"]
+        assert await load(agent, "report", consumer=pending) == ["partition unchanged"]
+        await agent.ok("DELETE", "/api/v1/projects/p/namespaces/n/jobs/report--partitions")
+        await consumer(agent, timetable="PartitionedAssetTimetable", partitioned="assets")
+        assert await load(agent, "report", LATER, consumer=pending) == ["partition kept"]
+
+
+@in_loop
 async def test_p12_past_events_are_merged_in_order_and_dropped_ones_do_not_return(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, "reader", tasks={"load": {"assets": [ORDERS], "inlets": ["orders"]}})
