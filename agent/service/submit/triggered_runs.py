@@ -48,7 +48,7 @@ class TriggeredRuns:
         blob = await self._catalog.job_blob(job)
         request = _UNRENDERED
         if is_dag(blob.job):
-            request = replace(request, interval=_data_interval(await self._position_ms(project, name, row), at))
+            request = replace(request, interval=_data_interval(await self._position_ms(project, name, row, at), at))
         prepared = await self._runs.prepare(project, job.namespace, blob, request, at)
         await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.blobs, names=[prepared.digest])
         requester = BY_SUCCESS + row.cause
@@ -62,15 +62,15 @@ class TriggeredRuns:
             depends_on_past=False,
         )
 
-    async def _position_ms(self, project: str, name: str, row: Triggered) -> int:
-        """Return where a DAG continues: at its previous run, else at its newest imported run or its start date."""
-        if row.started_ms != NEVER:
-            return row.started_ms
+    async def _position_ms(self, project: str, name: str, row: Triggered, at: datetime) -> int:
+        """Return where a DAG continues: at its previous run or its start date, unless Airflow has run it since."""
+        own_ms = row.starts.first_ms if row.started_ms == NEVER else row.started_ms
         if not row.starts.continuous:
-            return row.starts.first_ms
-        like = RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value)
+            return own_ms
+        since = range(own_ms, milliseconds(at) + 1)
+        like = RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value, scheduled_ms=since)
         imported = await self._queries.summaries(like, IMPORTS_MAX)
-        return max([row.starts.first_ms, *(run.scheduled_at_ms for run in imported)])
+        return max([own_ms, *(run.scheduled_at_ms for run in imported)])
 
 
 def _data_interval(start_ms: int, at: datetime) -> Interval | None:
