@@ -436,6 +436,7 @@ class DagAssetsView(TypedDict, closed=True):
     states: list[str]
     histories: list[str]
     schedule: Literal["assets", "other", "partitions"]
+    awaited: list[str]
 
 DataDays = TypedDict("DataDays", {
     "label": str,

@@ -27,7 +27,9 @@ class AssetImportAnswer(s.View, frozen=True):
 def _imports(request: web.Request) -> AssetImports:
     """Return the use cases. Few agents need them, so they are loaded with these routes."""
     service = context_of(request).service
-    return AssetImports(service.context, service.catalog, service.dags, service.dag_runs, service.runs)
+    return AssetImports(
+        service.context, service.catalog, service.dags, service.dag_runs, service.runs, service.run_actions
+    )
 
 
 @ROUTES.read(_PATH, "listImportableAssets", Within.JOB, refusals=(422,))

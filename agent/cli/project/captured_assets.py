@@ -83,7 +83,7 @@ class AssetImport:
         self._seen_dags.add(dag_id)
         self._used_states.update(uses["states"])
         states = {name: kept for name in uses["states"] if (kept := self._state(name)) is not None}
-        consumer = self._consumer(dag_id, uses["schedule"], is_paused=dag.paused)
+        consumer = self._consumer(dag_id, uses, is_paused=dag.paused)
         if states:
             self._send(dag_id, states=states)
         if consumer is not None:
@@ -140,29 +140,38 @@ class AssetImport:
             events.append(CapturedEvent(id=event.id, uri=event.uri, at=event.at, lost=why) if why else event)
         return replace(history, events=tuple(events))
 
-    def _consumer(self, dag_id: str, schedule: str, *, is_paused: bool) -> CapturedConsumer | None:
-        """Return the events that wait for a DAG; None if it cannot take any. schedule: that of its job."""
+    def _consumer(self, dag_id: str, uses: api.DagAssetsView, *, is_paused: bool) -> CapturedConsumer | None:
+        """Return the events that wait for a DAG; None if it cannot take any."""
+        schedule = uses["schedule"]
         captured = self._assets.consumers.get(dag_id)
         if captured is None:  # this clears what an earlier capture had
             return None if schedule == "other" else CapturedConsumer(condition=["all"])
         if schedule != ("partitions" if captured.partitions else "assets"):
             self._leave(f"the events that wait for {dag_id} were not imported, because its schedule differs in prime")
             return None
-        queued = self._passable(dag_id, captured.queued, captured.condition)
+        queued = self._passable(dag_id, captured.queued, captured.condition, uses["awaited"])
         if not is_paused and queued and holds(captured.condition, {*_names(queued)}):
             self._leave(f"no runs were created for the events that wait for {dag_id}, because Airflow may run them")
         partitions = {
-            key: replace(one, events=self._passable(dag_id, one.events, captured.condition))
+            key: replace(one, events=self._passable(dag_id, one.events, captured.condition, uses["awaited"]))
             for key, one in captured.partitions.items()
         }
         return replace(captured, queued=queued, partitions={key: one for key, one in partitions.items() if one.events})
 
-    def _passable(self, dag_id: str, events: Iterable[CapturedEvent], condition: Any) -> tuple[CapturedEvent, ...]:
-        """Return the events that prime can pass to a DAG."""
+    def _passable(
+        self, dag_id: str, events: Iterable[CapturedEvent], condition: Any, in_prime: Sequence[str]
+    ) -> tuple[CapturedEvent, ...]:
+        """Return the events that prime can pass to a DAG. in_prime: the names in its applied schedule, if known."""
         awaited = set(names_in(condition))
         kept = []
         for event in events:
-            why = "it did not come through an alias" if awaited.isdisjoint(_names([event])) else self._why_lost(event)
+            names = names_of(event.stored())
+            if names.isdisjoint(awaited):
+                why = "it did not come through an alias"
+            elif in_prime and names.isdisjoint(in_prime):
+                why = f"its schedule in prime has only {listed(in_prime, 10)}"
+            else:
+                why = self._why_lost(event)
             if why:
                 self._leave(f"a waiting event of {event.uri} was not imported for {dag_id}, because {why}")
             else:
@@ -183,7 +192,9 @@ def outcome_lines(outcomes: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     for one in (one for one in outcomes if one["result"] in ("imported", "removed")):
         changed.setdefault((one["dag"], one["kind"], one["result"]), []).append(one["name"])
     for (dag_id, kind, result), names in changed.items():
-        if kind == "run":
+        if (kind, result) == ("run", "removed"):
+            yield f"{dag_id}: cancelled {count(len(names), 'waiting run')} for events that Airflow no longer has queued"
+        elif kind == "run":
             yield f"{dag_id}: created {count(len(names), 'run')} for events that Airflow had queued"
         elif kind == "partition":
             yield f"{dag_id}: {result} {count(len(names), 'pending partition')}: {listed(names, 10)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal
 
@@ -16,8 +17,11 @@ from agent.project.airflow.capture.events import CapturedConsumer, CapturedHisto
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.handlers.states import rows_of
+from agent.runtable.rows.model import RunState
 from agent.runtable.rows.state_rows import NO_ROW, ROW_BYTES_MAX, RowChange, Shelf, StoredState
+from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
+from agent.service.auth.reach import UNLIMITED
 from agent.service.context import Context, RunRequest, SuppressRefusal, refuse_large
 from agent.service.dags import imported_assets
 from agent.service.dags.dag_runs import EXISTS, DagRuns
@@ -28,7 +32,7 @@ from agent.service.jobs.dag_descriptions import decoded_description
 from agent.service.submit.runs import Runs
 from agent.util.text import listed
 from prime._dag_assets import PENDING, QUEUED, newest_that_fit
-from prime._dag_contract import DAG_FILE, TaskDescription, partitions_job
+from prime._dag_contract import DAG_FILE, DagDescription, partitions_job
 
 TRIES_MAX: Final = 20  # of an import that tasks overtake
 STARTED_MAX: Final = 2000  # the runs of one DAG that imports remember having started (P12)
@@ -46,11 +50,13 @@ class DagAssetsView(msgspec.Struct, frozen=True, kw_only=True):
     - `states`: the names of the assets whose state its tasks and watchers can use.
     - `histories`: the URIs and aliases whose past events its tasks can read.
     - `schedule`: whether it is scheduled on `assets`, on their `partitions`, or on neither.
+    - `awaited`: the URIs and aliases in that schedule. Empty if no applied job can update any of them.
     """
 
     states: list[str]
     histories: list[str]
     schedule: Schedule
+    awaited: list[str]
 
 
 class AssetImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -72,6 +78,8 @@ class AssetImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 class ImportOutcomeView(msgspec.Struct, frozen=True):
     """The result for one part of an import. `kept`: prime has its own value, so Airflow's was not imported.
 
+    A `run` is `removed` if it was cancelled, because its events no longer wait in Airflow.
+
     - `name`: of the asset, its URI, the URIs in the incomplete set, the partition key, or Airflow's run ID.
     """
 
@@ -90,36 +98,50 @@ class _Receipt(msgspec.Struct, frozen=True):
 class AssetImports:
     """The use cases. They raise Refusal."""
 
-    def __init__(self, context: Context, catalog: Catalog, dags: Dags, dag_runs: DagRuns, runs: Runs) -> None:
+    def __init__(
+        self, context: Context, catalog: Catalog, dags: Dags, dag_runs: DagRuns, runs: Runs, actions: RunActions
+    ) -> None:
         self._context = context
         self._catalog = catalog
         self._dags = dags
         self._dag_runs = dag_runs
         self._runs = runs
+        self._actions = actions
 
     async def uses(self, project: str, name: str) -> DagAssetsView:
         """Return what a DAG can take over."""
         dag = await self._dag(project, name)
         jobs = [job for job in (name, *dag.publishers) if job in self._catalog.table.rows.jobs[project]]
-        tasks = [task for job in jobs for task in await self._tasks(project, job)]
+        descriptions = [one for job in jobs if (one := await self._description(project, job))]
+        tasks = [task for one in descriptions for task in one["tasks"].values()]
         return DagAssetsView(
             states=sorted({asset["name"] for task in tasks for asset in task["assets"]}),
             histories=sorted({inlet for task in tasks for inlet in task["inlets"]}),
             schedule=_schedule_of(dag),
+            awaited=await self._awaited(dag, descriptions),
         )
+
+    async def _awaited(self, dag: Dag, descriptions: list[DagDescription]) -> list[str]:
+        """Return the names in a DAG's schedule, which only its producers store. descriptions: with its publishers'."""
+        if _schedule_of(dag) == "other":
+            return []
+        names = {name for one in descriptions for name in one["consumers"].get(dag.id, {}).get("assets", ())}
+        for producer in await self._dags.all(dag.project, UNLIMITED):
+            if producer.row.namespace == dag.row.namespace:
+                names.update(producer.consumers.get(dag.id, ()))
+        return sorted(names)
 
     async def _dag(self, project: str, name: str) -> Dag:
         if (dag := await self._dags.find(project, name)) is None:
             raise Refusal("not_a_dag", f"the job {name} is not an Airflow DAG, so it has no assets to import", 422)
         return dag
 
-    async def _tasks(self, project: str, name: str) -> list[TaskDescription]:
-        """Return the tasks of a DAG, or of a publisher, which has a description although it is no DAG."""
+    async def _description(self, project: str, name: str) -> DagDescription | None:
+        """Return the description of a DAG, or of a publisher, which has one although it is no DAG."""
         blob = await self._catalog.job_blob(self._catalog.job(project, name))
         if DAG_FILE not in blob.assets:
-            return []
-        description = await asyncio.to_thread(decoded_description, await self._context.load(blob.assets[DAG_FILE]))
-        return [] if description is None else list(description["tasks"].values())
+            return None
+        return await asyncio.to_thread(decoded_description, await self._context.load(blob.assets[DAG_FILE]))
 
     async def load(self, project: str, name: str, sent: AssetImportBody, caller: Caller) -> list[ImportOutcomeView]:
         """Import what Airflow had for a DAG. Every step can be repeated, so a failed import can be too."""
@@ -128,6 +150,7 @@ class AssetImports:
         _check(sent, name, await self.uses(project, name))
         dag = await self._dag(project, name)
         owner = partitions_job(dag.id) if dag.partitioned == "assets" else name
+        cancelled: list[ImportOutcomeView] = []
         for _try in range(TRIES_MAX):
             plan = _Plan(dag, sent, self._shelves(dag, owner))
             await asyncio.to_thread(plan.make)
@@ -137,6 +160,7 @@ class AssetImports:
                 context.now_ms(), project, dag.row.namespace, owner, changes, caller.by(context.agent), what
             )
             refuse_large(command, "let Airflow complete some partitions first")
+            cancelled += await self._cancel_waiting(dag, plan.obsolete_runs, caller)
             for run_id, update in plan.runs.items():
                 await self._start(dag, run_id, update, caller)
             with SuppressRefusal("state_moved"):
@@ -144,7 +168,7 @@ class AssetImports:
                     await context.propose(command)
                 if sent.paused and plan.partitions_digest:
                     await self._match_partitions(dag, plan.partitions_digest, caller)
-                return plan.outcomes
+                return [*plan.outcomes, *cancelled]
         raise Refusal("overloaded", "running tasks keep changing these assets; try again", 429, retry_after_s=1)
 
     def _shelves(self, dag: Dag, owner: str) -> dict[Shelf | None, dict[str, StoredState]]:
@@ -160,6 +184,17 @@ class AssetImports:
         request = RunRequest(params=params, body_hash=run_id, why="Airflow had queued its events", pausable=True)
         with SuppressRefusal(EXISTS):
             await self._dag_runs.start(dag, run_id, request, caller)
+
+    async def _cancel_waiting(self, dag: Dag, run_ids: set[str], caller: Caller) -> list[ImportOutcomeView]:
+        """Cancel the runs with these IDs of Airflow that have not started."""
+        if not run_ids:
+            return []
+        runs, _is_complete = await self._dag_runs.listed(dag, UNLIMITED)
+        waiting = [run for run in runs if run.identity.run_id in run_ids and run.summary.state == RunState.QUEUED]
+        for run in waiting:
+            with SuppressRefusal("run_final"):
+                await self._actions.cancel(run.summary.run_id, replace(caller, why="Airflow no longer has its events"))
+        return [ImportOutcomeView("run", run.identity.run_id, "removed") for run in waiting]
 
     async def _match_partitions(self, dag: Dag, digest: str, caller: Caller) -> None:
         """Run `DAG--partitions` without events, because only Airflow's mappers can tell which sets are complete."""
@@ -196,6 +231,7 @@ class _Plan:
 
     Attributes:
         runs: the update for each run to create, by Airflow's run ID.
+        obsolete_runs: the IDs of the runs that earlier imports created for events which no longer wait in Airflow.
         partitions_digest: identifies the captured partitions; "" = there are none.
     """
 
@@ -208,6 +244,7 @@ class _Plan:
         self.changes: list[RowChange] = []
         self.outcomes: list[ImportOutcomeView] = []
         self.runs: dict[str, dict[str, Any]] = {}
+        self.obsolete_runs: set[str] = set()
         self.partitions_digest = ""
 
     def make(self) -> None:
@@ -243,8 +280,7 @@ class _Plan:
         wanted = {name: msgspec.json.encode(self._update(rest, consumer.condition))} if rest else {}
         for result in self._replace(name, Shelf.IMPORTS, wanted).values():
             self.outcomes.append(ImportOutcomeView("set", ", ".join(sorted({one.uri for one in rest})), result))
-        if complete and self._sent.paused:
-            self._runs(complete, consumer.condition)
+        self._runs(complete, consumer.condition)
 
     def _update(self, events: Events, condition: Any) -> dict[str, Any]:
         """Return events as an update. Only in Airflow 2 does a run span the intervals of its producers."""
@@ -256,8 +292,11 @@ class _Plan:
         name = f"receipt:runs:{self._dag.name}"
         started: list[str] = msgspec.json.decode(self._row(Shelf.IMPORTS, name).value) or []
         kind = "dataset" if self._dag.major == 2 else "asset"
-        for events in complete:
-            run_id = f"{kind}_triggered__{imported_assets.name_of(events)}"
+        sets = {f"{kind}_triggered__{imported_assets.name_of(events)}": events for events in complete}
+        self.obsolete_runs = set(started) - sets.keys()
+        if not (sets and self._sent.paused):
+            return
+        for run_id, events in sets.items():
             if run_id not in started:
                 self.runs[run_id] = self._update(events, condition)
             self.outcomes.append(ImportOutcomeView("run", run_id, "unchanged" if run_id in started else "imported"))

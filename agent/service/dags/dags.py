@@ -27,6 +27,7 @@ class Dag:
         operators: the class of each task.
         params: those of the job.
         partitioned: as in `DagDescription`.
+        consumers: the URIs and aliases in the schedule of each DAG that its tasks can start.
     """
 
     id: str
@@ -47,6 +48,7 @@ class Dag:
     deadlines: tuple[DeadlineTerms, ...]
     publishers: tuple[str, ...]
     holds_future_runs: bool
+    consumers: dict[str, tuple[str, ...]]
 
 
 class Dags:
@@ -106,4 +108,5 @@ class Dags:
             deadlines=tuple(asset["deadlines"]),
             publishers=tuple(asset["publishers"]),
             holds_future_runs=asset["hold_future_runs"],
+            consumers={dag_id: tuple(one["assets"]) for dag_id, one in asset["consumers"].items()},
         )

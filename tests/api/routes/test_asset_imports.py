@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 
 from agent.runtable import levels
 from agent.service.dags import asset_imports
+from agent.util.timestamps import moment
 from tests.api.dags import dag_files, publisher_files
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.tasks import Task
@@ -119,8 +121,26 @@ async def test_p2_each_complete_set_gets_one_waiting_run_once_airflow_is_paused(
         assert [one["source"][1] for one in shelf(agent, "p/n/imports")["queued:report"]["events"]] == ["run6"]
         assert shelf(agent, "p/n/imports")["queued:report"]["interval"] == []  # a run on Airflow 3 takes none
 
-        assert await load(agent, "report", LATER, consumer={"condition": "orders"}) == ["set removed"]
+        assert await load(agent, "report", LATER, consumer={"condition": "orders"}) == [
+            "set removed",
+            *["run removed"] * 2,
+        ]
         assert "queued:report" not in shelf(agent, "p/n/imports")
+
+
+@in_loop
+async def test_a_newer_capture_cancels_the_waiting_runs_whose_events_airflow_has_since_run(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await consumer(agent)
+        await load(agent, "report", consumer={"condition": "orders", "queued": [event(1), event(2)]}, paused=True)
+        rest = {"condition": "orders", "queued": [event(2)]}
+        assert await load(agent, "report", LATER, consumer=rest) == ["run removed"]
+        assert await load(agent, "report", LATEST, consumer=rest, paused=True) == ["run unchanged"]
+        states = {}
+        for run in (await agent.ok("GET", "/api/v1/runs?job=report"))["runs"]:
+            params = (await agent.ok("GET", f"/api/v1/runs/{run['id']}"))["params"]
+            states[params["asset_events"]["events"][0]["source"][1]] = run["state"]
+        assert states == {"run1": "cancelled", "run2": "queued"}
 
 
 @in_loop
@@ -213,5 +233,15 @@ async def test_a_continuous_dag_continues_after_its_newest_imported_run(tmp_path
         await agent.ok("POST", "/api/v1/projects/p/schedules/enable", {"jobs": ["copy"]})
         row = agent.replica.table.rows.triggered
         await agent.until(lambda: row["p/copy"].run)
-        first = await agent.ok("GET", f"/api/v1/runs/{row['p/copy'].run}")
+        first_id = row["p/copy"].run
+        first = await agent.ok("GET", f"/api/v1/runs/{first_id}")
         assert first["window"]["start"] == newest
+
+        await agent.ok("POST", "/api/v1/projects/p/schedules/disable", {"jobs": ["copy"], "reason": "back to Airflow"})
+        await agent.ok("POST", f"/api/v1/runs/{first_id}/cancel", {})
+        in_airflow = moment(row["p/copy"].started_ms + 250)
+        await agent.ok("POST", f"{JOBS}/copy/imported", {"scheduled_at": in_airflow.isoformat(), "state": "success"})
+        await agent.ok("POST", "/api/v1/projects/p/schedules/enable", {"jobs": ["copy"]})
+        await agent.until(lambda: row["p/copy"].run != first_id)
+        second = await agent.ok("GET", f"/api/v1/runs/{row['p/copy'].run}")
+        assert datetime.fromisoformat(second["window"]["start"]) == in_airflow
