@@ -127,8 +127,9 @@ class HistoryBackfill:
         return HistoryBatch(response.rows, min(response.complete, gap.to), response.resumes)
 
     async def _take(self, node: int, gap: HistoryGap, part: HistoryBatch) -> bool:
+        fill = partial(self._replica.history.fill, gap.after, part, self._replica.settled_ms())
         try:
-            await self._replica.history_writer.write(partial(self._replica.history.fill, gap.after, part))
+            await self._replica.history_writer.write(fill)
         except HistoryError as error:
             log.warning("history from another agent was not stored", extra={"node": node, "error": str(error)})
             return False

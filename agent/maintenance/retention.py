@@ -23,6 +23,7 @@ from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, LogsError, StoreError, is_full
 from agent.store.finished_blobs import FinishedBlobs, Root
 from agent.store.history.history import UNMIRRORED_MAX_BYTES
+from agent.store.history.thinning import THINNED_MIN
 from agent.store.log_tombstones import LogTombstones, Tombstone
 from agent.store.logs import LogRef, LogStore, Usage
 from agent.store.run_records import run_of
@@ -39,7 +40,6 @@ MISSING_MAX_S: Final = 86_400.0  # how long a blob that no agent has prevents th
 FETCH_S: Final = 600.0  # per sweep, to fetch missing blobs in random order
 COPIED_RUNS_MS: Final = 3_600_000  # how long an ephemeral agent keeps the runs that end while it is a member
 NEARLY_FULL: Final = 0.9  # of the history's size limit
-THINNED_MIN: Final = 500  # event runs; deleting fewer is not worth rebuilding the index of blobs
 LOG_INODES_SHARE: Final = 0.5  # of the disk
 
 LEAF: Final = "outputs"  # a kind of blob without references to others

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import logging
 from enum import StrEnum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from agent.runtable.rows.audit import BY_WATCHER
 from agent.store.errors import HistoryError
 from agent.store.history.history import START, History, Position, RunFilter
-
-if TYPE_CHECKING:
-    from agent.store.params.index import ParamIndex
 
 log: Final = logging.getLogger(__name__)
 
@@ -33,17 +29,17 @@ class SearchReach(NamedTuple):
     limit: SearchLimit | None = None
 
 
-def search_reach(history: History, index: ParamIndex | None, selection: RunFilter, now_ms: int) -> SearchReach | None:
+def search_reach(history: History, selection: RunFilter, now_ms: int) -> SearchReach | None:
     """Return how far back a search of one job or family reaches, or None if that is unknown. It blocks."""
     try:
-        limits = _limits(history, index, selection, now_ms)
+        limits = _limits(history, selection, now_ms)
     except HistoryError as error:  # an ephemeral agent asks the durable ones, whose release may lack the query
         log.warning("cannot tell how far back a search reached", extra={"error": str(error)})
         return None
     return max(limits, default=SearchReach())
 
 
-def _limits(history: History, index: ParamIndex | None, selection: RunFilter, now_ms: int) -> list[SearchReach]:
+def _limits(history: History, selection: RunFilter, now_ms: int) -> list[SearchReach]:
     limits = []
     if selection.since_ms is not None:
         limits.append(SearchReach(min(max(selection.since_ms, 0), _TIME_MAX_MS), SearchLimit.REQUEST))
@@ -51,8 +47,7 @@ def _limits(history: History, index: ParamIndex | None, selection: RunFilter, no
         limits.append(SearchReach(_created_after_ms(history, pruned, now_ms), SearchLimit.RETENTION))
     if gaps := history.gaps:
         limits.append(SearchReach(_created_after_ms(history, gaps[-1].to, now_ms), SearchLimit.GAP))
-    may_be_watched = index is None or index.may_be_watched(selection)  # if not, the next query would read every run
-    if may_be_watched and (thinned_ms := history.thinned_until_ms(selection, BY_WATCHER)) is not None:
+    if (thinned_ms := history.thinned_until_ms(selection, now_ms)) is not None:
         limits.append(SearchReach(thinned_ms + 1, SearchLimit.RETENTION))
     return limits
 

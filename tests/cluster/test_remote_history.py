@@ -32,7 +32,7 @@ QUERIES: dict[str, tuple[Any, ...]] = {
     "last": (),
     "part": (START, 1000, 1 << 20),
     "tail": (START, 2),
-    "thinned_until_ms": (RunFilter(project="p", job="j"), "watcher:"),
+    "thinned_until_ms": (RunFilter(project="p", job="j"), START_MS),
     "newest": (JOBS, 2),
     "durations": (JOBS, 2),
     "run_of_tick": ("p", "j", START_MS, "success"),

@@ -26,6 +26,7 @@ from agent.runtable.table import pack_run
 from agent.service.search_reach import SearchLimit, SearchReach, search_reach
 from agent.store.blobs import BlobStore, name_of
 from agent.store.errors import ParamIndexError
+from agent.store.history import thinning
 from agent.store.history.history import History, HistoryBatch, HistoryRow, RunFilter, pack
 from agent.store.params import index as param_index
 from agent.store.params.index import FILE, ParamIndex
@@ -34,6 +35,7 @@ from tests.framework.effort import effort
 from tests.jobspec.random_params import draw_filter, draw_params
 
 LOAD = RunFilter(project="p", job="load")
+WATCHED: dict[str, Any] = {"origin": Origin.EVENT, "requested_by": BY_WATCHER}
 SELECTIONS = [LOAD, RunFilter(job="load"), RunFilter(project="p", job_prefix="shop."), RunFilter(job="shop.eu")]
 Listing = Callable[[RunFilter, int, str | None], tuple[Sequence[HistoryRow], str | None]]
 
@@ -104,7 +106,7 @@ class Disk:
         return [self.bundles[run_of(row).bundle][1]["customer"] for row in rows]
 
     def reach(self, selection: RunFilter = LOAD) -> SearchReach | None:
-        return search_reach(self.history, self.index, selection, self.now_ms)
+        return search_reach(self.history, selection, self.now_ms)
 
 
 @pytest.fixture
@@ -199,8 +201,7 @@ class Scenario:
         self._disk.history.prune(self._disk.now_ms, self._chance.randint(3, 25))
 
     def thin_out(self) -> None:
-        if not self._disk.history.missing:  # a gap that is filled later would be older than the hole
-            self._disk.history.thin_out(BY_WATCHER, self._disk.now_ms - 1, None, 1)
+        self._disk.history.thin_out(BY_WATCHER, self._disk.now_ms - 1, None, 1)
 
     def deliver(self) -> None:
         self._disk.deliver()
@@ -403,13 +404,48 @@ def test_a_search_reaches_back_to_its_since_or_to_the_latest_loss(disk: Disk) ->
 
 
 def test_thinning_limits_only_searches_for_successful_runs_of_watchers(disk: Disk) -> None:
-    watched = {"origin": Origin.EVENT, "requested_by": BY_WATCHER}
     disk.add("by hand")
-    disk.add("a", "b", "c", "d", "e", **watched)  # created at 1001 to 1005
-    disk.add("f", job="shop.eu", **watched)
+    disk.add("a", "b", "c", "d", "e", **WATCHED)  # created at 1001 to 1005
+    disk.add("f", job="shop.eu", **WATCHED)
     disk.add("g", job="other")
+    assert disk.reach() == SearchReach()
     assert disk.history.thin_out(BY_WATCHER, disk.now_ms, None, 1) == 2
-    disk.settle()
-    assert disk.reach() == (1005, SearchLimit.RETENTION)
-    assert disk.reach(RunFilter(project="p", job_prefix="shop.")) == (1008, SearchLimit.RETENTION)
+    assert disk.reach() == disk.reach(RunFilter(job_prefix="lo")) == (1003, SearchLimit.RETENTION)
+    assert disk.reach(RunFilter(job_prefix="shop.")) == disk.reach(RunFilter(project="q", job="load")) == SearchReach()
     assert disk.reach(RunFilter(job="load", state="failed")) == disk.reach(RunFilter(job="other")) == SearchReach()
+
+
+def test_thinning_during_a_rollback_is_recorded(disk: Disk) -> None:
+    disk.add("a", "b", "c", **WATCHED)  # created at 1000 to 1002
+    disk.stop()
+    execute(disk.folder / "history.db", "DELETE FROM finished_run WHERE created_at_ms <= 1001")
+    disk.start()
+    assert disk.reach() == (1002, SearchLimit.RETENTION)
+
+
+def test_only_thresholds_rule_out_thinning_before_an_upgrade(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(thinning, "THINNED_MIN", 3)
+    disk.add("a", "b", **WATCHED)  # they end at 1001 and 1002
+    disk.stop()
+    for statement in ("DROP TRIGGER record_thinning", "DROP TABLE thinned"):
+        execute(disk.folder / "history.db", statement)
+    disk.start()
+    disk.now_ms += 2 * thinning.AGE_MIN_MS
+    assert disk.reach() == SearchReach(), "too few runs"
+    disk.add("c", "d", "e", **WATCHED)
+    assert disk.reach() == SearchReach(), "too few old runs"
+    disk.now_ms += 2 * thinning.AGE_MIN_MS
+    assert disk.reach() == (1003, SearchLimit.RETENTION)
+
+
+@pytest.mark.parametrize(("age_days", "reach"), [(0, SearchReach()), (2, (1003, SearchLimit.RETENTION))])
+def test_only_an_old_gap_can_be_filled_with_holes(
+    disk: Disk, monkeypatch: pytest.MonkeyPatch, age_days: int, reach: SearchReach
+) -> None:
+    monkeypatch.setattr(thinning, "THINNED_MIN", 2)
+    rows = [pack(row) for _ in range(4) for row in disk.ended(disk.run({}, **WATCHED))]  # created at 1000 to 1003
+    disk.history.note_missing(0, disk.log_index)
+    (gap,) = disk.history.missing
+    disk.history.fill(gap.after, HistoryBatch(rows, gap.to), disk.now_ms + age_days * thinning.AGE_MIN_MS)
+    disk.now_ms += 3 * thinning.AGE_MIN_MS
+    assert disk.reach() == reach

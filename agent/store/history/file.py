@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.store.errors import HistoryError
+from agent.store.history import thinning
 from agent.store.history.rows import Position
 
 # `latest` marks a run's last end. The partial indexes serve listings in order without reading the rows. Filters that
@@ -78,6 +79,8 @@ def open_file(path: Path) -> tuple[sqlite3.Connection, sqlite3.Connection]:
         writer.execute("PRAGMA synchronous = FULL")
         reader.execute("PRAGMA query_only = 1")
         _migrate(path, writer)
+        with transaction(writer):
+            thinning.start_recording(writer)
     except (sqlite3.Error, OSError, HistoryError) as error:
         for connection in connections:
             connection.close()

@@ -397,9 +397,10 @@ class History(SummaryReader):
                 rows.append(stored)
         return rows, False
 
-    def fill(self, after: Position, part: HistoryBatch) -> None:
+    def fill(self, after: Position, part: HistoryBatch, now_ms: int = sys.maxsize) -> None:
         """Store another agent's records for the gap that begins after `after`, in one fsynced transaction.
 
+        now_ms: shows whether the gap is too recent to have been thinned out; by default, it may have been.
         Also raises HistoryError for damaged or wrong rows: then nothing is stored.
         """
         for row in part.rows:
@@ -411,6 +412,7 @@ class History(SummaryReader):
                 if row.position > pruned_to:
                     self._insert(sql, row)
             history_gaps.close(sql, after, part.complete)
+            thinning.note_fill(sql, after, now_ms)
 
     def give_up(self, after: Position, to: Position) -> None:
         """Record that no agent has the missing runs after `after` and up to `to` any more."""
@@ -470,7 +472,7 @@ class History(SummaryReader):
                 "WHERE origin = 'event' AND latest = 1 AND state = 'success' AND created_at_ms < :before "
                 "AND EXISTS (SELECT 1 FROM finished_run INDEXED BY by_job_state WHERE project = own.project "
                 "AND job = own.job AND state = 'success' AND latest = 1 AND created_at_ms >= own.created_at_ms "
-                "AND origin = 'event' AND instr(requested_by, :prefix) = 1 AND run_id <> own.run_id) "
+                "AND origin = 'event' AND run_id <> own.run_id) "
                 "AND finished_at_ms < :before AND substr(requested_by, 1, length(:prefix)) = :prefix "
                 "AND (log_index, ordinal) <= (:index, :ordinal) ORDER BY created_at_ms LIMIT :most",
                 dict(zip(("index", "ordinal"), mirrored or _LAST, strict=True))
@@ -488,10 +490,10 @@ class History(SummaryReader):
         self.deletions += 1
         return len(rows)
 
-    def thinned_until_ms(self, selection: RunFilter, requested_by: str) -> int | None:
+    def thinned_until_ms(self, selection: RunFilter, now_ms: int) -> int | None:
         """Return the latest time at which a selected run that `thin_out` deleted can have been created, if any."""
         with self._read() as sql:
-            return thinning.thinned_until_ms(sql, selection, requested_by)
+            return thinning.thinned_until_ms(sql, selection, now_ms)
 
     def _prune_tests(self, before_ms: int) -> int:
         """Remove the records of old tests. Databases do not have them."""

@@ -132,10 +132,6 @@ class IndexFile:
             self._sql.executemany(f"DELETE FROM entry WHERE key = ? AND created_at_ms = ? AND {at}", entries)  # noqa: S608 - constants only
         self._sql.execute(f"DELETE FROM record WHERE {at}", position)  # noqa: S608 - constants only
 
-    def has(self, key: int) -> bool:
-        """Return whether any record has a key."""
-        return self._sql.execute("SELECT 1 FROM entry WHERE key = ? LIMIT 1", (key,)).fetchone() is not None
-
     def candidates(self, keys: Collection[int], first_ms: int, last_ms: int, size: int) -> Candidates:
         """Return the newest records with any of the keys, among the runs created from `first_ms` through `last_ms`.
 

@@ -11,18 +11,17 @@ import logging
 import sqlite3
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from agent.jobspec.param_filters import ParamFilter
 from agent.jobspec.param_terms import terms_of_filter
-from agent.runtable.rows.audit import BY_WATCHER
 from agent.store.blobs import BlobStore
 from agent.store.errors import ParamIndexError
 from agent.store.history.history import START, History, HistoryRow, Position, RunFilter, decode_cursor, encode_cursor
 from agent.store.params.file import Candidates, IndexFile, delete
-from agent.store.params.keys import WATCHED, KeyReader, key_of
+from agent.store.params.keys import KeyReader, key_of
 
 log: Final = logging.getLogger(__name__)
 
@@ -231,18 +230,6 @@ class ParamIndex:
 
     def _trusted_to(self) -> Position:
         return self._complete_to if self._late_writes == self._history.late_writes else START
-
-    def may_be_watched(self, selection: RunFilter) -> bool:
-        """Return whether a watcher may have started one of the selected job's finished runs."""
-        with suppress(ParamIndexError):  # then the caller asks the history
-            with self._using() as file:
-                complete_to = self._trusted_to()
-                if file.has(key_of(_job_of(selection), WATCHED)):
-                    return True
-            unindexed = self._history.positions_after(complete_to, UNINDEXED_MAX + 1)
-            watched = RunFilter(job=selection.job, job_prefix=selection.job_prefix, requested_by=BY_WATCHER)
-            return len(unindexed) > UNINDEXED_MAX or bool(self._history.list_among(unindexed, watched, 1, None)[0])
-        return True
 
 
 def _job_of(selection: RunFilter) -> str:

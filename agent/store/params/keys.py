@@ -10,7 +10,6 @@ import msgspec
 
 from agent.jobspec.jobspec import ParamSpec
 from agent.jobspec.param_terms import anything_at, terms_of_run
-from agent.runtable.rows.audit import BY_WATCHER
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 from agent.store.history.rows import HistoryRow
@@ -18,8 +17,6 @@ from agent.store.params.file import IndexedRun
 from agent.store.run_records import run_of
 
 log: Final = logging.getLogger(__name__)
-
-WATCHED: Final = "watched"  # the term of a run that a watcher started
 
 
 class _Job(msgspec.Struct):
@@ -59,8 +56,6 @@ class KeyReader:
             self._terms[digest] = self._read(digest)
         terms = self._terms[digest]
         keys = {key_of(row.job, term) for term in ({anything_at()} if terms is None else terms)}
-        if row.requested_by.startswith(BY_WATCHER):
-            keys.add(key_of(row.job, WATCHED))
         return IndexedRun(row.position, row.run_id, row.created_at_ms, keys, lacks_bundle=terms is None)
 
     def _read(self, digest: str) -> set[str] | None:
