@@ -437,6 +437,7 @@ class DagAssetsView(TypedDict, closed=True):
     histories: list[str]
     schedule: Literal["assets", "other", "partitions"]
     awaited: list[str]
+    outlets: list[str]
 
 DataDays = TypedDict("DataDays", {
     "label": str,

@@ -65,3 +65,31 @@ def test_an_import_names_all_that_it_leaves_behind_and_stores_no_password(agent:
 
     outdated = imported("report", assets=assets, captured_at="2026-03-04T10:00:00Z")
     assert (outdated.code, len(outdated.json()["left_behind"]), outdated.json()["assets"]) == (4, 3, [])
+
+
+def test_an_import_names_assets_whose_name_or_uri_has_changed(agent: AgentProcess, tmp_path: Path) -> None:
+    tasks = {"load": {"assets": [ORDERS], "inlets": ["orders"], "outlets": ["unread"], "aliases": ["daily"]}}
+    specs = dag_files("edited", tasks=tasks, starts_paused=True)
+    agent.client().post(path("projects", "moved", "namespaces", "n", "jobs"), {"specs": specs})
+
+    def history(uri: str, dag_id: str = "edited", **more: Any) -> dict[str, Any]:
+        return {"events": [{**event(1), "uri": uri, "source": [dag_id, "run", "load", -1], **more}]}
+
+    at_run_time = history("s3://day1", aliases=["daily"])
+    histories = {uri: history(uri) for uri in ("orders", "unread")}
+    histories |= {"s3://day1": at_run_time, "AssetAlias:daily": at_run_time}
+    histories |= {"s3://old": history("s3://old", name="cursor"), "foreign": history("foreign", "other")}
+    file = tmp_path / "airflow.capture"
+    file.touch(0o600)
+    assets = {"states": {"cursor": {"row": 1}, "rates": {"row": 2}}, "histories": histories}
+    file.write_text(captured(dags={"edited": {"paused": True}}, assets=assets))
+    (folder := tmp_path / "moved").mkdir()
+
+    def named(*job: str) -> list[str]:
+        options = ("--capture", file, "--project", "moved", "-o", "json")
+        answer = prime("--host", agent.url, "run", "import", *job, *options, folder=folder)
+        text = " ".join(answer.json()["left_behind"])
+        return [name for name in ("cursor", "rates", *histories) if name in text]
+
+    assert named() == ["cursor", "rates", "s3://old", "foreign"]
+    assert named("edited") == ["cursor", "s3://old"]

@@ -18,7 +18,7 @@ from agent.project.airflow.capture.events import CapturedConsumer, CapturedEvent
 from agent.project.airflow.capture.values import guarded_values
 from agent.util.text import listed
 from prime._dag_assets import holds, names_in, names_of
-from prime._dag_contract import job_name
+from prime._dag_contract import ALIAS, job_name
 
 _OF_OLDER_AGENTS: Final = ("not_found", "feature_level")
 _SUBJECTS: Final = {
@@ -45,6 +45,7 @@ class AssetImport:
         self._assets = capture.assets or Assets()
         self._guarded = guarded_values(capture)
         self._used_states: set[str] = set()
+        self._declared: set[str] = set()  # the URIs and aliases in the applied DAGs
         self._seen_dags: set[str] = set()
         self._is_supported = True
         self.outcomes: list[dict[str, Any]] = []
@@ -70,18 +71,43 @@ class AssetImport:
 
     def unused(self) -> Iterator[str]:
         """Yield a sentence for what no applied DAG could take, after all of them were imported."""
+        yield from self._unmatched(self._assets.states, self._assets.histories, "no applied DAG")
+        if self._is_supported:
+            for dag_id in sorted(self._assets.consumers.keys() - self._seen_dags):
+                yield f"the events that wait for {dag_id} were not imported; apply that DAG, and repeat this import"
+
+    def unused_by(self, dag_id: str) -> Iterator[str]:
+        """Yield a sentence for the assets that the only imported DAG updated in Airflow, but lacks in prime."""
+        own = {
+            name: event
+            for name, history in self._assets.histories.items()
+            for event in history.events
+            if event.source[0] == dag_id
+        }
+        states = {event.name or event.uri for event in own.values() if not event.aliases} & self._assets.states.keys()
+        yield from self._unmatched(states, own, f"no task of {dag_id}")
+
+    def _unmatched(self, states: Iterable[str], histories: Iterable[str], nobody: str) -> Iterator[str]:
+        """Yield a sentence for those of some captured states and histories that the imported DAGs do not declare."""
         if not self._is_supported:
             return
-        cure = "apply the DAGs that use it, and repeat this import"
-        if names := sorted(self._assets.states.keys() - self._used_states):
-            yield f"the asset state of {listed(names, 20)} was not imported; {cure}"
-        for dag_id in sorted(self._assets.consumers.keys() - self._seen_dags):
-            yield f"the events that wait for {dag_id} were not imported; apply that DAG, and repeat this import"
+        cure = "apply the DAGs as they were in Airflow, and repeat this import"
+        if names := sorted({*states} - self._used_states):
+            yield f"the asset state of {listed(names, 20)} was not imported, because {nobody} uses that name; {cure}"
+        if names := sorted(name for name in histories if not self._is_declared(name)):
+            why = f"{nobody} declares that URI or alias"
+            yield f"the past events of {listed(names, 20)} were not imported, because {why}; {cure}"
+
+    def _is_declared(self, name: str) -> bool:
+        """Return whether an imported DAG declares a URI or alias, or an alias that has resolved to that URI."""
+        aliases = (ALIAS + alias for event in self._assets.histories[name].events for alias in event.aliases)
+        return name in self._declared or (not name.startswith(ALIAS) and not self._declared.isdisjoint(aliases))
 
     def _of_dag(self, dag_id: str, dag: CapturedDag) -> None:
         uses = self._client.get(("projects", self._project, "jobs", job_name(dag_id), "imported-assets"))
         self._seen_dags.add(dag_id)
         self._used_states.update(uses["states"])
+        self._declared.update(uses["histories"], uses["awaited"], uses["outlets"])
         states = {name: kept for name in uses["states"] if (kept := self._state(name)) is not None}
         consumer = self._consumer(dag_id, uses, is_paused=dag.paused)
         if states:

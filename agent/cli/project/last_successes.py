@@ -42,8 +42,7 @@ def import_successes(client: api.Client, project: str, file: Path, only: str | N
     assets = AssetImport(client, project, capture)
     assets.run(dags)
     left_behind = [*_not_captured(capture, file, dags), *assets.left_behind]
-    if only is None:
-        left_behind += assets.unused()
+    left_behind += assets.unused() if only is None else assets.unused_by(next(iter(dags)))
     result = {
         "imported": imported,
         "without_success": sorted(dags.keys() - {one["dag"] for one in imported}),

@@ -32,7 +32,7 @@ from agent.service.jobs.dag_descriptions import decoded_description
 from agent.service.submit.runs import Runs
 from agent.util.text import listed
 from prime._dag_assets import PENDING, QUEUED, newest_that_fit
-from prime._dag_contract import DAG_FILE, DagDescription, partitions_job
+from prime._dag_contract import ALIAS, DAG_FILE, DagDescription, TaskDescription, partitions_job
 
 TRIES_MAX: Final = 20  # of an import that tasks overtake
 STARTED_MAX: Final = 2000  # the runs of one DAG that imports remember having started (P12)
@@ -51,12 +51,14 @@ class DagAssetsView(msgspec.Struct, frozen=True, kw_only=True):
     - `histories`: the URIs and aliases whose past events its tasks can read.
     - `schedule`: whether it is scheduled on `assets`, on their `partitions`, or on neither.
     - `awaited`: the URIs and aliases in that schedule. Empty if no applied job can update any of them.
+    - `outlets`: the URIs and aliases that its tasks and watchers declare as outlets.
     """
 
     states: list[str]
     histories: list[str]
     schedule: Schedule
     awaited: list[str]
+    outlets: list[str]
 
 
 class AssetImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -119,6 +121,7 @@ class AssetImports:
             histories=sorted({inlet for task in tasks for inlet in task["inlets"]}),
             schedule=_schedule_of(dag),
             awaited=await self._awaited(dag, descriptions),
+            outlets=sorted({outlet for task in tasks for outlet in _outlets_of(task)}),
         )
 
     async def _awaited(self, dag: Dag, descriptions: list[DagDescription]) -> list[str]:
@@ -202,6 +205,10 @@ class AssetImports:
         key = f"import:{dag.project}/{job}/{digest}", self._context.replica.table.rows.limits.request_keep_ms
         request = RunRequest(body_hash=digest, shared_key=key, why="partitions were imported from Airflow")
         await self._runs.submit(dag.project, job, request, caller)
+
+
+def _outlets_of(task: TaskDescription) -> list[str]:
+    return [*task["outlets"], *(ALIAS + name for name in task["aliases"])]
 
 
 def _schedule_of(dag: Dag) -> Schedule:
