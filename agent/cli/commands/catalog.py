@@ -278,8 +278,10 @@ def _note_overridden(client: api.Client, project: str, names: Collection[str]) -
     for row in client.get(("projects", project, "secrets"))["secrets"]:
         if row["namespace"] and row["name"] in names:
             formatting.note(
-                f"warning: namespace {row['namespace']} overrides {row['name']}; to use the imported "
-                f"one, run `prime secret delete {row['name']} --namespace {row['namespace']}`"
+                f"warning: namespace {row['namespace']} overrides {row['name']} with a value from {row['updated_at']}, "
+                "which its jobs continue to use. Keep that value if your DAGs already run on prime, because a task may "
+                "have saved a newer position in it. If it is left over from a trial, discard it with "
+                f"`prime secret delete {row['name']} --namespace {row['namespace']}`"
             )
 
 

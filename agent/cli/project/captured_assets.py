@@ -27,6 +27,10 @@ _SUBJECTS: Final = {
     "set": "the incomplete set with {}",
     "partition": "the pending partition {}",
 }
+_CURE_FOR_KEPT_STATE: Final = (
+    "if that was only a trial, run a task that sets Airflow's values in `asset_state_store`, "
+    "as shown in docs/reference/airflow-projects.md#replace-the-state-of-a-trial-run"
+)
 
 
 class AssetImport:
@@ -56,6 +60,7 @@ class AssetImport:
         """Import the assets of some applied DAGs."""
         if self._assets == Assets():
             return
+        refused: dict[str, list[str]] = {}  # the DAGs for each reason
         for dag_id, dag in dags.items():
             try:
                 with suppress_refused("not_a_dag"):  # it was rewritten for prime, so `unused` names its assets
@@ -65,9 +70,11 @@ class AssetImport:
                     cure = "upgrade all agents, and repeat this import before you enable the jobs"
                     self._leave(f"no asset state or events were imported, because an agent is too old; {cure}")
                     self._is_supported = False
-                    return
-                self._leave(f"the assets of {dag_id} were not all imported: {refusal.detail}")
-                self.has_failed = True
+                    break
+                refused.setdefault(refusal.detail, []).append(dag_id)
+        for reason, dag_ids in refused.items():
+            self._leave(f"the assets of {listed(dag_ids, 20)} were not all imported: {reason}")
+        self.has_failed = bool(refused)
 
     def unused(self) -> Iterator[str]:
         """Yield a sentence for what no applied DAG could take, after all of them were imported."""
@@ -124,7 +131,8 @@ class AssetImport:
             self.outcomes.append({"dag": dag_id, **outcome})
             if outcome["result"] == "kept":
                 subject = _SUBJECTS[outcome["kind"]].format(outcome["name"])
-                self._leave(f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime")
+                text = f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime"
+                self._leave(f"{text}; {_CURE_FOR_KEPT_STATE}" if outcome["kind"] == "state" else text)
 
     def _leave(self, text: str) -> None:
         if text not in self.left_behind:

@@ -28,7 +28,7 @@ def import_successes(client: api.Client, project: str, file: Path, only: str | N
         captured = {dag_id: dag for dag_id, dag in captured.items() if only in (dag_id, job_name(dag_id))}
         if not captured:
             fail(plain(f"DAG {only} was not found in {file}"), USAGE)
-    applied = {job["name"] for job in client.get(("projects", project, "jobs"), consistent=True)["jobs"]}
+    applied = {job["name"]: job for job in client.get(("projects", project, "jobs"), consistent=True)["jobs"]}
     dags = {dag_id: dag for dag_id, dag in captured.items() if job_name(dag_id) in applied}
     if not dags:
         fail(plain(f"no selected DAG in {file} is applied to project {project}; run `prime job apply` first"), USAGE)
@@ -52,7 +52,7 @@ def import_successes(client: api.Client, project: str, file: Path, only: str | N
         "left_behind": left_behind,
     }
     formatting.output(result, _show)
-    for text in (*_warnings(dags), *left_behind):
+    for text in (*_warnings(dags, applied), *left_behind):
         formatting.note(plain(f"warning: {text}"))
     if assets.has_failed:
         cure = "fix the cause, and repeat this import before you enable the jobs"
@@ -90,11 +90,22 @@ def _show(result: Mapping[str, Any]) -> None:
         click.echo(plain(f"left out, because they are not applied: {', '.join(names)}"))
 
 
-def _warnings(dags: Mapping[str, CapturedDag]) -> Iterator[str]:
+def _warnings(dags: Mapping[str, CapturedDag], applied: Mapping[str, api.JobView]) -> Iterator[str]:
     again = "capture again, and repeat this import before you enable the job"
     for dag_id, dag in dags.items():
         if not dag.paused:
             yield f"{dag_id} was not paused, so Airflow may have run it since; pause it, {again}"
+        elif dag.unfinished and _is_continuous(applied[job_name(dag_id)]):
+            yield (
+                f"{dag_id} is @continuous and was paused during a run, whose interval prime will cover again; "
+                "leave it paused, and before you enable the job, wait for its running tasks to end "
+                "and undo any of that run's work that must not be repeated"
+            )
         elif dag.unfinished:
             runs = count(dag.unfinished, "unfinished run")
             yield f"{dag_id} had {runs}, which stopped when it was paused; let Airflow finish that work, {again}"
+
+
+def _is_continuous(job: api.JobView) -> bool:
+    trigger = job.get("trigger")
+    return trigger is not None and trigger["continuous"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal
@@ -24,14 +24,14 @@ from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED
 from agent.service.context import Context, RunRequest, SuppressRefusal, refuse_large
 from agent.service.dags import imported_assets
-from agent.service.dags.dag_runs import EXISTS, DagRuns
+from agent.service.dags.dag_runs import EXISTS, DagRun, DagRuns
 from agent.service.dags.dags import Dag, Dags
 from agent.service.dags.imported_assets import Events
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dag_descriptions import decoded_description
 from agent.service.submit.runs import Runs
 from agent.util.text import listed
-from prime._dag_assets import PENDING, QUEUED, newest_that_fit
+from prime._dag_assets import PENDING, QUEUED, PendingSet, newest_that_fit
 from prime._dag_contract import ALIAS, DAG_FILE, DagDescription, TaskDescription, partitions_job
 
 TRIES_MAX: Final = 20  # of an import that tasks overtake
@@ -155,7 +155,8 @@ class AssetImports:
         owner = partitions_job(dag.id) if dag.partitioned == "assets" else name
         cancelled: list[ImportOutcomeView] = []
         for _try in range(TRIES_MAX):
-            plan = _Plan(dag, sent, self._shelves(dag, owner))
+            waiting = [] if sent.consumer is None else await self._waiting(dag)
+            plan = _Plan(dag, sent, self._shelves(dag, owner), waiting)
             await asyncio.to_thread(plan.make)
             what = f"import the assets of {project}/{name} from Airflow"
             changes = tuple(plan.changes)
@@ -163,12 +164,13 @@ class AssetImports:
                 context.now_ms(), project, dag.row.namespace, owner, changes, caller.by(context.agent), what
             )
             refuse_large(command, "let Airflow complete some partitions first")
-            cancelled += await self._cancel_waiting(dag, plan.obsolete_runs, caller)
+            cancelled += await self._cancel(plan.obsolete_runs, caller)
             for run_id, update in plan.runs.items():
                 await self._start(dag, run_id, update, caller)
             with SuppressRefusal("state_moved"):
                 if changes:
                     await context.propose(command)
+                cancelled += await self._cancel(plan.obsolete_partition_runs, caller)
                 if sent.paused and plan.partitions_digest:
                     await self._match_partitions(dag, plan.partitions_digest, caller)
                 return [*plan.outcomes, *cancelled]
@@ -188,12 +190,12 @@ class AssetImports:
         with SuppressRefusal(EXISTS):
             await self._dag_runs.start(dag, run_id, request, caller)
 
-    async def _cancel_waiting(self, dag: Dag, run_ids: set[str], caller: Caller) -> list[ImportOutcomeView]:
-        """Cancel the runs with these IDs of Airflow that have not started."""
-        if not run_ids:
-            return []
+    async def _waiting(self, dag: Dag) -> list[DagRun]:
+        """Return the runs of a DAG that have not started."""
         runs, _is_complete = await self._dag_runs.listed(dag, UNLIMITED)
-        waiting = [run for run in runs if run.identity.run_id in run_ids and run.summary.state == RunState.QUEUED]
+        return [run for run in runs if run.summary.state == RunState.QUEUED]
+
+    async def _cancel(self, waiting: list[DagRun], caller: Caller) -> list[ImportOutcomeView]:
         for run in waiting:
             with SuppressRefusal("run_final"):
                 await self._actions.cancel(run.summary.run_id, replace(caller, why="Airflow no longer has its events"))
@@ -234,24 +236,32 @@ def _check(sent: AssetImportBody, job: str, uses: DagAssetsView) -> None:
 
 
 class _Plan:
-    """What one import changes, given the rows that its DAG has now.
+    """What one import changes, given the rows and the waiting runs that its DAG has now.
 
     Attributes:
         runs: the update for each run to create, by Airflow's run ID.
-        obsolete_runs: the IDs of the runs that earlier imports created for events which no longer wait in Airflow.
+        obsolete_runs: the waiting runs that earlier imports created for events which no longer wait in Airflow.
+        obsolete_partition_runs: the same for partitions. They are cancelled only after the changes are stored,
+            because the repeat of an interrupted import needs them to tell which sets it may replace.
         partitions_digest: identifies the captured partitions; "" = there are none.
     """
 
     def __init__(
-        self, dag: Dag, sent: AssetImportBody, shelves: Mapping[Shelf | None, Mapping[str, StoredState]]
+        self,
+        dag: Dag,
+        sent: AssetImportBody,
+        shelves: Mapping[Shelf | None, Mapping[str, StoredState]],
+        waiting: list[DagRun],
     ) -> None:
         self._dag = dag
         self._sent = sent
         self._shelves = shelves
+        self._waiting = waiting
         self.changes: list[RowChange] = []
         self.outcomes: list[ImportOutcomeView] = []
         self.runs: dict[str, dict[str, Any]] = {}
-        self.obsolete_runs: set[str] = set()
+        self.obsolete_runs: list[DagRun] = []
+        self.obsolete_partition_runs: list[DagRun] = []
         self.partitions_digest = ""
 
     def make(self) -> None:
@@ -275,11 +285,23 @@ class _Plan:
         sets = {PENDING + key: imported_assets.pending_set(key, one) for key, one in consumer.partitions.items()}
         wanted = {name: msgspec.json.encode(one) for name, one in sets.items() if one["assets"]}
         is_emptied = not self._shelves[Shelf.JOB]  # by a reset or a deletion, because a run leaves at least one row
-        for name, result in self._replace(f"partitions:{self._dag.name}", Shelf.JOB, wanted).items():
+        self.obsolete_partition_runs = [run for run in self._waiting if self._is_obsolete(run, sets)]
+        withdrawn = {_set_of(run) for run in self.obsolete_partition_runs}
+        for name, result in self._replace(f"partitions:{self._dag.name}", Shelf.JOB, wanted, withdrawn).items():
             was_discarded = is_emptied and result == "unchanged"
             key = name.removeprefix(PENDING)
             self.outcomes.append(ImportOutcomeView("partition", key, "kept" if was_discarded else result))
         self.partitions_digest = _digest(b"".join(wanted.values())) if wanted else ""
+
+    def _is_obsolete(self, run: DagRun, sets: Mapping[str, PendingSet]) -> bool:
+        """Return whether a run is for an imported set that Airflow no longer has, or has with other events."""
+        if not imported_assets.is_imported(run.identity.run_id):
+            return False
+        name = _set_of(run)
+        if name not in sets:
+            return True
+        is_replaceable = not self._row(Shelf.JOB, name).run  # or else nothing would take the run's place
+        return is_replaceable and sets[name]["run_id"] != run.identity.run_id
 
     def _queue(self, consumer: CapturedConsumer) -> None:
         complete, rest = imported_assets.sets_of(consumer)
@@ -300,7 +322,8 @@ class _Plan:
         started: list[str] = msgspec.json.decode(self._row(Shelf.IMPORTS, name).value) or []
         kind = "dataset" if self._dag.major == 2 else "asset"
         sets = {f"{kind}_triggered__{imported_assets.name_of(events)}": events for events in complete}
-        self.obsolete_runs = set(started) - sets.keys()
+        obsolete = set(started) - sets.keys()
+        self.obsolete_runs = [run for run in self._waiting if run.identity.run_id in obsolete]
         if not (sets and self._sent.paused):
             return
         for run_id, events in sets.items():
@@ -309,19 +332,24 @@ class _Plan:
             self.outcomes.append(ImportOutcomeView("run", run_id, "unchanged" if run_id in started else "imported"))
         self._put(Shelf.IMPORTS, name, msgspec.json.encode([*started, *self.runs][-STARTED_MAX:]))
 
-    def _replace(self, subject: str, shelf: Shelf | None, wanted: Mapping[str, bytes]) -> dict[str, Result]:
-        """Replace the rows that earlier imports wrote for a subject, apart from those that prime has changed since."""
+    def _replace(
+        self, subject: str, shelf: Shelf | None, wanted: Mapping[str, bytes], withdrawn: Collection[str] = ()
+    ) -> dict[str, Result]:
+        """Replace the rows that earlier imports wrote for a subject, apart from those that prime has changed since.
+
+        withdrawn: rows that count as unused, because this import cancels the runs that consumed them.
+        """
         receipt = self._receipt(subject)
         digests = dict(receipt.digests)
         results: dict[str, Result] = {}
         for name in sorted(wanted.keys() | digests.keys()):
             row = self._row(shelf, name)
-            was_deleted = row is _MISSING and name in digests
+            was_deleted = row is _MISSING and name in digests and name not in withdrawn
             is_primes = bool(row.run) or was_deleted
             if name in wanted and digests.get(name) == _digest(wanted[name]):
                 results[name] = "unchanged"
             elif name in wanted and is_primes:
-                results[name] = "unchanged" if row.value == wanted[name] else "kept"
+                results[name] = "unchanged" if _sorted(row.value) == _sorted(wanted[name]) else "kept"
             elif name in wanted:
                 self._put(shelf, name, wanted[name])
                 digests[name] = _digest(wanted[name])
@@ -352,6 +380,16 @@ class _Plan:
         row = self._row(shelf, name)
         if row.value != value:
             self.changes.append(RowChange(shelf, name, row.version, value))
+
+
+def _set_of(run: DagRun) -> str:
+    """Return the name of the row from which a partition's run was started."""
+    return f"{PENDING}{run.identity.partition_key}"
+
+
+def _sorted(value: bytes) -> bytes:
+    """Return JSON with its keys in order."""
+    return msgspec.json.encode(msgspec.json.decode(value), order="sorted")
 
 
 def _digest(value: bytes) -> str:

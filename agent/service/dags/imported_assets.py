@@ -26,6 +26,7 @@ from prime._dag_runs import time_of
 
 Events = Sequence[CapturedEvent]
 _NO_SOURCE: Final = (None, None, None, -1)
+_FROM_AIRFLOW: Final = "airflow_"  # begins the result of `name_of`
 
 
 def sets_of(consumer: CapturedConsumer) -> tuple[list[Events], Events]:
@@ -69,7 +70,12 @@ def as_update(events: Events, condition: Any) -> dict[str, Any]:
 def name_of(events: Events, key: str = "") -> str:
     """Return the end of the ID of the run for some events and a partition key. Every capture gives the same one."""
     text = json.dumps([key, *((event.id, event.at.timestamp()) for event in events)])
-    return f"airflow_{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    return f"{_FROM_AIRFLOW}{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+
+
+def is_imported(run_id: str) -> bool:
+    """Return whether a partition's run has only Airflow's events. An update on prime gives its set another ID."""
+    return run_id.startswith(f"asset_triggered__{_FROM_AIRFLOW}")
 
 
 def pending_set(key: str, partition: CapturedPartition) -> PendingSet:

@@ -23,10 +23,12 @@ from agent.jobspec.python_calls import is_dag
 from agent.lineage import partitions
 from agent.runtable import commands as c
 from agent.runtable import levels
+from agent.runtable.handlers.states import rows_of
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason, ScheduleTerms
+from agent.runtable.rows.state_rows import Shelf
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
@@ -63,6 +65,7 @@ from agent.service.schedules.terms import terms_of
 from agent.store.history.history import Namespaces, RunFilter
 from agent.util.pacing import paced
 from agent.util.text import listed
+from prime._dag_assets import QUEUED
 
 LOOKED_AT_MAX: Final = 10_000  # schedules in one request of a list
 SLICE: Final = 100  # of them before other requests get their turn
@@ -259,6 +262,11 @@ class Schedules:
             notes.append(f"{text}: {listed(dependents, NAMED_MAX)}")
         if started := sorted(path.partition("/")[2] for path in table.triggers.after(key_of(project, new_name))):
             notes.append(f"use the new name in the `trigger.success` of these jobs: {listed(started, NAMED_MAX)}")
+        if QUEUED + name in rows_of(table, project, row.namespace, name, Shelf.IMPORTS):
+            notes.append(
+                f"the asset events that were imported for {name} do not count for {new_name}, which starts with an "
+                "empty set; rerun their producers, or restore the old name until the set is complete"
+            )
         return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
 
     async def _refuse_failed_events(self, project: str, name: str) -> None:

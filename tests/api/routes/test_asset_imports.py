@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import uuid
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 from agent.runtable import levels
 from agent.service.dags import asset_imports
 from agent.util.timestamps import moment
+from prime._dag_assets import EMPTY_SET
 from tests.api.dags import dag_files, publisher_files
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.tasks import Task
@@ -93,6 +95,10 @@ async def test_the_state_of_a_trial_run_is_kept(tmp_path: Path) -> None:
         assert await load(agent, "loader", states={"orders": {}}) == []
         assert await task.ask("asset-state?asset=orders") == (200, {"value": {"row": 7}})
 
+        for changes in (None, {"row": 1}, {"file": "a"}):  # the documented way to replace it
+            await task.ask("asset-state", {"asset": "orders", "changes": changes})
+        assert await load(agent, "loader", states={"orders": {"file": "a", "row": 1}}) == ["state unchanged"]
+
 
 @in_loop
 async def test_a_dag_takes_over_the_state_of_its_watchers(tmp_path: Path) -> None:
@@ -171,6 +177,58 @@ async def test_a_partition_that_prime_has_completed_does_not_return(tmp_path: Pa
         results = await load(agent, "report", LATER, consumer=pending(11, 21))
         assert results == ["partition kept", "partition imported", "partition removed"]
         assert list(shelf(agent, "p/report--partitions")) == ["set:week2"]
+
+
+@in_loop
+async def test_a_newer_capture_cancels_the_waiting_runs_of_partitions_that_airflow_has_run(tmp_path: Path) -> None:
+    def pending(**weeks: list[int]) -> dict[str, Any]:
+        sets = {key: {"events": [event(one, key=f"day{one}") for one in days]} for key, days in weeks.items()}
+        return {"condition": "orders", "partitions": sets}
+
+    async def start(key: str, run_id: str) -> str:
+        body = {"params": {"run_id": run_id, "partition_key": key}}
+        status, answer = await task.ask("projects/p/jobs/report/runs", body, f"run-id:{uuid.uuid4()}")
+        assert status < 300, answer
+        return str(answer["run"]["id"])
+
+    async def cancelled() -> set[str]:
+        listed = (await agent.ok("GET", "/api/v1/runs?job=report&state=cancelled"))["runs"]
+        return {runs[run["id"]] for run in listed}
+
+    async with prime(tmp_path) as agent:
+        await consumer(agent, timetable="PartitionedAssetTimetable", partitioned="assets")
+        first = pending(done=[1], grown=[2], mixed=[3], same=[4])
+        await load(agent, "report", consumer=first)
+        task = await task_of(agent, "report--partitions", "match")
+        runs = {await start("own", "asset_triggered__update_1"): "own"}
+        for name, row in (await task.ask("state-rows"))[1]["rows"].items():  # as the matcher does for complete sets
+            key = name.removeprefix("set:")
+            runs[await start(key, row["value"]["run_id"])] = key
+            await task.ask("state-rows", {"name": name, "value": None, "version": row["version"]})
+        await task.ask("state-rows", {"name": "set:mixed", "value": EMPTY_SET, "version": 0})
+        assert await load(agent, "report", consumer=first) == ["partition unchanged"] * 4
+        assert await cancelled() == set()
+
+        newer = pending(grown=[2, 5], mixed=[3, 6], same=[4])
+        results = [f"partition {result}" for result in ("removed", "imported", "kept", "unchanged")]
+        assert await load(agent, "report", LATER, consumer=newer) == [*results, *["run removed"] * 2]
+        assert await cancelled() == {"done", "grown"}
+        assert shelf(agent, "p/report--partitions")["set:grown"]["assets"]["orders"]["keys"] == ["day2", "day5"]
+        assert "run removed" not in await load(agent, "report", LATER, consumer=newer)
+
+
+@in_loop
+async def test_a_rename_reports_the_imported_set_that_it_leaves_behind(tmp_path: Path) -> None:
+    async def is_reported(old: str, new: str) -> bool:
+        answer = await agent.ok("POST", f"{JOBS}/{old}/rename", {"name": new})
+        return "imported" in json.dumps(answer)
+
+    async with prime(tmp_path) as agent:
+        await consumer(agent)
+        await load(agent, "report", consumer={"condition": ["all", "orders", "rates"], "queued": [event(1)]})
+        assert await is_reported("report", "summary")
+        assert not await is_reported("summary", "report")
+        assert "queued:report" in shelf(agent, "p/n/imports")
 
 
 @in_loop
