@@ -267,7 +267,7 @@ def test_a_secret_file_that_cannot_be_shown_fails_the_task(tmp_path: Path, entry
 
 def test_the_facts_have_no_password_unless_the_code_of_the_dag_shows_it() -> None:
     def dag(file: str, **keys: str) -> dict[str, Any]:
-        empty = {"description": "", "schedule": {"condition": None}, "tasks": {}, "secrets": []}
+        empty = {"description": "", "schedule": {"condition": None}, "tasks": {}, "secrets": [], "awaited": []}
         return {**empty, "dag_id": file, "sources": {file: ""}, **keys}
 
     dags = [dag("a", owner="airflow", pool="old_keys", description="with s3cr/t"), dag("b", owner="hunter22")]

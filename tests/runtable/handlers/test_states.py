@@ -18,7 +18,7 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
-from agent.runtable.rows.state_rows import NO_ROW, RowChange, Shelf
+from agent.runtable.rows.state_rows import NO_ROW, RowChange, Shelf, events_shelf
 from agent.runtable.runs.state_hooks import around
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, sensor, task
@@ -184,6 +184,13 @@ def test_p12_each_shelf_has_its_own_quota_and_can_always_shrink(
     assert shelve(driver, "a", version, b'"0123456789"') == "shelf_full"
     driver.say(c.SetLimits(START_MS, Limits(bytes_max=1)))
     assert [shelve(driver, "a", version, value) for value in (b'{"a":10}', b"1")] == ["table_full", "ok"]
+
+
+def test_the_released_rules_use_the_same_shelf_for_events(driver: Driver) -> None:
+    driver.submit(task())
+    driver.plan()
+    shelve(driver, "a", 0, ONE, Shelf.EVENTS)
+    assert shelves(driver) == {events_shelf("p", "n"): {"a": ONE}}
 
 
 def test_the_shelves_of_a_test_project_end_with_it(driver: Driver) -> None:
