@@ -303,11 +303,17 @@ class LocalValues:
             cure = f"; {CURE}" if new.kind is Kind.RESULT else ""
             raise NoRoom(f"there was no room for its {new.size} bytes {self._limit_text(refusal)}{cure}")
 
-    async def make_room_to_pack(self, artifacts: Held) -> None:
-        """Make room on the disk for the temporary file of new artifacts, if they would be stored. Raises OSError."""
-        if await self.spare_bytes() < artifacts.size:
-            async with self._evicting:
-                await self._carry_out(partial(disk_budget.plan_for_value, new=artifacts), artifacts.size)
+    async def make_room_to_pack(self, artifacts: Held) -> int:
+        """Make room on the disk for the temporary file of new artifacts, if they would be stored. Raises OSError.
+
+        Returns the bytes that the file may take. Measuring them again would miss the room if a value arrives first.
+        """
+        spare_bytes = await self.spare_bytes()
+        if spare_bytes >= artifacts.size:
+            return spare_bytes
+        async with self._evicting:
+            await self._carry_out(partial(disk_budget.plan_for_value, new=artifacts), artifacts.size)
+            return await self.spare_bytes()
 
     async def give_way(self, size: int = 0) -> None:
         """Delete data until the disk has room for inputs of so many bytes, and `values-max` holds. Raises OSError."""

@@ -18,7 +18,7 @@ from agent.runtable.rows.model import Kept
 from agent.store.disk_budget import MIB, Demand, Needs, demands, evicted
 from agent.store.errors import BlobMissing, ValueGone
 from agent.store.values import ValueStore
-from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of
+from agent.util.value_file import PIECE_BYTES, Header, Held, Kind, blob_of
 from tests.cluster.replicas import cluster
 from tests.framework.small_disk import fill, small_disk
 from tests.framework.virtual_time import in_virtual_time
@@ -153,6 +153,19 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
             assert "on the disk" in await cause(values, new)
             with pytest.raises(ValueGone, match="on the disk"):
                 await put(values, "later")
+
+
+@in_virtual_time
+async def test_a_late_value_does_not_take_the_room_that_was_made_for_artifacts(tmp_path):
+    with small_disk(tmp_path / "disk", 72) as disk:
+        async with cluster(tmp_path, 1) as one:
+            values = values_of(one.members[1], disk / "values")
+            values.local.demand = lambda _held: asyncio.sleep(0, Demand.SPENT)
+            await put(values, "old", bytes(7 * MIB))
+            artifacts = msgspec.structs.replace(held_of("report", 2 * MIB, "small"), kind=Kind.ARTIFACT)
+            room_bytes = await values.local.make_room_to_pack(artifacts)
+            await put(values, "late", bytes(7 * MIB))
+            assert await values.local.spare_bytes() < artifacts.size <= room_bytes
 
 
 @in_virtual_time

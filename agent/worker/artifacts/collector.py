@@ -156,9 +156,9 @@ class ArtifactCollector:
 
         with tempfile.TemporaryFile(dir=self._settings.attempts.parent) as pack:
             async with self._packing:
-                await self._values.local.make_room_to_pack(msgspec.structs.replace(new, size=expected_bytes))
+                expected = msgspec.structs.replace(new, size=expected_bytes)
+                room_bytes = await self._values.local.make_room_to_pack(expected)
                 clock = _Clock()
-                room_bytes = await self._values.local.spare_bytes()
                 new_packer = partial(Packer, pack, user=user, room_bytes=room_bytes, check=clock.check)
                 try:
                     packer = await asyncio.to_thread(packed, new_packer, partial(changed, clock.check), secrets)
