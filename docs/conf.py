@@ -31,7 +31,13 @@ _LINK = re.compile(r"\[([^\]]+)\]\(([^)\s#:]+)\)")
 project = "prime"
 extensions = ["myst_parser"]  # CommonMark, as GitHub shows it
 root_doc = HOME
-include_patterns = ["docs/**.md", "*.md", "consensus/DESIGN.md", "agent/runtable/released/README.md"]
+include_patterns = [
+    "docs/**.md",
+    "*.md",
+    "consensus/DESIGN.md",
+    "agent/runtable/released/README.md",
+    "tests/bench/README.md",
+]
 exclude_patterns = [".*", "site"]
 highlight_language = "none"  # of blocks that name none
 suppress_warnings = ["misc.highlighting_failure"]  # SQL with templates is highlighted in a relaxed mode
