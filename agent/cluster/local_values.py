@@ -306,14 +306,16 @@ class LocalValues:
     async def make_room_to_pack(self, artifacts: Held) -> int:
         """Make room on the disk for the temporary file of new artifacts, if they would be stored. Raises OSError.
 
-        Returns the bytes that the file may take. Measuring them again would miss the room if a value arrives first.
+        Returns the bytes that the file may take. The free space can lag behind the plan, because a late value may
+        arrive first, and an evicted one keeps its space while it is open or linked from its attempt's folder.
         """
         spare_bytes = await self.spare_bytes()
         if spare_bytes >= artifacts.size:
             return spare_bytes
         async with self._evicting:
-            await self._carry_out(partial(disk_budget.plan_for_value, new=artifacts), artifacts.size)
-            return await self.spare_bytes()
+            refusal = await self._carry_out(partial(disk_budget.plan_for_value, new=artifacts), artifacts.size)
+            spare_bytes = await self.spare_bytes()
+        return spare_bytes if refusal else max(spare_bytes, artifacts.size)
 
     async def give_way(self, size: int = 0) -> None:
         """Delete data until the disk has room for inputs of so many bytes, and `values-max` holds. Raises OSError."""

@@ -156,15 +156,15 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
 
 
 @in_virtual_time
-async def test_a_late_value_does_not_take_the_room_that_was_made_for_artifacts(tmp_path):
+async def test_artifacts_get_the_room_of_an_evicted_value_that_is_still_linked(tmp_path):
     with small_disk(tmp_path / "disk", 72) as disk:
         async with cluster(tmp_path, 1) as one:
             values = values_of(one.members[1], disk / "values")
             values.local.demand = lambda _held: asyncio.sleep(0, Demand.SPENT)
-            await put(values, "old", bytes(7 * MIB))
+            old = await put(values, "old", bytes(7 * MIB))
+            os.link(disk / "values" / old.id, disk / "in its attempt's folder")
             artifacts = msgspec.structs.replace(held_of("report", 2 * MIB, "small"), kind=Kind.ARTIFACT)
             room_bytes = await values.local.make_room_to_pack(artifacts)
-            await put(values, "late", bytes(7 * MIB))
             assert await values.local.spare_bytes() < artifacts.size <= room_bytes
 
 
