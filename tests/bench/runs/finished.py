@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -71,7 +70,7 @@ def fill(data_dir: Path, count: int, vary: Callable[[Run], Run] = lambda run: ru
             rows.finished[name] = replace(row, index=index, finished_at_ms=now_ms)
             rows.requests[f"bench/p/{name}"] = Request(f"{number:064x}", name, now_ms + 86_400_000)
             record = pack_run(vary(replace(run, id=name)))
-            records.append(dataclasses.replace(sample, run_id=name, index=index, ordinal=0, record=record))
+            records.append(replace(sample, run_id=name, index=index, ordinal=0, record=record))
         for begin in range(0, count, BATCH):
             history.append(records[begin : begin + BATCH])
         rows.index += count
