@@ -45,7 +45,7 @@ agents:
   storageClass: ""  # default: that of the cluster
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-    # 512Mi for the agent, which peaks at 378Mi with 1,500 jobs and a full history, and up to 1.5Gi for warm starts.
+    # 512Mi for the agent, which is enough for 1,500 jobs and a full history, and up to 1.5Gi for warm starts.
     limits: {memory: 2Gi}  # add your local tasks: docs/kubernetes.md#memory
   nodeSelector: {}
   tolerations: []
