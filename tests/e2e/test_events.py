@@ -37,6 +37,22 @@ dependencies:
 task: {name: shell, config: {SCRIPT: echo published}}
 """
 
+# The page's jobs have an edition. These have none, like the examples in the manual of 0.29.0.
+WITHOUT_EDITION: Final = {
+    "jobs/earlier/this.yaml": "edition: none",
+    "jobs/earlier/billing_jobs.py": """\
+import prime
+
+@prime.job(trigger={"webhook": {"secret": "SHOP_HOOK"}})
+def refund(event):
+    print("refund", event["id"])
+
+@prime.job
+def invoice(number: int):
+    print("invoice", number)
+""",
+}
+
 
 class User:
     """A person with a project folder. Its schedules have ended, so only the test starts runs."""
@@ -78,6 +94,7 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     files = {
         "optimus.yaml": f"{PROJECT}\nedition: 2027",
         **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL)),
+        **WITHOUT_EDITION,
     }
     files["jobs/publish/job.yaml"] = HELD
     for name, text in files.items():
@@ -88,8 +105,12 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     need("curl", "curl")
     for shown in 2 * [one for one in commands_of(page) if one.command.startswith("curl")]:
         subprocess.run(["sh", "-c", f"SHOP_HOOK={SECRET}; {shown.command}"], check=True, capture_output=True)
-    (order,) = user.runs("order")
-    assert agent.output(order["id"], "python", tail=1) == b"order 17\n"
+    for _delivery in range(2):
+        deliver(agent.url, "shop/refund", {"id": 9}, "refund-9")
+        agent.client().post("/api/v1/projects/shop/jobs/invoice/runs", {"params": {"number": 4}}, key="invoice-4")
+    (order,), (refund,), (invoice,) = map(user.runs, ("order", "refund", "invoice"))
+    last_lines = [agent.output(run["id"], "python", tail=1) for run in (order, refund, invoice)]
+    assert last_lines == [b"order 17\n", b"refund 9\n", b"invoice 4\n"]
     assert "event order-17" in user("run", "explain", order["id"])
     user("job", "run", "order", "--param", 'event={"id": "$(a); b"}', "--wait")
     assert agent.output(user.runs("order")[0]["id"], "python") == b"order $(a); b\n"
