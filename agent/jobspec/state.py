@@ -73,6 +73,7 @@ def misplaced_keys(loaded: State, outputs: Sequence[bytes]) -> list[str]:
     written = [decoded(data) for data in outputs if header_of(data) is None]
     if any(STATE_KEY in one for one in written) or any(map(changes_in, outputs)):
         return []
+    written += [one["state"] for one in written if isinstance(one.get("state"), dict)]  # the underscore is missing
     return [key for key, value in loaded.items() if any(one.get(key, value) != value for one in written)]
 
 

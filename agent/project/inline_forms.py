@@ -37,7 +37,9 @@ _IN_JSON: Final = re.compile(r"(state|params\.\w+\.default|behavior\.webhook.*\.
 _RUN_KEY: Final = re.compile(r"(steps\.[^.]+\.|hooks\[\d+\]\.)?run")
 # These programs rarely take another command as their arguments, unlike `uv run`, `ssh` or `docker run`.
 _COMMAND: Final = re.compile(
-    r"(python[\d.]*|pip3?|bash|sh|node|Rscript|echo|cd|cp|mv|rm|mkdir|curl|wget|git|psql|dbt) +\S|\./\S+\.(sh|py)\b"
+    r"(\w+=\S* +)*"  # variables for this command
+    r"(([\w./-]*bin/)?(python[\d.]*|pip3?|bash|sh|node|Rscript|echo|cd|cp|mv|rm|mkdir|curl|wget|git|psql|dbt) +\S"
+    r"|\./\S+\.(sh|py)\b)"
 )
 _CONTINUES: Final = ("&", "|", ";", "(", " --")
 

@@ -83,6 +83,8 @@ def test_changes_outlast_a_gone_value_and_are_never_dropped_silently() -> None:
     [
         ([b'{"a": 5, "b": 0, "rows": 1}'], ["a"]),
         ([b'{"b": null}', b'{"a": 5}'], ["a", "b"]),
+        ([b'{"state": {"a": 5}}'], ["a"]),
+        ([b'{"state": {"name": "Ohio"}}', b'{"state": "done"}'], []),
         ([b'{"a": 5, "_state": {}}'], []),
         ([b'{"a": 5}', b'{"_state": {"a": 4}}'], []),
         ([b'{"a": 5}', gone_blob("too large", Header(about=About("list"), state={"a": 5}))], []),

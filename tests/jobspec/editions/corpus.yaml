@@ -304,6 +304,9 @@ a script that chains its commands:
   run: "psql -f a.sql &&\npsql -f b.sql\ncurl example.com || true\necho done"
   edition_warnings: [ignored_failure]
 a chain in the middle: {run: "cd /srv && python a.py && python b.py\necho done", edition_warnings: [ignored_failure]}
+a chain that unpacks: {run: "tar -xf a.tar && python a.py\necho done", edition_warnings: [ignored_failure]}
+a chain that pulls: {run: "git -C \"$REPO\" pull && python a.py\necho done", edition_warnings: [ignored_failure]}
+a chain that pushes only if it commits: {run: "git -C /srv commit -m pull && git -C /srv push\necho done"}
 a chain at the end: {run: "echo starting\npython a.py && python b.py"}
 a chain that ends with the work: {run: "cd /srv && python a.py\necho done"}
 a chain that handles its failure: {run: "python a.py && python b.py || exit 1\necho done"}
@@ -319,6 +322,11 @@ steps that share a folder without an order:
     steps: &unordered {fetch: &step {task: shell, config: {SCRIPT: "true"}}, load: *step}
   warnings: [unordered_steps]
   edition_warnings: [unordered_steps]
+a last step that lacks its order:
+  job: {workdir: shared, steps: {login: *step, fetch: &second {task: shell, after: [login], config: {SCRIPT: "true"}}, load: *step}}
+  warnings: [unordered_steps]
+  edition_warnings: [unordered_steps]
+a first step that is written last: {job: {workdir: shared, steps: {fetch: *second, login: *step}}}
 concurrent steps in their own folders: {job: {steps: *unordered}}
 concurrent steps that share a folder with a hook:
   job: {workdir: shared, steps: *unordered, hooks: [{name: shell, hooktype: post, config: {SCRIPT: "true"}}]}

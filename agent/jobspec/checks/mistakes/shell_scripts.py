@@ -24,6 +24,10 @@ _WORK: Final = re.compile(
     r"|sqlite3|duckdb|pg_dump|mysqldump|bq|curl|wget|aws|gsutil|gcloud|rclone|rsync|scp|sftp|spark-submit"
     r"|[\w./-]+\.(?:sh|py))(?!\S))(?:[^|&;]|>&)*"
 )
+# Before `&&`, these are not meant as conditions, unlike `grep`, `git diff` or `git commit`.
+_MOVES_FILES: Final = re.compile(
+    r"(?P<program>cp|mv|tar|zip|unzip|gzip|gunzip|git(?= +(?:-C +\S* +)?(?:clone|fetch|pull|push)\b))(?!\S)[^|]*"
+)
 _DECIDES_ITSELF: Final = re.compile(r"\bset\s+\+\w*e|\$\{?\?")
 _IS_CONDITIONAL: Final = re.compile(r"^\s|^(if|elif|while|until)\b|\|\||[;()]|\b(exit|break|continue|return)\b")
 _CONTINUATION: Final = re.compile(r"(?:(?<=&&)|(?<=\|))[ \t]*\n")
@@ -50,7 +54,8 @@ def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
             continue
         lists = [line for line in _commands(text)[:-1] if not _IS_CONDITIONAL.search(line)]
         unchecked = (command.strip() for line in lists for command in line.split("&&")[:-1])
-        if work := next(filter(None, map(_WORK.fullmatch, unchecked)), None):
+        matches = (_WORK.fullmatch(command) or _MOVES_FILES.fullmatch(command) for command in unchecked)
+        if work := next(filter(None, matches), None):
             message = f"if `{work['program']}` fails before `&&`, {name} continues and the task can still succeed"
             hint = "put each command on its own line"
             yield advisory(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
