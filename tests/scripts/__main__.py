@@ -26,6 +26,8 @@ def _describe(result: Result) -> str:
 def _show_whole(result: Result) -> None:
     for path, text in result.case.project_files(Path("OUTSIDE")).items():
         print(f"--- {path}\n{text}")
+    if result.case.is_in_project_file:
+        print(f"--- prime.yaml\n{result.case.project_file_entry(Path('OUTSIDE'))}")
     print("--- in its checkout", *result.direct, "--- through prime", *result.outcome.runs, sep="\n")
     print(*dict.fromkeys(result.outcome.messages), sep="\n")
 

@@ -11,10 +11,12 @@ from typing import Any, Final
 
 from tests.scripts import habits
 from tests.scripts.habits import OWN_FOLDER, Habit, Value
+from tests.scripts.slips import SLIPS
 
 EDITION: Final = 2027
 DAY: Final = "2024-03-01"  # that a repaired job loads
 FINISHED: Final = "finished"  # the topic of a script's last line
+SLIP_SHARE: Final = 0.4  # of the seeds
 
 _SHELL_START: Final = """send() { topic=$1; shift; echo "$topic $*" >> "$OUTSIDE/sent"; }"""
 _PYTHON_START: Final = """\
@@ -83,6 +85,20 @@ class Case:
         """Whether prime has no reason to complain about it."""
         return all(habit.is_harmless for habit in self.habits)
 
+    @property
+    def is_in_project_file(self) -> bool:
+        """Whether its job is an inline job of prime.yaml."""
+        return any(habit.job_text for habit in self.habits)
+
+    @property
+    def is_followed(self) -> bool:
+        """Whether its user starts it with `prime job run --follow`."""
+        return any(habit.is_followed for habit in self.habits)
+
+    def intended(self) -> Case:
+        """Return it as it runs in its checkout."""
+        return replace(self, habits=tuple(habit.intended or habit for habit in self.habits))
+
     def edited(self) -> Case:
         """Return its second version."""
         return replace(self, habits=tuple(habit.edited or habit for habit in self.habits))
@@ -149,6 +165,8 @@ class Case:
     def project_files(self, outside: Path) -> dict[str, str]:
         """Return its files in a prime project."""
         files = self.repository()
+        if self.is_in_project_file:
+            return files
         if self.kind in ("inline", "function"):  # the job has the code
             del files[f"{self.name}/run.{'sh' if self.kind == 'inline' else 'py'}"]
             files[f"{self.name}/README"] = "the script's folder"
@@ -158,6 +176,12 @@ class Case:
             files[f"jobs/{self.name}/assets/query.sql"] = self.query(self.value.template)
         return files | {f"jobs/{self.name}/job.yaml": json.dumps(self._yaml_job(outside), indent=2)}
 
+    def project_file_entry(self, outside: Path) -> str:
+        """Return its job as an entry of `jobs` in prime.yaml."""
+        lines = [f"{key}: {json.dumps(value)}" for key, value in self._common_keys(outside).items()]
+        lines += [self.named(habit.job_text) for habit in self.habits if habit.job_text]
+        return f"  {self.name}:\n" + textwrap.indent("\n".join(lines), "    ") + "\n"
+
     def _common_keys(self, outside: Path) -> dict[str, Any]:
         keys: dict[str, Any] = {"files": [self.name], "env": {"OUTSIDE": str(outside)}}
         for habit in self.habits:
@@ -165,6 +189,8 @@ class Case:
             for key, values in (*habit.keys.items(), ("secrets", list(map(self.named, habit.secrets)))):
                 if values:
                     keys[key] = [*keys.get(key, ()), *values]
+            if habit.state:
+                keys["state"] = habit.state
         if self.value and self.value.channel == "env":
             keys["env"]["VALUE"] = self.value.template
         if self.has_edition or any("edition" in habit.keys for habit in self.habits):
@@ -227,6 +253,23 @@ class Case:
 
 def draw(seed: int, *, editions: bool = True) -> Case:
     """Return the case of a seed. editions: the program under test has them."""
+    case = _with_habits(seed, editions=editions)
+    rng = Random(f"slip {seed}")
+    has_slip = editions and case.layout != "repair" and rng.random() < SLIP_SHARE
+    return _with_slip(case, rng.choice(SLIPS)(rng)) if has_slip else case
+
+
+def _with_slip(case: Case, slip: Habit) -> Case:
+    """Return a case with a slip instead of its habits, in a job that can have that slip."""
+    case = replace(case, habits=(slip,), is_flaky=False)
+    if slip.job_text:
+        return replace(case, kind="shell", layout="nothing", has_edition=True, has_workdir=False)
+    if slip.state and case.kind == "function":  # a function has `prime.State` instead
+        return replace(case, kind="python")
+    return case
+
+
+def _with_habits(seed: int, *, editions: bool) -> Case:
     rng = Random(seed)
     has_edition = rng.random() < 0.35 and editions
     layout = rng.choice(["nothing"] * 9 + ["before", "after", "hook"] * 3 + ["repair"])

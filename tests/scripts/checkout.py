@@ -57,6 +57,7 @@ def take_sent(outside: Path) -> list[str]:
 
 def run_directly(case: Case, folder: Path) -> list[Run]:
     """Return the two runs of a case in a new folder. A repair must match the fixed script in a fresh checkout."""
+    case = case.intended()
     outside, checkout = folder / "outside", folder / "home/checkout"
     make_outside(case, outside)
     _check_out(case, checkout)
@@ -95,6 +96,7 @@ def _run(case: Case, checkout: Path, outside: Path) -> Run:
 
     before, after = case.other_commands()
     attempts = ATTEMPTS if case.is_flaky else 1
-    commands = filter(None, (before, shlex.join(words), after))
+    first_commands = [case.named(command) for habit in case.habits for command in habit.first_commands]
+    commands = filter(None, (*first_commands, before, shlex.join(words), after))
     succeeded = all(any(succeeds(command) for _attempt in range(attempts)) for command in commands)
     return Run(succeeded, take_sent(outside))

@@ -17,12 +17,13 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from tests.scripts.cases import DAY, Case
+from tests.scripts.cases import DAY, EDITION, Case
 from tests.scripts.checkout import Run, make_outside, make_repository, take_sent, write
 
 LIMIT_S: Final = 120.0  # for the agent's start, a command or a run
@@ -126,6 +127,15 @@ def _free_port() -> int:
         return int(listener.getsockname()[1])
 
 
+def run_cases(cluster: Cluster, cases: Sequence[Case]) -> dict[str, Outcome]:
+    """Return the outcomes of some cases by their names. Inline jobs get their own project, which has a prime.yaml."""
+    inline = [case for case in cases if case.is_in_project_file]
+    others = [case for case in cases if not case.is_in_project_file]
+    batches = [Batch(cluster, group) for group in (inline, others) if group]
+    with ThreadPoolExecutor() as threads:
+        return {name: outcome for outcomes in threads.map(Batch.run, batches) for name, outcome in outcomes.items()}
+
+
 class Batch:
     """The cases that share a project."""
 
@@ -138,8 +148,7 @@ class Batch:
 
     def run(self) -> dict[str, Outcome]:
         """Apply the cases and run each twice, with their edits applied in between."""
-        project = {"project": {"name": self._project}, "namespaces": [{"name": "main", "job": {"path": "jobs"}}]}
-        write(self._folder, {"optimus.yaml": json.dumps(project)})
+        self._write_project_file()
         for case in self._cases.values():
             make_outside(case, self._outside(case))
         self._import_secrets()
@@ -149,6 +158,15 @@ class Batch:
             self._apply(edited)
         self._run_all(first_runs)
         return self._outcomes
+
+    def _write_project_file(self) -> None:
+        inline = [case for case in self._cases.values() if case.is_in_project_file]
+        if inline:
+            jobs = "".join(case.project_file_entry(self._outside(case)) for case in inline)
+            write(self._folder, {"prime.yaml": f"edition: {EDITION}\nproject: {self._project}\njobs:\n{jobs}"})
+        else:
+            project = {"project": {"name": self._project}, "namespaces": [{"name": "main", "job": {"path": "jobs"}}]}
+            write(self._folder, {"optimus.yaml": json.dumps(project)})
 
     def _outside(self, case: Case) -> Path:
         return self._cluster.folder / "outside" / case.name
@@ -196,14 +214,18 @@ class Batch:
                 del self._cases[name]
                 shutil.rmtree(self._folder / "jobs" / name, ignore_errors=True)
                 (self._folder / f"jobs/{name}_jobs.py").unlink(missing_ok=True)
+            self._write_project_file()
 
     def _run_all(self, earlier: dict[str, str]) -> dict[str, str]:
         """Run each job once, and return the IDs of the runs. earlier: those of the first runs."""
-        manual = [case for case in self._cases.values() if case.layout != "repair"]
+        manual = [case for case in self._cases.values() if case.layout != "repair" and not case.is_followed]
         run_ids = {case.name: self._submit(case, earlier.get(case.name)) for case in manual}
         for case in self._cases.values():
             outcome = self._outcomes[case.name]
-            if case.layout != "repair":
+            if case.is_followed:
+                succeeded, _messages = self._say("job", "run", case.name, "--follow", about=case)
+                outcome.runs.append(Run(succeeded, take_sent(self._outside(case))))
+            elif case.layout != "repair":
                 succeeded = bool(run_ids[case.name]) and self._wait(run_ids[case.name], outcome)
                 outcome.runs.append(Run(succeeded, take_sent(self._outside(case))))
             elif outcome.runs:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 KEPT: Final = "$OUTSIDE/kept"
 OWN_FOLDER: Final = "@NAME"  # in texts: the name of the job, which is also that of the script's folder
+SCRIPT_COMMAND: Final = f"sh {OWN_FOLDER}/run.sh"  # in a `job_text`
 LOST: Final = r"deleted|lost|changed|will be back"
 
 
@@ -50,6 +51,7 @@ class Habit:
         topic: labels the lines that it sends.
         about: patterns that a message must all match to be about this habit.
         is_harmless: the job is a faithful port, so prime has no reason to complain.
+        is_look_alike: it resembles a slip, and a message about that slip is a false alarm.
         files: in the script's folder.
         outside: the files in $OUTSIDE before the first run.
         env: the job's variables. `dotenv` has the lines that its crontab entry sources instead.
@@ -58,6 +60,11 @@ class Habit:
         goal: a pattern for the part of a message whose advice the user wants.
         remedies: the habit after following a piece of advice, by a pattern for that advice.
         edited: the habit in the job's second version, which the second run gets.
+        intended: the habit in the script's checkout, if the port has changed it.
+        first_commands: these run before the script, and must succeed.
+        job_text: the YAML of a job in prime.yaml that is meant to run `first_commands` and the script.
+        state: the job's initial state.
+        is_followed: its user starts it with `prime job run --follow`, and reads only that output.
     """
 
     topic: str
@@ -65,6 +72,7 @@ class Habit:
     python: str
     about: tuple[str, ...]
     is_harmless: bool = False
+    is_look_alike: bool = False
     files: Mapping[str, str] = field(default_factory=dict)
     outside: Mapping[str, str] = field(default_factory=dict)
     env: Mapping[str, str] = field(default_factory=dict)
@@ -76,6 +84,11 @@ class Habit:
     goal: str = ""
     remedies: Mapping[str, Habit] = field(default_factory=dict)
     edited: Habit | None = None
+    intended: Habit | None = None
+    first_commands: tuple[str, ...] = ()
+    job_text: str = ""
+    state: Mapping[str, Any] = field(default_factory=dict)
+    is_followed: bool = False
 
 
 # -- files -----------------------------------------------------------------------------------------------------------

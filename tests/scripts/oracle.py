@@ -17,7 +17,8 @@ from tests.scripts.habits import Habit
 class Finding:
     """A broken promise.
 
-    kind: "silent" (a difference that nothing explains), "bad advice", or "repeated" (finished work ran again).
+    kind: "silent" (a difference that nothing explains), "bad advice", "false alarm", or "repeated" (finished work
+    ran again).
     """
 
     kind: str
@@ -35,6 +36,8 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
             break  # it has failed loudly, and the second runs no longer start from the same state
         if not got.succeeded:
             continue
+        if not advised and _is_told_of_misread_job(case, outcome):
+            continue
         if not expected.succeeded:
             found.append(Finding("silent", "status", f"run {number} succeeded, although the script fails"))
         for topic, text in _differences(expected, got):
@@ -46,6 +49,8 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
         is_clean = habit.topic in advised and habit.is_harmless
         if is_clean and (complaints := messages_about(case, habit, outcome)):
             found.append(Finding("bad advice", habit.topic, f"prime still says: {complaints[0]}"))
+        elif habit.is_look_alike and (complaints := messages_about(case, habit, outcome)):
+            found.append(Finding("false alarm", habit.topic, complaints[0]))
     if outcome.after_advice is not None and outcome.after_advice != direct[-1]:
         found.append(Finding("bad advice", "load", f"the suggested command gave {outcome.after_advice}"))
     return found
@@ -71,6 +76,11 @@ def with_advice(case: Case, outcome: Outcome) -> tuple[Case, set[str]]:
         habits.append(rng.choice(offered) if offered else habit)
     topics = {new.topic for old, new in zip(case.habits, habits, strict=True) if new is not old}
     return replace(case, name=f"{case.name}a", habits=tuple(habits)), topics
+
+
+def _is_told_of_misread_job(case: Case, outcome: Outcome) -> bool:
+    """Return whether prime has said that the job does not run its commands as meant, which affects every topic."""
+    return any(habit.job_text and messages_about(case, habit, outcome) for habit in case.habits)
 
 
 def _is_explained(case: Case, topic: str, outcome: Outcome) -> bool:

@@ -9,7 +9,7 @@ from typing import Final
 
 from tests.scripts.cases import Case, draw
 from tests.scripts.checkout import Run, run_directly
-from tests.scripts.cluster import Batch, Cluster, Outcome
+from tests.scripts.cluster import Cluster, Outcome, run_cases
 from tests.scripts.oracle import Finding, findings, with_advice
 
 BATCH_SEEDS: Final = 50
@@ -42,7 +42,7 @@ def search(cluster: Cluster, seeds: Sequence[int]) -> Iterator[Result]:
     editions = cluster.has_editions()
     for start in range(0, len(seeds), BATCH_SEEDS):
         cases = [draw(seed, editions=editions) for seed in seeds[start : start + BATCH_SEEDS]]
-        outcomes = Batch(cluster, cases).run()
+        outcomes = run_cases(cluster, cases)
         changed = []
         for case in cases:
             direct = run_directly(case, cluster.folder / "direct" / case.name)
@@ -51,7 +51,7 @@ def search(cluster: Cluster, seeds: Sequence[int]) -> Iterator[Result]:
             if topics:
                 changed.append((advised_case, direct, topics))
         if changed:
-            outcomes = Batch(cluster, [case for case, _direct, _topics in changed]).run()
+            outcomes = run_cases(cluster, [case for case, _direct, _topics in changed])
             yield from (Result(case, direct, outcomes[case.name], topics) for case, direct, topics in changed)
 
 

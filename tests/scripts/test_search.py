@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from tests.framework.effort import effort
-from tests.scripts import habits
+from tests.scripts import habits, slips
 from tests.scripts.cases import draw
 from tests.scripts.checkout import Run
 from tests.scripts.cluster import Outcome, started
@@ -48,6 +48,19 @@ def test_a_warning_excuses_only_the_difference_that_it_is_about(messages: list[s
 def test_no_warning_excuses_a_difference_after_its_advice_was_followed() -> None:
     found = findings(CASE, DIRECT, Outcome(WRONG, [ABOUT_STATE]), advised={"mail"})
     assert ("bad advice", "mail") in {(finding.kind, finding.topic) for finding in found}
+
+
+def test_only_a_warning_that_names_a_slip_excuses_it() -> None:
+    case = replace(CASE, habits=(replace(slips.folds_two_commands(Random(0)), is_look_alike=False),))
+    idle = [Run(succeeded=True)] * 2
+    assert {found.kind for found in findings(case, DIRECT, Outcome(idle, [ABOUT_STATE]))} == {"silent"}
+    assert findings(case, DIRECT, Outcome(idle, ["warning: YAML joins these lines"])) == []
+
+
+def test_a_warning_about_a_look_alike_is_a_false_alarm() -> None:
+    case = replace(CASE, habits=(slips.pushes_a_commit(Random(0)),))
+    outcome = Outcome(DIRECT, ["warning: .git/ is deleted with the run's workdir"])
+    assert [found.kind for found in findings(case, DIRECT, outcome)] == ["false alarm"]
 
 
 def test_a_failed_run_excuses_differences_but_not_repeating_finished_work() -> None:
