@@ -42,22 +42,23 @@ class WorkdirListing:
 
     @classmethod
     def take(cls, folder: Path, name: str, deployed: Mapping[str, Member], *, is_last: bool) -> WorkdirListing:
-        """Save and return the listing of a folder as it is now. Raises OSError."""
+        """Return the listing of a folder as it is now, and save it if possible."""
         entries = Folder(str(folder)).listing()
         beside = entries_beside(folder)
-        _file(folder, name).write_text(
-            json.dumps([is_last, entries, beside])
-        )  # msgspec rejects names that are not UTF-8
+        text = json.dumps([is_last, entries, beside])  # msgspec rejects names that are not UTF-8
+        with contextlib.suppress(OSError):  # the task may need no disk space, or may be the one that frees some
+            _file(folder, name).write_text(text)
         return cls(folder, name, deployed, is_last, entries, beside)
 
     @classmethod
     def saved(cls, folder: Path, name: str, deployed: Mapping[str, Member]) -> WorkdirListing | None:
-        """Return the listing that `take` has saved. None: there is none, or only part of one. Raises OSError."""
+        """Return the listing that `take` has saved. None: there is none, or it cannot be read."""
         try:
-            is_last, entries, beside = json.loads(_file(folder, name).read_text())
-        except (FileNotFoundError, ValueError):
+            saved = json.loads(_file(folder, name).read_text())
+            is_last, entries, beside = msgspec.convert(saved, tuple[bool, Listing, Listing])
+        except (OSError, ValueError, msgspec.ValidationError):
             return None
-        return cls(folder, name, deployed, is_last, msgspec.convert(entries, Listing), msgspec.convert(beside, Listing))
+        return cls(folder, name, deployed, is_last, entries, beside)
 
     def discard(self) -> None:
         """Delete the saved listing, if possible."""

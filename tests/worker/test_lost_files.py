@@ -7,10 +7,9 @@ import os
 import re
 import shutil
 import sys
+import time
 from dataclasses import replace
-from itertools import count
 from pathlib import Path
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -20,8 +19,7 @@ from agent.jobspec.jobspec import Edition
 from agent.plugins.programs import python_folder
 from agent.worker.folder_changes import Folder, records_reads
 from agent.worker.lost_files import CheckNote, FileCheck
-from agent.worker.start import attempt_folder
-from agent.worker.start.attempt_folder import AttemptFolder
+from agent.worker.start.attempt_folder import FILE_CLOCK, AttemptFolder
 from agent.worker.workdir_listing import WorkdirListing
 from prime._contract import CACHE
 from tests.jobspec.specs import job
@@ -247,10 +245,25 @@ def test_an_edit_of_the_same_size_is_found_however_soon_it_follows(tmp_path):
     assert reported(check) == ["data/seen.txt"]
 
 
-def test_a_file_that_is_unpacked_later_is_newer_as_make_expects(tmp_path, monkeypatch):
-    seconds = count(1_000_000_000)
-    monkeypatch.setattr(attempt_folder, "time", SimpleNamespace(time_ns=lambda: next(seconds) * 10**9))
+def test_deployed_files_have_the_time_at_which_they_were_written_as_make_expects(tmp_path):
     (tmp_path / "in").mkdir()
+    began_ns = time.clock_gettime_ns(FILE_CLOCK)
     archive, _listing = pack({"build/total": b"stale", "data/rows.csv": b"rows"}, ())
     AttemptFolder(tmp_path).unpack(".", [archive], ())
-    assert (tmp_path / "in/build/total").stat().st_mtime < (tmp_path / "in/data/rows.csv").stat().st_mtime
+    write(tmp_path, {"in/output": ""})
+    times = [(tmp_path / "in" / path).stat().st_mtime_ns for path in ("build/total", "data/rows.csv", "output")]
+    assert began_ns - 1 <= times[0] <= times[1] < times[2]
+
+
+def test_a_listing_that_cannot_be_saved_still_serves_its_attempt(shared):
+    shared.folder.with_name("listing-task.prime").mkdir()
+    check = shared.start()
+    write(shared.folder, {"data/seen.txt": "longer"})
+    assert reported(check) == ["data/seen.txt"]
+    assert WorkdirListing.saved(shared.folder, "task", MEMBERS) is None
+
+
+@pytest.mark.parametrize("text", ["", "[true, {", "7", "[true, 1, 2]"])
+def test_a_damaged_listing_counts_as_missing(shared, text):
+    shared.folder.with_name("listing-task.prime").write_text(text)
+    assert WorkdirListing.saved(shared.folder, "task", MEMBERS) is None

@@ -15,6 +15,7 @@ from agent.rendering.task_outputs import outputs_of_run
 from agent.runtable.rows.model import Run
 from agent.worker.attempt import LocalAttempt
 from agent.worker.start.preparation import Blocked, Preparer, Settings
+from prime._contract import ERROR_FILE
 from tests.api.harness import Prime, in_loop, prime
 from tests.framework.blobs import readable
 from tests.worker.fixtures import GATE, cleaned, kill, shown, start
@@ -188,3 +189,15 @@ async def test_p8_a_secret_is_nowhere_on_the_disk_once_the_work_has_ended(tmp_pa
         await agent.replica.history_settled()
         for path in tmp_path.rglob("*"):
             assert not path.is_file() or value.encode() not in readable(path), path
+
+
+@in_loop
+async def test_the_exception_of_a_function_is_collected_even_if_its_process_exits_with_0(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        attempt, run = await running_attempt(agent)
+        made = preparer(agent, tmp_path)
+        sealed = encrypted_secrets(agent.replica.table, "p", "n")
+        spec, _kept = await made.prepare_attempt(attempt, run, sealed, outputs_of_run(run))
+        (spec.directory / "out" / ERROR_FILE).write_text("ValueError: no rows")
+        collected = await made.collect_outputs(attempt, run, sealed, outputs_of_run(run))
+        assert collected.error == "ValueError: no rows"
