@@ -8,6 +8,7 @@ from typing import Final
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.mistakes.events import ignored_event, overlapping_runs, silent_problem_alerts
 from agent.jobspec.checks.mistakes.job_code import JobCode
+from agent.jobspec.checks.mistakes.padded_values import padded_values
 from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
 from agent.jobspec.checks.mistakes.repository import missing_repository
 from agent.jobspec.checks.mistakes.shell_scripts import (
@@ -17,6 +18,7 @@ from agent.jobspec.checks.mistakes.shell_scripts import (
     unseen_artifacts,
 )
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
+from agent.jobspec.checks.mistakes.state_writes import unwritten_state
 from agent.jobspec.checks.mistakes.step_order import unordered_steps
 from agent.jobspec.checks.mistakes.variables import misread_variables
 from agent.jobspec.errors import Problem
@@ -27,6 +29,7 @@ _CHECKS: Final = (
     misprinted_params,
     misleading_comparisons,
     literal_shell_syntax,
+    padded_values,
     misread_variables,
     ignored_event,
     overlapping_runs,
@@ -37,6 +40,7 @@ _CHECKS: Final = (
     missing_repository,
     unseen_artifacts,
     unordered_steps,
+    unwritten_state,
 )
 
 
