@@ -46,3 +46,10 @@ def test_an_edition_rejects_a_job_until_it_allows_the_check(ask, folder, keys, c
     write_job(folder, edition=2027, allow=[check], **keys)
     applied = ask("job", "apply", path)
     assert (applied.code, "warning" in applied.err) == (0, False), applied.err
+
+
+def test_plan_and_apply_report_a_script_that_is_not_sent(ask, folder):
+    (folder / "export.py").write_text("print(1)\n")
+    path = write_job(folder, edition=2027, task={"name": "shell", "config": {"SCRIPT": "python3 export.py"}})
+    for command in ("plan", "apply"):
+        assert "[allow: unsent_script]" in ask("job", command, path).err

@@ -34,7 +34,7 @@ def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
         return []
     packed = folder.packer.pack(job.file.path, spec.files)[0]
     files = dict(_dotenv_files(folder.packer, job.file.path, packed))
-    scripts = _scripts_run_by(folder, job, spec, packed) if files else ""
+    scripts = scripts_run_by(folder, job, spec, packed) if files else ""
     if not _LOADS_DOTENV.search(scripts):
         return []
     configs = (written_config(spec, instance) for _path, instance in written_instances(spec))
@@ -49,7 +49,7 @@ def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
     return warnings
 
 
-def _scripts_run_by(folder: Folder, job: FolderJob, spec: JobSpec, packed: Mapping[str, Packed]) -> str:
+def scripts_run_by(folder: Folder, job: FolderJob, spec: JobSpec, packed: Mapping[str, Packed]) -> str:
     """Return the text of all scripts that a job runs, or "" if only an agent has one of its plugins."""
     try:
         plugins = used_plugins(spec, with_shipped(folder.plugins))
