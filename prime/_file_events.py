@@ -82,7 +82,7 @@ class FileEvents:
         self._was_file = self._notes.value.get("file") == self._parsed.location
         self._settings = [pattern, list(exclude), since, ignores_temporary]  # a change answers the earlier warnings
         earlier = self._notes.value["warnings"] if self._notes.value.get("settings") == self._settings else {}
-        self._warnings = FileWarnings(watcher, self._parsed, earlier, now_s)
+        self._warnings = FileWarnings(watcher, self._parsed, self._settle_s, earlier, now_s)
         self._warnings.publish()
 
     def check(self) -> Iterator[Event | None]:

@@ -11,6 +11,7 @@ from typing import Final
 from prime._client import RequestFailed
 from prime._file_listing import File
 from prime._file_patterns import TEMPORARY, Pattern
+from prime._file_stalls import Stall, Stalls
 from prime._watch import Json, Watcher, WatcherWarning
 
 KEEP_S: Final = 86_400  # how long the status shows a warning
@@ -26,10 +27,14 @@ class FileWarnings:
         latest: by kind, as JSON, so that the next attempt can continue with them.
     """
 
-    def __init__(self, watcher: Watcher, pattern: Pattern, latest: Json, now_s: Callable[[], float]) -> None:
+    def __init__(
+        self, watcher: Watcher, pattern: Pattern, settle_s: float, latest: Json, now_s: Callable[[], float]
+    ) -> None:
         self._watcher = watcher
         self._pattern = pattern
+        self._settle_s = settle_s
         self._now_s = now_s
+        self._stalls = Stalls(pattern, settle_s)
         self.latest = dict(latest)
         self._loaded: dict[str, tuple[bytes, File]] = {}  # by path: the listed versions that have a run
         self._old_files: set[int] | None = None  # hashes of the files before `since`; None = they are unknown
@@ -37,18 +42,37 @@ class FileWarnings:
     def note_run(self, version: bytes, file: File) -> None:
         """Remember a version that has just got its run."""
         self._loaded[file.path] = version, file
+        self._stalls.note_run(version, file, self._now_s())
 
     def compare(self, files: Mapping[bytes, File], new: Mapping[bytes, File]) -> None:
         """Warn about the files that have changed or moved since the previous listing. new: those without a run."""
         contents = {file.path: _content_id(file) for file in new.values()}
         unlisted = (file for version, file in self._loaded.values() if version not in files)
         gone = {_content_id(file): file.path for file in unlisted if contents.get(file.path) != _content_id(file)}
+        now_s = self._now_s()
+        stalls = {stall.grown.path: stall for stall in self._stalls.compare(files, new.values(), now_s)}
         for file in new.values():
-            if file.path in self._loaded:
+            if file.path in stalls:
+                self._report_stall(stalls[file.path])
+            elif file.path in self._loaded:
                 self._check_replaced(*self._loaded[file.path], file)
             if file.size and _content_id(file) in gone:
                 self._report_move(gone[_content_id(file)], file)
         self._loaded = {file.path: (version, file) for version, file in files.items() if version not in new}
+        for version, file in self._loaded.values():  # an earlier attempt may have started their runs
+            self._stalls.note_run(version, file, now_s)
+
+    def _report_stall(self, stall: Stall) -> None:
+        if self._pattern.temporary_name(stall.partial.path):  # that name has had its own warning
+            return
+        run = run_of_event(self._watcher, stall.partial.event_key(stall.version))
+        which = f"run {run['run']}" if run else "its run"
+        problem = (
+            f"has grown since {which} was created for its first {stall.partial.size:,} bytes, and gets another run"
+        )
+        cause = f"its upload may have stalled for longer than `settle` ({self._settle_s:g}s)"
+        cure = "check the first run's data, and raise `settle` or have the sender rename complete files from *.tmp"
+        self._warn("stalled", stall.grown, f"{problem}: {cause}; {cure}")
 
     def _report_move(self, old_path: str, new: File) -> None:
         if self._pattern.temporary_name(old_path):  # that name has had its own warning
@@ -59,7 +83,8 @@ class FileWarnings:
     def _check_replaced(self, version: bytes, old: File, new: File) -> None:
         if not self._pattern.protocol and (old.size, old.modified_s) == (new.size, new.modified_s):
             problem = "counts as a new version, although its size and modification time are the same"
-            self._warn("metadata", new, f"{problem}; `chmod`, `chown` and `ln` cause this, so move loaded files away")
+            causes = "`chmod`, `chown`, `ln` and a repeated `cp -p` cause this"
+            self._warn("metadata", new, f"{problem}; {causes}, so move loaded files away")
             return
         run = run_of_event(self._watcher, old.event_key(version))
         changed_s_ago = max(0.0, self._now_s() - new.unchanged_since_s)

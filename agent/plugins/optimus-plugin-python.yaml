@@ -24,6 +24,7 @@ programs:
   - lib/prime/_file_events.py
   - lib/prime/_file_listing.py
   - lib/prime/_file_patterns.py
+  - lib/prime/_file_stalls.py
   - lib/prime/_file_warnings.py
   - lib/prime/_files.py
   - lib/prime/_host_keys.py

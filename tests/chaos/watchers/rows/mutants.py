@@ -13,6 +13,7 @@ from agent.worker.event_files import EventFiles
 from prime._file_events import FileEvents
 from prime._file_listing import File
 from prime._file_patterns import Pattern
+from prime._file_stalls import Stalls
 from prime._file_warnings import FileWarnings
 from prime._path_patterns import PathPatterns
 from tests.chaos.mutants import Patch
@@ -61,6 +62,7 @@ _UNCHECKED_START: Final = (EventFiles, "warnings", _no_warnings)
 _NO_LIMIT: Final = (edition, "_with_serial_runs", lambda job: job)
 _NO_OVERLAP_WARNING: Final = (events, "advisory", _unnamed_if_overlapping)
 _NO_EXCLUDE: Final = (Pattern, "exclusions", lambda *_arguments: PathPatterns([("nothing",)]))
+_ANY_GROWTH: Final = (Stalls, "_continues", lambda _stalls, recent, file, _now_s: file.size > recent.file.size)
 
 MUTANTS: Final = {
     "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT, _NO_OVERLAP_WARNING),
@@ -72,5 +74,7 @@ MUTANTS: Final = {
     "edition-ignored": _mutant(NEEDLESS_WARNING, 4, (FileEvents, "__init__", _without_the_edition)),
     "old-arrival-unreported": _mutant(WRONG_ROWS, 9, _without_warning("before_since")),
     "chmod-unreported": _mutant(WRONG_ROWS, 16, _without_warning("metadata")),
+    "stall-unreported": _mutant(WRONG_ROWS, 9, _without_warning("stalled")),
+    "resend-called-stalled": _mutant(NEEDLESS_WARNING, 2, _ANY_GROWTH),
     "generation-ignored": _mutant(WRONG_ROWS, 11, (functions, "file_of", _without_generation)),
 }

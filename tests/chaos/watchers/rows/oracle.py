@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from tests.chaos.watchers.oracle import Broken
-from tests.chaos.watchers.rows.stories import WITH_TEMPORARY_NAMES, Delivery, Job, Plan
+from tests.chaos.watchers.rows.stories import WITH_TEMPORARY_NAMES, Delivery, Job, Plan, Writer
 
 WRONG_ROWS: Final = "wrong rows"
 NEEDLESS_WARNING: Final = "needless warning"
@@ -35,6 +35,8 @@ class Ledger:
         listings: the time of each listing, and whether it was a watcher's first since it started.
         swept: the deliveries that changed after their last check, with the time of that change and of their archiving.
         warned, failed: the deliveries that a warning has named, and those with a run that did not find its file.
+        called_stalled: the deliveries for which a warning has blamed `settle`.
+        moved_while_open: the deliveries that the job archived before their stalled uploads were complete.
         checks: the named checks that an apply has warned about.
     """
 
@@ -45,6 +47,8 @@ class Ledger:
     swept: dict[str, tuple[float, float]] = field(default_factory=dict)
     warned: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)
+    called_stalled: set[str] = field(default_factory=set)
+    moved_while_open: set[str] = field(default_factory=set)
     checks: set[str] = field(default_factory=set)
 
     def loaded(self, name: str) -> list[str]:
@@ -58,6 +62,8 @@ def verdict(plan: Plan, ledger: Ledger, delivery: Delivery) -> str:
     is_risky = _is_risky(plan, delivery)
     if not is_risky and name in ledger.warned:
         raise Broken(NEEDLESS_WARNING, name)
+    if name in ledger.called_stalled and delivery.writer is not Writer.IN_PLACE:
+        raise Broken(NEEDLESS_WARNING, f"{name} was replaced, and did not stall")
     if ledger.loaded(name) == ledger.delivered[name]:
         return "right"
     if ledger.checks & OVERLAP_CHECKS or name in ledger.warned:
@@ -73,6 +79,7 @@ def _is_risky(plan: Plan, delivery: Delivery) -> bool:
     """Return whether the manual says that a delivery can go wrong."""
     risks = (
         delivery.resent_s is not None,
+        delivery.stall_s > 0,
         delivery.writer in WITH_TEMPORARY_NAMES and not plan.has_edition,
         delivery.edited_s is not None and not plan.in_bucket,
         delivery.is_old and plan.has_since,
@@ -82,11 +89,14 @@ def _is_risky(plan: Plan, delivery: Delivery) -> bool:
 
 
 def _is_invisible(ledger: Ledger, name: str) -> bool:
-    """Return whether a delivery falls under one of the two limits in the reference.
+    """Return whether a delivery falls under one of the limits in the reference.
 
     A watcher cannot compare its first listing with an earlier one, and nothing sees a version that the job archives
-    before the next listing, unless it was in a local folder when the task started.
+    before the next listing, unless it was in a local folder when the task started. Nor does anything see what
+    a sender writes to a file that the job has already archived.
     """
+    if name in ledger.moved_while_open:
+        return True
     for changed_s in ledger.changes[name]:
         if next((is_first for at_s, is_first in ledger.listings if at_s >= changed_s), False):
             return True

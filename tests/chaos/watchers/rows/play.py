@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.runtable.apply import Applied
 from agent.worker.event_files import EventFiles
+from prime import _file_stalls
 from prime._contract import WARNINGS_FACT
 from prime._file_listing import File
 from tests.chaos.mutants import patched
@@ -54,7 +55,13 @@ class Player(play.Player):
         async def look_at(_files: EventFiles, path: str) -> File | None:
             return functions.file_of(inbox.version(path)) if path in inbox.files else None
 
-        with patched([(EventFiles, "_look_at", look_at)]):
+        def ending_of(file: File, size: int, *, may_grow: bool = False) -> bytes | None:
+            if file.path not in inbox.files or (inbox.version(file.path).size != file.size and not may_grow):
+                return None
+            content = inbox.files[file.path]
+            return f"{content.inode} {''.join(content.rows)[:size]}".encode()
+
+        with patched([(EventFiles, "_look_at", look_at), (_file_stalls, "ending_of", ending_of)]):
             super().play()
 
     def judge(self) -> Counter[str]:
@@ -70,6 +77,8 @@ class Player(play.Player):
         super()._note(text)
         if text.startswith("warning: "):
             self._ledger.warned.add(oracle.name_in(text))
+            if "`settle`" in text:
+                self._ledger.called_stalled.add(oracle.name_in(text))
 
     def _committed(self, applied: Applied) -> None:
         super()._committed(applied)

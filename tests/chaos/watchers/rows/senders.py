@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from itertools import count
 from typing import Final
 
 from tests.chaos.watchers.oracle import Record
@@ -26,6 +27,7 @@ class Content:
     rows: list[str] = field(default_factory=list)
     modified_s: float = 0.0
     changed_s: float = 0.0
+    inode: int = field(default_factory=count().__next__)
 
 
 class Inbox(Remote):
@@ -106,6 +108,10 @@ class Inbox(Remote):
                 for row in rows:
                     yield self.rng.uniform(1, 8)
                     self.append(path, file, [row])
+                    if delivery.stall_s and row == rows[0]:
+                        yield delivery.stall_s
+                if delivery.stall_s and self.files.get(path) is not file:
+                    self.ledger.moved_while_open.add(delivery.name)
             case Writer.RSYNC:
                 modified_s = self.now_s() - OLD_S if delivery.is_old else None
                 yield from self._staged(f"{folder}/.{name}.Xq3f9a", path, rows, 5, modified_s)

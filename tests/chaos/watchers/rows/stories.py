@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
@@ -48,6 +48,7 @@ class Delivery:
         resent_s: when a longer version replaces it.
         edited_s: when only its metadata changes.
         is_old: it arrives with a modification time of long ago.
+        stall_s: for how long a sender that writes in place pauses after the first row.
     """
 
     name: str
@@ -56,6 +57,7 @@ class Delivery:
     resent_s: float | None
     edited_s: float | None
     is_old: bool
+    stall_s: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -88,6 +90,7 @@ def plan_of(seed: int) -> Plan:
     has_edition = rng.random() < 0.5
     can_resend = job not in (Job.APPEND, Job.FOLLOWED)
     deliveries = tuple(_delivery(rng, number, in_bucket, can_resend) for number in range(rng.randint(3, 7)))
+    deliveries = tuple(_with_stall(random.Random(f"{seed} {one.name} stall"), one) for one in deliveries)
     strikes = [
         Strike(round(rng.uniform(20, 200), 3), rng.choice(_FAULTS), round(rng.uniform(5, 150), 3))
         for _ in range(rng.randint(0, 3))
@@ -101,7 +104,7 @@ def plan_of(seed: int) -> Plan:
         serial=rng.random() < 0.5 or (job is Job.FOLDER and has_edition),  # an edition rejects it otherwise
         patience_s=None,
         lifetime_s=None,
-        arrivals=tuple(max(one.at_s, one.resent_s or 0, one.edited_s or 0) for one in deliveries),
+        arrivals=tuple(max(one.at_s + one.stall_s, one.resent_s or 0, one.edited_s or 0) for one in deliveries),
         strikes=tuple(sorted(strikes, key=lambda strike: strike.at_s)),
     )
     return Plan(
@@ -116,6 +119,14 @@ def plan_of(seed: int) -> Plan:
         limits_follower=rng.random() < 0.3,
         deliveries=deliveries,
     )
+
+
+def _with_stall(rng: random.Random, delivery: Delivery) -> Delivery:
+    """Let some of the uploads to which nothing else happens pause for longer than `settle`."""
+    is_plain = delivery.resent_s is None and delivery.edited_s is None
+    if delivery.writer is Writer.IN_PLACE and is_plain and rng.random() < 0.4:
+        return replace(delivery, stall_s=round(rng.uniform(70, 200), 3))
+    return delivery
 
 
 def _delivery(rng: random.Random, number: int, in_bucket: bool, can_resend: bool) -> Delivery:
