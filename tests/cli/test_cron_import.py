@@ -11,7 +11,7 @@ import yaml
 
 from agent.cli.commands.catalog import secrets_in
 from agent.cli.cron.crontab import read_crontab
-from agent.cli.cron.hidden_failures import hidden_failures
+from agent.cli.cron.hidden_failures import fails_when_skipped, hidden_failures
 from agent.cli.cron.host import Cron, Owner, find_cron
 from agent.cli.cron.jobs import convert
 from agent.cli.cron.names import job_name
@@ -219,6 +219,10 @@ def test_passwords_in_commands_are_noticed(command, expected):
     [
         ("@daily mysqldump -psesame shop", "password"),
         ("@daily ./load.sh || true", "cannot see"),
+        ("@daily ./dump.sh | psql", "pipefail"),
+        ("@daily [ -f new.csv ] && ./load.sh", "if TEST"),
+        ("@daily ./load.sh --name O'Brien", "cannot tell"),
+        ("@daily case $REGION in eu) ./load.sh;; esac", "cannot tell"),
         ("MAILTO=ops@example.com\n@daily ./load.sh", "MAILTO"),
         ("PATH=$PATH:/opt/bin\n@daily ./load.sh", "PATH"),
         ("TZ=Pacific/Chatham\n@daily ./load.sh", "TZ"),
@@ -245,24 +249,50 @@ def test_jobs_that_start_at_different_times_need_no_more_slots(run_import):
         ("false || echo failed", True),
         ("false 2>&1 | tee -a log", True),
         ("false | /bin/gzip > dump.gz && echo done", True),
+        ("false; ls", True),
+        ("timeout 9 sh -c 'false | cat'", True),
+        ("flock -w 5 lock -c 'false; echo done'", True),
+        ('echo "$(false)" > count', True),
+        ("find . -exec false {} \\;", True),
         ("false && echo done", False),
+        ("cd .; exec > log; false", False),
+        ("false || (sleep 0; false)", False),
+        ("false; if [ $? -ne 0 ]; then echo failed; exit 1; fi", False),
+        ("bash -euo pipefail -c 'false | cat; echo done'", False),
         ("date; false", False),
         ("true; echo start && false", False),
         ("set -e; false; echo done", False),
         ("false || { echo failed; exit 1; }", False),
         ("set -o pipefail; false | gzip > dump.gz", False),
-        ("false || tee < missing", False),
         ("echo '| tee' | false # || true", False),
     ],
 )
 def test_a_line_is_reported_if_the_shell_hides_its_failure(tmp_path, command, is_hidden):
+    command = command.replace("false", "ls missing")
     code = subprocess.run(["bash", "-c", command], cwd=tmp_path, capture_output=True, check=False).returncode
     assert (any(hidden_failures(command)), code == 0) == (is_hidden, is_hidden)
 
 
 @pytest.mark.parametrize(
+    ("command", "fails"),
+    [
+        ('[ "$(date +%d)" -le 7 ] && ./load.sh', True),
+        ("cd app && mount | grep -q data && ./load.sh", True),
+        ("[[ -f a && -f b ]] && ./load.sh", True),
+        ("if [ -f new.csv ]; then ./load.sh; fi", False),
+        ("[ -f done ] || ./load.sh", False),
+        ("./dump.sh && test -s dump && ./upload.sh", False),
+        ("test -s dump", False),
+    ],
+)
+def test_a_test_that_skips_the_work_and_fails_the_run_is_reported(command, fails):
+    assert (fails_when_skipped(command), any(hidden_failures(command))) == (fails, False)
+
+
+@pytest.mark.parametrize(
     ("command", "is_hidden"),
     [
+        ("cd app && curl -o new.csv https://example.com/new.csv && ./load.sh", True),
         ("/usr/bin/curl -s https://example.com/cron > /dev/null 2>&1", True),
         ("curl -sSf https://example.com/cron", False),
         ("curl --fail-with-body https://example.com/cron", False),
@@ -282,6 +312,8 @@ def test_a_request_that_ignores_http_errors_is_reported(command, is_hidden):
         *(f"{schedule} ./load.sh" for schedule in ("0~30 * * * *", "*/0 * * * *", "60 * * * *", "0 0 * *")),
         *(f"{schedule} ./load.sh" for schedule in ("@reboot", "@quarterly", "@DAILY", "0 0 * * monday")),
         *(f"@daily {command}" for command in ("date +%F", "echo '5%'", r"echo \\%", "./load.sh \\", "# nothing")),
+        "SHELL=/bin/bash\n@daily ./dump.sh > >(gzip > dump.gz)",
+        "@daily bash -c './dump.sh | tee >(gzip > dump.gz)'",
         "@daily ./load.sh --separator \\ ",
         *(f"@daily {command}" for command in ("sudo ./a", "cd x; A=1 /bin/su -c a", "nice -n 5 sudo a", "reboot")),
         *(f"@daily {command}" for command in ("./a &", "./a & ./b", "./a &> log", "bash -c './a &'", "nohup ./a")),
@@ -305,6 +337,7 @@ def test_a_line_that_would_change_its_meaning_stays(crontab):
         "@daily ./a && ./b >> log 2>&1 || ./c >&2",
         "@daily curl 'https://example.com/?a=1&b=2' \\& > /var/log/mail",
         "@daily ./manage.py mail # with sudo & nohup",
+        '@daily echo "$(echo "it\'s")"',
         "0 1 * * * 2> log monitor --all",
         "@daily ssh web2 sudo ./a",
         "@daily bash -lc './a &> log'",

@@ -1,40 +1,56 @@
-"""Finds the ways in which a crontab line succeeds although its work failed. cron never looked at exit codes."""
+"""Finds the ways in which a crontab line's exit code misreports its work. cron never looked at exit codes."""
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from agent.cli.cron.shell_commands import simple_commands
-from agent.jobspec.checks.mistakes.shell_parts import shell_code
+from agent.cli.cron.shell_grammar import TooComplex
+from agent.cli.cron.shell_outcomes import INCIDENTAL, TESTS, State, Status, outcomes
+from agent.util.text import printable
 
-_DUPLICATION: Final = re.compile(r"[<>]&|&>")  # in which & does not end a command
-_ENDS_WITH_SUCCESS: Final = re.compile(r"(?:\|\||;)\s*(?:true|:|exit 0|(?:echo|printf|logger|date)(?:\s[^;&|]*)?)\s*$")
-_PIPES_TO_FILTER: Final = re.compile(
-    r"(?<!\|)\|&?\s*(?:[\w./-]*/)?(?P<filter>tee|logger|systemd-cat|ts|gzip|pigz|bzip2|xz|zstd)(?![\w./-])"
-)
-_STOPS_ON_ERROR: Final = re.compile(r"\bset -[a-z]*e")
+_GUIDE: Final = "see docs/from-cron.md#make-failures-visible"
+_FAILS_WITH_PIPEFAIL: Final = frozenset({"head", "grep"})  # by closing the pipe early, or by finding nothing
 _CURL_FAILS: Final = re.compile(r"-[A-Za-z]*[fK].*|--fail(?:-with-body)?|--config")
 
 
 def hidden_failures(command: str) -> Iterator[str]:
     """Yield a warning for each way in which a command hides a failure from prime."""
-    code = _DUPLICATION.sub(">", shell_code(command, keep_text=False))
-    if _ENDS_WITH_SUCCESS.search(code) and not _STOPS_ON_ERROR.search(code):
+    commands = simple_commands(command)
+    programs = [posixpath.basename(words[0]) for words in commands]
+    try:
+        hidden = _hidden_programs(outcomes(command))
+        despite_pipefail = _hidden_programs(outcomes(command, pipefail=True))
+    except TooComplex:
+        yield f"prime cannot tell whether the line exits with an error when its work fails; {_GUIDE}"
+        return
+    if hidden and not despite_pipefail and _FAILS_WITH_PIPEFAIL.isdisjoint(programs):
         yield (
-            "the line ends with a command that succeeds, so prime cannot see an earlier one fail; "
-            "see docs/from-cron.md#make-failures-visible"
-        )
-    if (pipe := _PIPES_TO_FILTER.search(code)) and "pipefail" not in code:
-        yield (
-            f"prime cannot see a failure before `| {pipe['filter']}`; "
+            f"prime cannot see {min(hidden)} fail, because a pipe returns only its last exit code; "
             "in prime.yaml, start the job with `#!/bin/bash`, and add `set -o pipefail` on the next line"
         )
-    commands = simple_commands(command)
-    if len(commands) == 1 and _ignores_http_errors(commands[0]):
+    elif hidden:
+        program = min(despite_pipefail or hidden)
+        yield f"prime cannot see {program} fail, because the line can still exit with 0; {_GUIDE}"
+    work = [words for words, program in zip(commands, programs, strict=True) if program not in INCIDENTAL | TESTS]
+    if work and _ignores_http_errors(work[0]):
         yield "curl exits with 0 after an HTTP error, so prime cannot see the request fail; add --fail in prime.yaml"
+
+
+def fails_when_skipped(command: str) -> bool:
+    """Return whether a command exits with an error when a test skips its work, as `[ -f new.csv ] && ./load` does."""
+    try:
+        return any(end.status is Status.SKIPPED and not end.has_worked for end in outcomes(command))
+    except TooComplex:  # hidden_failures reports it
+        return False
+
+
+def _hidden_programs(ends: Iterable[State]) -> set[str]:
+    """Return the programs that can fail in a line that succeeds. Arguments are left out: they may be passwords."""
+    return {printable(posixpath.basename(end.failed[0])) for end in ends if end.failed and end.is_success}
 
 
 def _ignores_http_errors(words: list[str]) -> bool:

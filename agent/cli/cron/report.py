@@ -11,7 +11,7 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-from agent.cli.cron.hidden_failures import hidden_failures
+from agent.cli.cron.hidden_failures import fails_when_skipped, hidden_failures
 from agent.cli.cron.host import Cron, LocalAgent, crontab_program
 from agent.cli.cron.jobs import Conversion, Job, looks_expandable
 from agent.cli.cron.project_file import Project
@@ -36,6 +36,11 @@ def job_warnings(job: Job, now: datetime) -> Iterator[str]:
             "move it to a variable such as DB_PASSWORD in the crontab, and import again"
         )
     yield from hidden_failures(job.command)
+    if fails_when_skipped(job.command):
+        yield (
+            "the run fails whenever the test before `&&` is false; "
+            "if that is not an error, write `if TEST; then COMMAND; fi` in prime.yaml"
+        )
     zone = job.settings.timezone
     for change, only_cron, only_prime in job.schedule.clock_differences(zone, now, now + _YEAR):
         yield (

@@ -29,7 +29,7 @@ _TOKEN: Final = re.compile(
     r"""(?P<comment>\#.*)
     | (?P<redirection>[0-9]*&?[<>]+[&|]?)
     | (?P<operator>[;&|()`])
-    | (?P<word>(?:\\.|"(?:\\.|[^"\\])*+"|'[^']*'|[^\s;&|()`<>\\"'])++)""",
+    | (?P<word>(?:\\.|"(?:\\.|[^"\\])*"|'[^']*'|[^\s;&|()`<>\\"'])+)""",
     re.VERBOSE,
 )
 _ASSIGNMENT: Final = re.compile(r"\w+=")
@@ -58,6 +58,9 @@ def check_command(command: str, shell: str) -> None:
         code = shell_code(script, keep_text=False)
         if "&>" in code and script_shell != "bash":
             raise StaysInCron("sh reads &> as &, and runs the command in the background", "write > FILE 2>&1")
+        if ">(" in code:
+            hint = "use a pipe, or redirect the output to a file"
+            raise StaysInCron("bash does not wait for >(...), so prime could stop it before it has finished", hint)
         if _BACKGROUND.search(code):
             hint = "remove the &, or quote the URL or argument that contains it"
             raise StaysInCron("prime stops background processes when the command ends", hint)
