@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from prime._basics import Event
 from prime._file_listing import OBJECT_STORES, File, list_files
 from prime._file_patterns import Pattern, split_url, with_variables
-from prime._file_warnings import OLD_FILES_MAX, FileWarnings, run_of_event
+from prime._file_warnings import OLD_FILES_MAX, FileWarnings
 from prime._seen_files import HASH_BYTES, SeenFiles
 from prime._watch import Json, Watcher
 
@@ -89,7 +89,7 @@ class FileEvents:
         """List the pattern once. A version is remembered when its `yield` returns, because it has a run by then."""
         began_s = self._now_s()
         files = self._versions()
-        aliases = self._compare_with_seen(files, began_s)
+        generations = self._compare_with_seen(files, began_s)
         self._looks = {file.path: self._looks[file.path] for file in files.values() if file.path in self._looks}
         unseen = {version: file for version, file in files.items() if version not in self._seen}
         new = self._settled(unseen, began_s)
@@ -102,11 +102,10 @@ class FileEvents:
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
         for version, file in sorted(new.items(), key=lambda one: (one[1].written_s, one[1].path)):
             if _is_utf8(file.path):
-                # A watcher of 0.29.0 may have died between submitting the file under its own key and recording that.
-                has_run = version in aliases and run_of_event(self._watcher, file.event_key(aliases[version]))
-                if not has_run:
-                    yield from self._event(version, file)
-                self._seen.add(version, aliases.get(version, version))
+                yield from self._event(version, file)
+                self._seen.add(version)
+                if version in generations:
+                    self._seen.add_generation(generations[version])
                 self._warnings.note_run(version, file)
                 self._watcher.waiting = waiting = waiting - 1
                 yield None  # a planned stop need not wait for the other files
@@ -121,7 +120,7 @@ class FileEvents:
             if self._ignores_temporary and self._parsed.temporary_name(file.path):
                 continue
             if self._since_s is None or file.written_s >= self._since_s:
-                files[self._hash(file, file.generation or _times(file))] = file
+                files[self._hash(file, f"{file.modified_s:.6f}\0{file.tag}")] = file
             elif len(old_files) < OLD_FILES_MAX:
                 old_files.append(file)
             if len(files) > FILES_MAX:
@@ -149,16 +148,10 @@ class FileEvents:
         return blake2b(text.encode(errors="surrogateescape"), digest_size=HASH_BYTES).digest()
 
     def _compare_with_seen(self, files: Mapping[bytes, File], now_s: float) -> dict[bytes, bytes]:
-        """Bring the seen versions up to date with a listing, and return a second hash for each file with a generation.
-
-        prime 0.29.0 knows such a file by its time and ETag. Both hashes count and are stored, so a watcher reruns
-        nothing when it moves between the agents of a rolling upgrade.
-        """
-        aliases = {version: self._hash(file, _times(file)) for version, file in files.items() if file.generation}
-        self._seen.compare({*files, *aliases.values()}, now_s)
-        unseen = [version for version in aliases if version not in self._seen]
-        self._seen.add(*(version for version in unseen if aliases[version] in self._seen))
-        return aliases
+        """Bring the seen versions up to date with a listing, and return the generations to remember, by version."""
+        self._seen.compare(files.keys(), now_s)
+        generations = {one: self._hash(file, file.generation) for one, file in files.items() if file.generation}
+        return generations if self._seen.compare_generations(generations) else {}
 
     def _store_notes(self) -> None:
         notes: Json = {"file": self._parsed.location} if self._was_file else {}
@@ -230,10 +223,6 @@ def file_events(
     return FileEvents(
         watcher, expand(pattern), settle_s, since, listing, exclude=excluded, ignores_temporary=ignores_temporary
     )
-
-
-def _times(file: File) -> str:
-    return f"{file.modified_s:.6f}\0{file.tag}"
 
 
 def _content(path: str) -> bytes | None:

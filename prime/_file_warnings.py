@@ -65,7 +65,7 @@ class FileWarnings:
     def _report_stall(self, stall: Stall) -> None:
         if self._pattern.temporary_name(stall.partial.path):  # that name has had its own warning
             return
-        run = run_of_event(self._watcher, stall.partial.event_key(stall.version))
+        run = _run_of_event(self._watcher, stall.partial.event_key(stall.version))
         which = f"run {run['run']}" if run else "its run"
         problem = (
             f"has grown since {which} was created for its first {stall.partial.size:,} bytes, and gets another run"
@@ -86,7 +86,7 @@ class FileWarnings:
             causes = "`chmod`, `chown`, `ln` and a repeated `cp -p` cause this"
             self._warn("metadata", new, f"{problem}; {causes}, so move loaded files away")
             return
-        run = run_of_event(self._watcher, old.event_key(version))
+        run = _run_of_event(self._watcher, old.event_key(version))
         changed_s_ago = max(0.0, self._now_s() - new.unchanged_since_s)
         if run and (run["ended_s_ago"] is None or run["ended_s_ago"] < changed_s_ago):
             problem = f"changed before the end of run {run['run']}, which may have read a newer or incomplete version"
@@ -123,7 +123,7 @@ class FileWarnings:
         self.latest[kind] = {"message": message, "path": path, "at_s": self._now_s()}
 
 
-def run_of_event(watcher: Watcher, key: str) -> Json | None:
+def _run_of_event(watcher: Watcher, key: str) -> Json | None:
     """Return the run of an event that was submitted before. None: it has none, or the agent is too old to say."""
     try:
         run: Json = watcher.outside.request("watch/run", {"epoch": watcher.epoch, "key": key})

@@ -1,18 +1,20 @@
 """The versions of files that already have a run, as 8-byte hashes on the watcher's shelf of extra state rows.
 
 A row holds the hashes with the same first byte, so one new file rewrites 1/256 of them. Its JSON is
-`{"present": HASHES, "absent": {HOUR: HASHES}}`, where HASHES is base64 and HOUR counts from 1970.
+`{"present": HASHES, "absent": {HOUR: HASHES}}`, where HASHES is base64 and HOUR counts from 1970. For Cloud
+Storage, a row also has `"generations": HASHES`, which prime 0.29.0 ignores and drops.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any, Final
 
 HASH_BYTES: Final = 8
 FORGET_HOURS: Final = 24  # a shorter absence can be an unmounted folder, or a listing that missed a file
+HASHES_MAX: Final = 700_000  # above this, no generations are kept; the shelf is full at about 780,000
 _PREFIX: Final = "seen/"
 
 
@@ -24,11 +26,14 @@ class SeenFiles:
         self._versions: dict[str, int] = {}  # by row
         self._rows: dict[int, set[bytes]] = defaultdict(set)  # all hashes, by their first byte
         self._absent: dict[bytes, int] = {}  # the hour in which a listing first lacked the version
+        self._generations: dict[int, set[bytes]] = defaultdict(set)  # by their first byte
         for name, row in request(f"state-rows?prefix={_PREFIX}")["rows"].items():
             self._versions[name] = row["version"]
             absent = {one: int(hour) for hour, text in row["value"]["absent"].items() for one in _decoded(text)}
             self._absent |= absent
-            self._rows[int(name.removeprefix(_PREFIX))] = {*_decoded(row["value"]["present"]), *absent}
+            first_byte = int(name.removeprefix(_PREFIX))
+            self._rows[first_byte] = {*_decoded(row["value"]["present"]), *absent}
+            self._generations[first_byte] = set(_decoded(row["value"].get("generations", "")))
 
     def __contains__(self, version: bytes) -> bool:
         """Return whether a version has a run."""
@@ -44,6 +49,33 @@ class SeenFiles:
             self._rows[version[0]].add(version)
         for first_byte in sorted({version[0] for version in versions}):
             self._store(first_byte)
+
+    def add_generation(self, generation: bytes) -> None:
+        """Remember the generation of a version that has just been added."""
+        self._generations[generation[0]].add(generation)
+        self._store(generation[0])
+
+    def compare_generations(self, listed: Mapping[bytes, bytes]) -> bool:
+        """Add the versions in which only the metadata is new, and keep the generations of the listed, seen versions.
+
+        Returns whether there is room for generations. If not, they are all dropped, so they never fill the shelf.
+
+        Args:
+            listed: the generation of each version in a complete listing.
+        """
+        unseen = [version for version in listed if version not in self]
+        relabeled = {version for version in unseen if listed[version] in self._generations[listed[version][0]]}
+        has_room = len(self) + len(unseen) + len(listed) <= HASHES_MAX
+        kept: dict[int, set[bytes]] = defaultdict(set)
+        for version, generation in listed.items():
+            if has_room and (version in self or version in relabeled):
+                kept[generation[0]].add(generation)
+        for first_byte in sorted({*kept, *self._generations}):
+            if kept[first_byte] != self._generations[first_byte]:
+                self._generations[first_byte] = kept[first_byte]
+                self._store(first_byte)
+        self.add(*relabeled)
+        return has_room
 
     def compare(self, listed: Set[bytes], now_s: float) -> None:
         """Note which versions a complete listing lacks, and forget those that have been absent for a day."""
@@ -66,8 +98,10 @@ class SeenFiles:
         present = _encoded(by_hour.pop(None, ()))
         absent = {str(hour): _encoded(versions) for hour, versions in by_hour.items()}
         name = f"{_PREFIX}{first_byte}"
-        value = {"present": present, "absent": absent} if present or absent else None
-        row = {"name": name, "value": value, "version": self._versions.get(name, 0)}
+        value = {"present": present, "absent": absent}
+        if generations := self._generations[first_byte]:
+            value["generations"] = _encoded(generations)
+        row = {"name": name, "value": value if any(value.values()) else None, "version": self._versions.get(name, 0)}
         self._versions[name] = self._request("state-rows", row)["version"]
 
 

@@ -14,14 +14,12 @@ class Shelf:
     Attributes:
         writes: how many requests have changed a row.
         run: the response to `watch/run`. None = the agent is too old to have that route.
-        submitted: the keys of the events for which that route finds a run anyway.
     """
 
     def __init__(self) -> None:
         self.rows: dict[str, dict[str, Any]] = {}
         self.writes = 0
         self.run: dict[str, Any] | None = {"run": "", "ended_s_ago": None}
-        self.submitted: set[str] = set()
         self.lines: list[str] = []
         self.log = self.lines.append
 
@@ -30,7 +28,7 @@ class Shelf:
         if path == "watch/run":
             if self.run is None:
                 raise RequestFailed("no such route", 404)
-            return {"run": "earlier", "ended_s_ago": None} if body and body["key"] in self.submitted else self.run
+            return self.run
         if body is None:
             return {"rows": {name: row for name, row in self.rows.items() if name.startswith(path.partition("=")[2])}}
         assert body["version"] == self.rows.pop(body["name"], {"version": 0})["version"]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+from base64 import b64decode
 from hashlib import blake2b
 from pathlib import Path
 
 import pytest
 
-from prime import _file_events
+from prime import _file_events, _seen_files
 from prime._calls import files_keys
 from prime._file_events import FileEvents
 from prime._file_listing import File
@@ -360,14 +361,28 @@ def released_hash(file: File) -> bytes:
     return blake2b(text.encode(), digest_size=8).digest()
 
 
-def test_a_file_that_the_earlier_release_submitted_but_did_not_record_is_not_rerun() -> None:
+def test_both_releases_submit_a_file_under_one_key_in_case_a_watcher_dies_before_recording_it() -> None:
     inbox = Inbox("gs://drop/*")
-    inbox.files = {name: in_cloud_storage(name, MARCH_S, MARCH_S + 1) for name in ("submitted", "new")}
-    inbox.shelf.submitted.add(f"submitted@{released_hash(inbox.files['submitted']).hex()}")
-    assert inbox.check() == ["new"]
-    inbox.shelf.submitted.clear()  # the agent has forgotten the key
-    inbox.restart()
-    assert inbox.check() == []
+    inbox.files = {"a": in_cloud_storage("a", MARCH_S, MARCH_S + 1)}
+    assert [event.key for event in inbox.source.check() if event] == [f"a@{released_hash(inbox.files['a']).hex()}"]
+
+
+def test_generations_never_take_the_room_that_versions_need(monkeypatch: pytest.MonkeyPatch) -> None:
+    def stored_hashes() -> int:
+        values = [row["value"] for row in inbox.shelf.request("state-rows?prefix=seen/")["rows"].values()]
+        generations = b"".join(b64decode(value.get("generations", "")) for value in values)
+        return len(SeenFiles(inbox.shelf.request)) + len(generations) // 8
+
+    monkeypatch.setattr(_seen_files, "HASHES_MAX", 6)
+    inbox = Inbox("gs://drop/*")
+    counts = []
+    for names in ("ab", "cd", "ef"):
+        inbox.files = {name: in_cloud_storage(name, MARCH_S, MARCH_S) for name in names}
+        assert (inbox.check(), inbox.check()) == (list(names), [])
+        counts.append(stored_hashes())
+        inbox.restart()
+    assert counts == [2 + 2, 4 + 2, 6]
+    assert (inbox.check(48 * HOUR_S), stored_hashes()) == ([], 2 + 2)
 
 
 def test_a_rolling_upgrade_reruns_no_file_in_cloud_storage() -> None:
@@ -380,3 +395,4 @@ def test_a_rolling_upgrade_reruns_no_file_in_cloud_storage() -> None:
     inbox.files["loaded"] = in_cloud_storage("loaded", MARCH_S, MARCH_S + 2)
     inbox.restart()
     assert inbox.check() == []
+    assert released_hash(inbox.files["loaded"]) in SeenFiles(inbox.shelf.request)
