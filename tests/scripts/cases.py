@@ -92,7 +92,7 @@ class Case:
 
     @property
     def is_followed(self) -> bool:
-        """Whether its user starts it with `prime job run --follow`."""
+        """Whether its user starts its first run with `prime job run --follow`."""
         return any(habit.is_followed for habit in self.habits)
 
     def intended(self) -> Case:

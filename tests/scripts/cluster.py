@@ -218,11 +218,12 @@ class Batch:
 
     def _run_all(self, earlier: dict[str, str]) -> dict[str, str]:
         """Run each job once, and return the IDs of the runs. earlier: those of the first runs."""
-        manual = [case for case in self._cases.values() if case.layout != "repair" and not case.is_followed]
+        followed = {name for name, case in self._cases.items() if case.is_followed and not self._outcomes[name].runs}
+        manual = [case for case in self._cases.values() if case.layout != "repair" and case.name not in followed]
         run_ids = {case.name: self._submit(case, earlier.get(case.name)) for case in manual}
         for case in self._cases.values():
             outcome = self._outcomes[case.name]
-            if case.is_followed:
+            if case.name in followed:
                 succeeded, _messages = self._say("job", "run", case.name, "--follow", about=case)
                 outcome.runs.append(Run(succeeded, take_sent(self._outside(case))))
             elif case.layout != "repair":

@@ -64,7 +64,7 @@ class Habit:
         first_commands: these run before the script, and must succeed.
         job_text: the YAML of a job in prime.yaml that is meant to run `first_commands` and the script.
         state: the job's initial state.
-        is_followed: its user starts it with `prime job run --follow`, and reads only that output.
+        is_followed: its user starts its first run with `prime job run --follow`.
     """
 
     topic: str

@@ -17,6 +17,8 @@ from tests.scripts.cluster import Outcome, started
 from tests.scripts.oracle import findings
 from tests.scripts.search import search
 
+# Inline jobs and followed runs need extra commands, which take longer than several other seeds.
+QUICK_SEEDS = [case.seed for case in map(draw, range(16)) if not (case.is_in_project_file or case.is_followed)]
 CASE = replace(draw(0), habits=(habits.remembers(Random(0)), habits.takes_a_list(Random(0))))
 DIRECT = [Run(succeeded=True, sent=["mail 1001", "param eu,us"]), Run(succeeded=True, sent=["param eu,us"])]
 WRONG = [Run(succeeded=True, sent=["mail 1001", "param [eu us]"])] * 2
@@ -27,7 +29,7 @@ ABOUT_STATE = "warning: state/ is deleted with the run's workdir"
 @pytest.mark.e2e
 def test_scripts_get_the_result_of_their_checkout_or_prime_says_why_not(tmp_path: Path) -> None:
     with started([str(Path(sys.executable).with_name("prime"))], tmp_path) as cluster:
-        results = list(search(cluster, range(effort(short=16, long=200))))
+        results = list(search(cluster, effort(short=QUICK_SEEDS, long=list(range(200)))))
     assert [(result.case.seed, result.findings) for result in results if result.findings] == []
     assert any(result.advised for result in results)
 
