@@ -54,6 +54,11 @@ def consumer_files(namespace: str, dag_id: str, uri: str) -> list[dict[str, Any]
     return [*_files(dag, 3, None, [receiver.job]), *_files(receiver, 3, None, (), consumers=consumers)]
 
 
+def linked_files(dags: Sequence[Dag], config: dict[str, str]) -> list[dict[str, Any]]:
+    """The files of DAGs that update each other's assets."""
+    return [file for dag in dags for file in _files(dag, 3, config, (), consumers=consumers_of(dags))]
+
+
 def _files(
     dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str], *, holds: bool = False, **links: Any
 ) -> list[dict[str, Any]]:

@@ -130,9 +130,7 @@ class AssetImport:
         for outcome in answer["outcomes"]:
             self.outcomes.append({"dag": dag_id, **outcome})
             if outcome["result"] == "kept":
-                subject = _SUBJECTS[outcome["kind"]].format(outcome["name"])
-                text = f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime"
-                self._leave(f"{text}; {_CURE_FOR_KEPT_STATE}" if outcome["kind"] == "state" else text)
+                self._leave(_why_kept(dag_id, outcome["kind"], outcome["name"]))
 
     def _leave(self, text: str) -> None:
         if text not in self.left_behind:
@@ -201,6 +199,8 @@ class AssetImport:
         for event in events:
             names = names_of(event.stored())
             if names.isdisjoint(awaited):
+                if not self._capture.airflow.startswith("2."):
+                    continue  # Airflow 3 would not have passed it on either
                 why = "it did not come through an alias"
             elif in_prime and names.isdisjoint(in_prime):
                 why = f"its schedule in prime has only {listed(in_prime, 10)}"
@@ -211,6 +211,16 @@ class AssetImport:
             else:
                 kept.append(event)
         return tuple(kept)
+
+
+def _why_kept(dag_id: str, kind: str, name: str) -> str:
+    """Return the warning about something that an import could not replace."""
+    if kind == "run":
+        cure = f"to process them, use `prime run retry {name}`"
+        return f"events still wait for {dag_id} in Airflow, but their run on prime was cancelled; {cure}"
+    subject = _SUBJECTS[kind].format(name)
+    text = f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime"
+    return f"{text}; {_CURE_FOR_KEPT_STATE}" if kind == "state" else text
 
 
 def _names(events: Iterable[CapturedEvent]) -> Iterator[str]:

@@ -80,7 +80,8 @@ class AssetImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 class ImportOutcomeView(msgspec.Struct, frozen=True):
     """The result for one part of an import. `kept`: prime has its own value, so Airflow's was not imported.
 
-    A `run` is `removed` if it was cancelled, because its events no longer wait in Airflow.
+    A `run` is `removed` if it was cancelled, because its events no longer wait in Airflow. It is `kept` if they do,
+    but it had been cancelled before. Its name is then its ID in prime, with which it can be retried.
 
     - `name`: of the asset, its URI, the URIs in the incomplete set, the partition key, or Airflow's run ID.
     """
@@ -155,8 +156,8 @@ class AssetImports:
         owner = partitions_job(dag.id) if dag.partitioned == "assets" else name
         cancelled: list[ImportOutcomeView] = []
         for _try in range(TRIES_MAX):
-            waiting = [] if sent.consumer is None else await self._waiting(dag)
-            plan = _Plan(dag, sent, self._shelves(dag, owner), waiting)
+            runs = [] if sent.consumer is None else (await self._dag_runs.listed(dag, UNLIMITED))[0]
+            plan = _Plan(dag, sent, self._shelves(dag, owner), runs)
             await asyncio.to_thread(plan.make)
             what = f"import the assets of {project}/{name} from Airflow"
             changes = tuple(plan.changes)
@@ -189,11 +190,6 @@ class AssetImports:
         request = RunRequest(params=params, body_hash=run_id, why="Airflow had queued its events", pausable=True)
         with SuppressRefusal(EXISTS):
             await self._dag_runs.start(dag, run_id, request, caller)
-
-    async def _waiting(self, dag: Dag) -> list[DagRun]:
-        """Return the runs of a DAG that have not started."""
-        runs, _is_complete = await self._dag_runs.listed(dag, UNLIMITED)
-        return [run for run in runs if run.summary.state == RunState.QUEUED]
 
     async def _cancel(self, waiting: list[DagRun], caller: Caller) -> list[ImportOutcomeView]:
         for run in waiting:
@@ -236,7 +232,7 @@ def _check(sent: AssetImportBody, job: str, uses: DagAssetsView) -> None:
 
 
 class _Plan:
-    """What one import changes, given the rows and the waiting runs that its DAG has now.
+    """What one import changes, given the rows and the runs that its DAG has now.
 
     Attributes:
         runs: the update for each run to create, by Airflow's run ID.
@@ -251,12 +247,13 @@ class _Plan:
         dag: Dag,
         sent: AssetImportBody,
         shelves: Mapping[Shelf | None, Mapping[str, StoredState]],
-        waiting: list[DagRun],
+        runs: list[DagRun],
     ) -> None:
         self._dag = dag
         self._sent = sent
         self._shelves = shelves
-        self._waiting = waiting
+        self._waiting = [run for run in runs if run.summary.state == RunState.QUEUED]
+        self._cancelled = [run for run in runs if run.summary.state == RunState.CANCELLED]
         self.changes: list[RowChange] = []
         self.outcomes: list[ImportOutcomeView] = []
         self.runs: dict[str, dict[str, Any]] = {}
@@ -292,6 +289,12 @@ class _Plan:
             key = name.removeprefix(PENDING)
             self.outcomes.append(ImportOutcomeView("partition", key, "kept" if was_discarded else result))
         self.partitions_digest = _digest(b"".join(wanted.values())) if wanted else ""
+        self._report_cancelled({one["run_id"] for one in sets.values()})
+
+    def _report_cancelled(self, run_ids: Collection[str]) -> None:
+        """Add an outcome for each of some runs that was cancelled, because no other run can have its ID."""
+        for run in (one for one in self._cancelled if one.identity.run_id in run_ids):
+            self.outcomes.append(ImportOutcomeView("run", run.summary.run_id, "kept"))
 
     def _is_obsolete(self, run: DagRun, sets: Mapping[str, PendingSet]) -> bool:
         """Return whether a run is for an imported set that Airflow no longer has, or has with other events."""
@@ -326,6 +329,7 @@ class _Plan:
         self.obsolete_runs = [run for run in self._waiting if run.identity.run_id in obsolete]
         if not (sets and self._sent.paused):
             return
+        self._report_cancelled(sets)
         for run_id, events in sets.items():
             if run_id not in started:
                 self.runs[run_id] = self._update(events, condition)

@@ -28,10 +28,17 @@ STORY: Final = """\
 import airflow, pendulum
 from airflow.models import DagModel, DagRun
 from airflow.utils.session import create_session
-import moved_sets
+from sqlalchemy import text
+import aliased, moved_sets
 
 def write(name, batch):
     assert moved_sets.WRITERS[name].test(run_conf={"batch": batch}).state == "success"
+
+def write_file(name, batch):
+    assert aliased.WRITER.test(run_conf={"name": name, "batch": batch}).state == "success"
+
+def dated(at):
+    return {"execution_date": at} if airflow.__version__.startswith("2.") else {"logical_date": at, "run_after": at}
 
 def pause(*names):
     with create_session() as session:
@@ -41,10 +48,19 @@ def pause(*names):
 pause()
 write("orders", "o1")
 write("orders", "o2")
-pause("report", "notify")
+write_file("a", "done")
+with create_session() as session:  # a run without a record of its events, as Airflow creates for `Asset.ref`
+    kind, now = "dataset" if airflow.__version__.startswith("2.") else "asset", pendulum.now("UTC")
+    session.execute(text(f"delete from {kind}_dag_run_queue where target_dag_id = 'by_alias'"))
+    run = DagRun("by_alias", "done", run_type=f"{kind}_triggered", state="success", **dated(now))
+    run.start_date = now
+    session.add(run)
+write_file("a", "queued")
+pause("report", "notify", "by_alias")
 write("notices", "n1")
+write_file("b", "ignored")
 end = pendulum.datetime(2026, 3, 1, 2, 0, 0, 250_000)
-date = {"execution_date": end} if airflow.__version__.startswith("2.") else {"logical_date": end, "run_after": end}
+date = dated(end)
 with create_session() as session:
     session.add(DagRun("copy", "last", run_type="scheduled", state="success", data_interval=(end, end), **date))
     session.add(DagRun("notify", "by_hand", run_type="manual", state="queued", data_interval=(end, end), **date))
@@ -60,6 +76,28 @@ with DAG("copy", schedule="@continuous", start_date=datetime(2026, 1, 1), max_ac
         mark("copied", [at and at.timestamp() for at in (data_interval_start, prev_data_interval_end_success)])
 
     rows()
+"""
+ALIASED: Final = """\
+from datetime import datetime
+from shared import DAG, Asset, task
+
+try:
+    from airflow.sdk import AssetAlias
+except ImportError:
+    from airflow.datasets import DatasetAlias as AssetAlias
+
+FILES = AssetAlias("files")
+
+with DAG("write_file", schedule=None) as WRITER:
+
+    @task(outlets=[FILES])
+    def write(dag_run=None, outlet_events=None):
+        outlet_events[FILES].add(Asset(f"s3://files/{dag_run.conf['name']}"), extra={"batch": dag_run.conf["batch"]})
+
+    write()
+
+with DAG("by_alias", schedule=FILES & Asset("rates"), start_date=datetime(2026, 1, 1)):
+    task(lambda: None, task_id="read")()
 """
 
 
@@ -87,9 +125,10 @@ def can_test_dags(version: str) -> bool:
 
 
 def played(root: Path, version: str, database: str) -> Airflow:
-    """Return an Airflow with an incomplete set, an event that a paused DAG ignored, and an unfinished run."""
+    """Return an Airflow with incomplete sets, events that paused DAGs ignored, and an unfinished run."""
     project = DagProject(root, None, version, ["moved_sets.py"])
     (project.root / "dags/copy_rows.py").write_text(CONTINUOUS)
+    (project.root / "dags/aliased.py").write_text(ALIASED)
     paths = [project.root / "dags", project.root / "include"]
     if database.startswith("postgresql"):
         paths += project.python(DRIVERS).parents[1].glob("lib/*/site-packages")
@@ -113,15 +152,24 @@ def played(root: Path, version: str, database: str) -> Airflow:
 def check(file: Path) -> None:
     capture = read_capture(file.read_bytes())
     assert capture.assets is not None, capture.unread
-    ((name, report),) = capture.assets.consumers.items()
-    assert (name, report.condition, capture.unread) == ("report", ["all", "orders", "rates"], {})
+    assert (sorted(capture.assets.consumers), capture.unread) == (["by_alias", "report"], {})
+    (queued,) = capture.assets.consumers["by_alias"].queued
+    assert (json.loads(queued.extra), queued.aliases) == ({"batch": "queued"}, ("files",))
+    report = capture.assets.consumers["report"]
+    assert report.condition == ["all", "orders", "rates"]
     assert [(one.uri, json.loads(one.extra), one.source[0]) for one in report.queued] == [
         ("orders", {"batch": batch}, "write_orders") for batch in ("o1", "o2")
     ]
-    assert {name: len(one.events) for name, one in capture.assets.histories.items()} == {"orders": 2, "notices": 1}
-    named = ("notices", "by_hand", "include_prior_dates")
+    counts = {name: len(one.events) for name, one in capture.assets.histories.items()}
+    assert counts == {"orders": 2, "notices": 1, "AssetAlias:files": 3}
+    named = ("notices", "by_hand", "include_prior_dates", "events of s3://files/b until")
     found = [(note.dag, next(word for word in named if word in note.what)) for note in capture.left_behind]
-    assert found == [("notify", "notices"), ("notify", "by_hand"), ("copy", "include_prior_dates")]
+    assert sorted(found) == [
+        ("by_alias", "events of s3://files/b until"),
+        ("copy", "include_prior_dates"),
+        ("notify", "by_hand"),
+        ("notify", "notices"),
+    ]
     success = capture.dags["copy"].last_success
     assert success is not None
     assert (success.run_after or success.data_interval_end).microsecond == 250_000

@@ -38,6 +38,7 @@ OWN_SECTIONS = re.compile(r"(database|api_auth|celery\w*)\..*|core\.sql_alchemy\
 SETTING = re.compile(r"AIRFLOW__(\w+?)__(\w+)")
 SCHEDULES = re.compile(r"dag_schedule_asset\w*_reference")
 SOURCE = ("source_dag_id", "source_run_id", "source_task_id", "source_map_index")
+ON_ASSETS = ("asset_triggered", "dataset_triggered")  # the types of runs
 ALIAS = "AssetAlias:"  # before the name of an alias, in place of a URI
 HISTORY_MAX = 100  # events of one asset or alias, which is what prime keeps
 HISTORY_BYTES_MAX = 240 * 1024  # likewise
@@ -318,8 +319,10 @@ class Assets:
         self._through = self._table("asset_alias_asset_event", "alias_id event_id")
         self._consumed = self._table("dagrun_asset_event", "dag_run_id event_id")
         self._events = self._table("asset_event", f"id asset_id extra partition_key {' '.join(SOURCE)}", "timestamp")
-        times = "start_date data_interval_start data_interval_end"
+        times = "start_date data_interval_start data_interval_end created_at execution_date"
         self._runs = self._table("dag_run", "id dag_id run_id run_type state clear_number", times)
+        refs = "dag_schedule_asset_name_reference", "dag_schedule_asset_uri_reference"
+        self._with_refs = {row["dag_id"] for name in refs for row in self._rows(name, "dag_id")}  # use `Asset.ref`
 
     def _table(self, name: str, columns: str, times: str = "") -> Any:
         """Return a table with Airflow 3's names. The columns that this version lacks are null."""
@@ -397,15 +400,12 @@ class Assets:
             is_partitioned = bool(row["timetable_partitioned"])
             queued = [] if is_partitioned else self._queued(dag_id)
             partitions = self._partitions(dag_id) if is_partitioned else {}
+            condition = condition_of(expression, uris)
             if queued or partitions:
-                found[dag_id] = {
-                    "condition": condition_of(expression, uris),
-                    "queued": queued,
-                    "partitions": partitions,
-                }
+                found[dag_id] = {"condition": condition, "queued": queued, "partitions": partitions}
             if row["is_paused"]:
                 accepted = [*queued, *(event for one in partitions.values() for event in one["events"])]
-                self._note_ignored(dag_id, {event["id"] for event in accepted}, is_partitioned=is_partitioned)
+                self._note_ignored(dag_id, condition, {one["id"] for one in accepted}, is_partitioned=is_partitioned)
         return found
 
     def _waiting_runs(self, dag_id: str) -> Any:
@@ -414,18 +414,30 @@ class Assets:
         return self._sql.select(runs.c.id).where(runs.c.dag_id == dag_id, only_has_events(self._sql, runs))
 
     def _is_new(self, dag_id: str) -> Any:
-        """Return the condition for events after the last one that a DAG consumed, or else after its schedule began."""
+        """Return the condition for events after those that a DAG has run for, or else after its schedule began."""
         sql, events, consumed, runs = self._sql, self._events, self._consumed, self._runs
         joined = events.join(consumed, consumed.c.event_id == events.c.id).join(
             runs, runs.c.id == consumed.c.dag_run_id
         )
         query = sql.select(sql.func.max(events.c.timestamp).label("at")).select_from(joined)
-        since = self._database.rows(query.where(runs.c.dag_id == dag_id))[0]["at"]
+        last_consumed = self._database.rows(query.where(runs.c.dag_id == dag_id))[0]["at"]
+        since = max(filter(None, (last_consumed, self._last_unrecorded(dag_id))), default=None)
         if since is None:
             schedules = [self._table(name, "dag_id", "created_at") for name in self._names if SCHEDULES.fullmatch(name)]
             rows = (row for one in schedules for row in self._database.rows(one.select().where(one.c.dag_id == dag_id)))
             since = min((row["created_at"] for row in rows), default=None)
         return sql.true() if since is None else events.c.timestamp > since
+
+    def _last_unrecorded(self, dag_id: str) -> datetime | None:
+        """Return when assets last triggered a run that lacks a record of some events. Airflow keeps none for refs."""
+        sql, runs = self._sql, self._runs
+        created = runs.c.execution_date if self._database.major == 2 else runs.c.created_at
+        has_begun = sql.and_(runs.c.run_type.in_(ON_ASSETS), runs.c.start_date.isnot(None))
+        query = sql.select(sql.func.max(created).label("at")).where(runs.c.dag_id == dag_id, has_begun)
+        if dag_id not in self._with_refs:
+            query = query.where(~sql.exists().where(self._consumed.c.dag_run_id == runs.c.id))
+        at: datetime | None = self._database.rows(query)[0]["at"]
+        return at
 
     def _queued(self, dag_id: str) -> list[dict[str, Any]]:
         """Return the events in a DAG's queue and waiting runs. Before Airflow 3.4, the queue lists only assets."""
@@ -476,11 +488,23 @@ class Assets:
             found.setdefault(key, {"events": [], "date": date})["events"].append(events[row["asset_event_id"]])
         return found
 
-    def _note_ignored(self, dag_id: str, accepted: set[int], *, is_partitioned: bool) -> None:
-        """Note the newer events that a paused DAG did not get. Its producers or watchers were stopped too late."""
+    def _is_awaited(self, dag_id: str, names: list[str]) -> Any:
+        """Return the condition for the events in a DAG's schedule. names: its URIs and aliases, also of `Asset.ref`."""
         sql, events = self._sql, self._events
         schedule = self._table("dag_schedule_asset_reference", "dag_id asset_id")
-        is_awaited = events.c.asset_id.in_(sql.select(schedule.c.asset_id).where(schedule.c.dag_id == dag_id))
+        assets, aliases, through = self._assets.alias(), self._aliases.alias(), self._through.alias()
+        alias_names = [name[len(ALIAS) :] for name in names if name.startswith(ALIAS)]
+        alias_ids = sql.select(aliases.c.id).where(aliases.c.name.in_(alias_names))
+        return sql.or_(
+            events.c.asset_id.in_(sql.select(schedule.c.asset_id).where(schedule.c.dag_id == dag_id)),
+            events.c.asset_id.in_(sql.select(assets.c.id).where(assets.c.uri.in_(names))),
+            events.c.id.in_(sql.select(through.c.event_id).where(through.c.alias_id.in_(alias_ids))),
+        )
+
+    def _note_ignored(self, dag_id: str, condition: Any, accepted: set[int], *, is_partitioned: bool) -> None:
+        """Note the newer events that a paused DAG did not get. Its producers or watchers were stopped too late."""
+        sql, events = self._sql, self._events
+        is_awaited = self._is_awaited(dag_id, names_in(condition))
         fits = events.c.partition_key.isnot(None) if is_partitioned else events.c.partition_key.is_(None)
         newer = self._newest(sql.and_(is_awaited, fits, self._is_new(dag_id)), HISTORY_MAX)
         if ignored := [one for one in newer if one["id"] not in accepted]:
@@ -496,7 +520,7 @@ class Assets:
 
 def only_has_events(sql: Any, runs: Any) -> Any:
     """Return the condition for a run that assets have triggered, and that has never begun."""
-    is_triggered = runs.c.run_type.in_(["asset_triggered", "dataset_triggered"])
+    is_triggered = runs.c.run_type.in_(ON_ASSETS)
     return sql.and_(is_triggered, runs.c.state == "queued", runs.c.start_date.is_(None), runs.c.clear_number == 0)
 
 
@@ -539,6 +563,11 @@ def condition_of(expression: Any, uris: dict[str, str]) -> Any:
     if kind == "alias":
         return ALIAS + (value if isinstance(value, str) else value["name"])
     return value.get("uri") or uris.get(value["name"], value["name"])
+
+
+def names_in(condition: Any) -> list[str]:
+    """Return the URIs and aliases in a result of `condition_of`."""
+    return [condition] if isinstance(condition, str) else [name for part in condition[1:] for name in names_in(part)]
 
 
 def decoded(value: Any) -> Any:
