@@ -315,8 +315,13 @@ async def test_a_large_request_is_one_command_with_bounded_verdicts(
         assert [bool(row.verdict) for row in table.rows.jobs["p"].values()] == [not lacking] + [True] * 200
 
 
+@pytest.mark.parametrize("limit", ["", "VERDICT_BYTES_MAX", "VERDICTS_BYTES_MAX"])
 @in_loop
-async def test_advisories_do_not_make_a_job_count_as_updated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_advisories_do_not_make_a_job_count_as_updated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    if limit:
+        monkeypatch.setattr(unchanged_jobs, limit, 2048)
     env = ", ".join(f"FOLDER_{number}: $HOME/{number}" for number in range(10))
     script = "python a.py ${START_DATE:-x} ${END_DATE:-x} ${PROJECT:-x} ${NAMESPACE:-x}\\ngit log"
     job = f'version: 3\nname: old\nenv: {{{env}}}\ntask: {{name: shell, config: {{SCRIPT: "{script}"}}}}\n'
@@ -325,7 +330,7 @@ async def test_advisories_do_not_make_a_job_count_as_updated(tmp_path: Path, mon
         await made.apply()
         done, stored = await made.apply()
         assert (done.code, stored) == (0, set())
-        assert done.err.count("[allow: ") > 10
+        assert (done.err.count("[allow: ") > 10, "`prime job validate`" in done.err) == (not limit, bool(limit))
 
 
 @in_loop

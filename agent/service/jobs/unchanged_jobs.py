@@ -12,7 +12,7 @@ import msgspec
 
 from agent import __version__
 from agent.errors import Refusal
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.jobspec import JobSpec
 from agent.project.job_digests import job_digest, text_digest
 from agent.runtable.indexes import families
@@ -24,17 +24,31 @@ from agent.service.jobs.job_validation import known_executors, known_queues
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 
-VERDICT_BYTES_MAX: Final = 8192  # P12: about 20 warnings. A job with more is stored again at each apply
+VERDICT_BYTES_MAX: Final = 8192  # P12: about 20 warnings. A larger verdict loses its advisories, or else is dropped
 VERDICTS_BYTES_MAX: Final = 1024 * 1024  # of one request, whose command must fit into a frame
 
 
 class _Verdict(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The result of a job's checks, in `Job.verdict`. digest, surroundings: the hashes of all that they have read."""
+    """The result of a job's checks, in `Job.verdict`.
+
+    - `digest`, `surroundings`: the hashes of all that they have read.
+    - `omitted`: the file of the first advisory, and the number of advisories, if they were too large to keep.
+    """
 
     digest: str
     surroundings: str
     lacks_inputs: bool
     warnings: tuple[Problem, ...]
+    omitted: tuple[str, int] | None = None
+
+    def all_warnings(self) -> tuple[Problem, ...]:
+        """Return the warnings, with one that stands for the omitted advisories."""
+        if self.omitted is None:
+            return self.warnings
+        file, count = self.omitted
+        text = f"{count} of the warnings about this unchanged job {'is' if count == 1 else 'are'} not repeated"
+        hint = "`prime job validate` lists all warnings"
+        return (*self.warnings, Problem(file, 1, 1, "", text, Severity.WARNING, hint=hint, advisory=True))
 
 
 class _Stored(msgspec.Struct, frozen=True, gc=False):
@@ -95,12 +109,31 @@ def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterabl
 
     verdict = _Verdict(job_digest(file, file.files), surroundings, lacks_inputs(job, file.assets), tuple(warnings))
     data = msgspec.msgpack.encode(verdict)
+    if len(data) > VERDICT_BYTES_MAX:
+        data = _without_advisories(data)
     return data if len(data) <= VERDICT_BYTES_MAX else b""
 
 
+def _without_advisories(data: bytes) -> bytes:
+    """Return a shorter verdict. Without any verdict, the job would count as updated at each apply."""
+    verdict = _verdicts.decode(data)
+    advisories = [warning for warning in verdict.warnings if warning.advisory]
+    if not advisories:
+        return data
+    others = tuple(warning for warning in verdict.warnings if not warning.advisory)
+    omitted = (advisories[0].file, len(advisories))
+    return msgspec.msgpack.encode(msgspec.structs.replace(verdict, warnings=others, omitted=omitted))
+
+
 def within_budget(verdicts: Sequence[bytes]) -> list[bytes]:
-    """Return the verdicts of one request, with b"" in place of the largest ones if they do not all fit."""
+    """Return the verdicts of one request. If they do not all fit, the largest are shortened, or else become b""."""
     kept = list(verdicts)
+    excess = sum(map(len, kept)) - VERDICTS_BYTES_MAX
+    for position in sorted(range(len(kept)), key=lambda position: -len(kept[position])):
+        if excess <= 0 or not kept[position]:
+            break
+        kept[position] = _without_advisories(kept[position])
+        excess -= len(verdicts[position]) - len(kept[position])
     room = VERDICTS_BYTES_MAX
     for position in sorted(range(len(kept)), key=lambda position: len(kept[position])):
         room -= len(kept[position])
@@ -186,7 +219,7 @@ async def kept_warnings(
             if verdict is None or verdict.digest != digest:
                 text = f"unchanged: job {name!r} or its project has since changed; send its files in `specs`"
                 raise Refusal("jobs_changed", text, 409)
-            warnings += verdict.warnings
+            warnings += verdict.all_warnings()
         return warnings
 
     return await asyncio.to_thread(collect)
