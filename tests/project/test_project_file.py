@@ -50,6 +50,8 @@ def test_a_file_as_people_save_it_gives_the_same_job(tmp_path: Path, text: str) 
         "project: shop",
         "edition: 2027",
         "edition: none\nproject: shop",
+        "edition: 2021\nproject: shop",
+        "{edition: 2021, project: shop}",
         "[",
         "",
         FIRST.encode("utf-16"),
@@ -166,6 +168,6 @@ def test_a_problem_with_the_inherited_edition_is_at_its_line(tmp_path: Path) -> 
 
 @pytest.mark.parametrize(("file", "accepts_none"), [("prime.yaml", False), ("optimus.yaml", True)])
 def test_an_unknown_edition_suggests_none_only_where_it_works(tmp_path: Path, file: str, accepts_none: bool) -> None:
-    write(tmp_path, {file: OPTIMUS + "edition: 2026"})
+    write(tmp_path, {file: OPTIMUS + "edition: 2099"})
     [problem] = load_folder(tmp_path).problems
     assert (problem.key, "none" in problem.message) == ("edition", accepts_none)

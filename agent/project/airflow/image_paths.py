@@ -20,7 +20,7 @@ from prime._dag_contract import IMAGE_HOMES
 _AS_SEARCH_PATH: Final = re.compile(r"""template_searchpath\s*=\s*([\[(]\s*(["'][^"']*["']\s*,\s*)*)?["']$""")
 _AS_DEFAULT: Final = re.compile(r"""AIRFLOW_HOME(["']\s*(,|\)\s*or)\s*(default=)?["']|:?-)$""")
 _TEXTS: Final = frozenset({".py", ".sh", ".bash", ".sql", ".yml", ".yaml", ".json", ".toml", ".ini", ".cfg", ".conf"})
-_OF_THE_IMAGE: Final = re.compile(r"(docker-)?compose\b.*\.ya?ml|airflow\.cfg|(optimus|prime)\.yaml")
+_OF_THE_IMAGE: Final = re.compile(r"(docker-)?compose\b.*\.ya?ml|airflow\.cfg|optimus\.yaml")
 _OF_EVERY_HOME: Final = ("logs", "config", "plugins", "airflow.*", ".*")
 _BYTES_MAX: Final = 1024 * 1024  # a larger file is data
 _EDITS_MAX: Final = 10  # warnings for one file
@@ -81,7 +81,8 @@ def _texts(packer: Packer, source: AirflowConfig) -> Iterator[tuple[str, str]]:
     for archive in packer.pack("", source.entries)[0].values():
         for name, member in archive.listing.files.items():
             path = root / name
-            if path.suffix in _TEXTS and member.size <= _BYTES_MAX and not _OF_THE_IMAGE.fullmatch(path.name):
+            is_exempt = path.name == packer.project_file or _OF_THE_IMAGE.fullmatch(path.name)
+            if path.suffix in _TEXTS and member.size <= _BYTES_MAX and not is_exempt:
                 with suppress(OSError):  # it was removed just now
                     yield name, re.sub(r"(?m)^[ \t]*(#|--).*", "", path.read_text(errors="replace"))
 
