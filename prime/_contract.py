@@ -65,7 +65,7 @@ COPY_FOLDER: Final = ".prime-job"  # beside `in/`: has the copy of it in which s
 STATE_FILE: Final = ".state.json"  # in `in/` of a job with `state`: what its run has loaded
 OUTPUTS_FILE: Final = "outputs.json"  # in `out/`
 ERROR_FILE: Final = ".error"  # in `out/`: the exception that has ended a function
-RETURNED_FILE: Final = ".returned"  # in `out/`: the NUL-separated paths in a `workdir` of the files that it returned
+RETURNED_FILE: Final = ".returned"  # in `out/`: the returned files, NUL-separated, relative to where it started
 KEPT_MARK: Final = ".prime-mark"  # in a kept folder
 
 # -- exit codes --------------------------------------------------------------------------------------------------------

@@ -30,13 +30,13 @@ class LeftFiles:
     """The files of the working directory before a task's code runs."""
 
     def __init__(self) -> None:
-        self._root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
+        self.root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
         self._process = os.getpid()
         # The names of the variables are those in `_contract`, because scripts load only this file.
         self._is_shared = "PRIME_STARTS_IN_WORKSPACE" in os.environ
         self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")
         self._allowed = os.environ.get("PRIME_ALLOW", "").split(",")
-        is_watched = "PRIME_EDITS_WATCHED" in os.environ and _TEMPORARY_COPY not in self._root
+        is_watched = "PRIME_EDITS_WATCHED" in os.environ and _TEMPORARY_COPY not in self.root
         self._reports_edits = not is_watched and "edited_files" not in self._allowed
         self._before = {} if self._is_shared else self._listing()
 
@@ -58,7 +58,7 @@ class LeftFiles:
             sys.stderr.write(f"warning: {warning}\n")
 
     def _listing(self) -> dict[str, tuple[int, ...]]:
-        return dict(_walk(self._root, with_times=self._reports_edits))
+        return dict(_walk(self.root, with_times=self._reports_edits))
 
     def _edit_warnings(self, after: dict[str, tuple[int, ...]], lasting_place: str) -> list[str]:
         """Return the warnings about earlier files. A file that now lies behind a link is not lost."""
@@ -76,15 +76,15 @@ class LeftFiles:
         module = type(sys)("_path_patterns")
         SourceFileLoader(module.__name__, f"{_FOLDER}/_path_patterns.py").exec_module(module)
         patterns = module.PathPatterns.of(self._artifacts.split("\n"))
-        return (path for path in paths if not patterns.matches(path.removeprefix(f"{self._root}/")))
+        return (path for path in paths if not patterns.matches(path.removeprefix(f"{self.root}/")))
 
     def _name(self, path: str) -> str:
         """Return the relative path of a file, or that of the outermost new folder around it."""
         end = ""
-        while (above := path.rpartition("/")[0]) != self._root and above not in self._before:
+        while (above := path.rpartition("/")[0]) != self.root and above not in self._before:
             path = above
             end = "/"
-        return path.removeprefix(f"{self._root}/") + end
+        return path.removeprefix(f"{self.root}/") + end
 
 
 def edit_warnings(changed: Collection[str], deleted: Collection[str], fate: str, lasting_place: str) -> list[str]:

@@ -153,7 +153,7 @@ class AttemptRunner:
             await self._resume_file_check(attempt, entry)
         if attempt.file_check is not None:
             run = self.replica.table.rows.runs.get(attempt.run_id)
-            self._preparer.close_file_check(attempt, run if note.reason is None else None, artifacts)
+            self._preparer.close_file_check(attempt, run, note, artifacts)
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)

@@ -27,7 +27,16 @@ from agent.worker.folder_changes import FileState, Folder, Listing, edits, new_f
 from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
 from agent.worker.workdir_listing import WorkdirListing, entries_beside
 from prime import _left_files as words
-from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, OUTPUTS_FILE, STATE_FILE, STATE_KEY, VALUES_FOLDER
+from prime._contract import (
+    ALLOW,
+    CALL_FILE,
+    COPY_FOLDER,
+    EDITS_WATCHED,
+    OUTPUTS_FILE,
+    STATE_FILE,
+    STATE_KEY,
+    VALUES_FOLDER,
+)
 
 # The names that prime itself uses in each folder
 _IN_INPUTS: Final = frozenset({".env", ".secret", VALUES_FOLDER}).__contains__
@@ -79,6 +88,7 @@ class FileCheck:
         artifacts: the paths of the files that the attempt has stored for download.
         is_final: no other instance of its run will read a file.
         is_hook: the attempt is not one of the job's task or steps.
+        has_failed: the attempt has failed, and its task has returned an exit code.
     """
 
     job: JobSpec
@@ -92,6 +102,7 @@ class FileCheck:
     workdir: WorkdirListing | None = None
     artifacts: Collection[str] = ()
     is_final: bool = False
+    has_failed: bool = False
 
     def note(self) -> CheckNote:
         """Return the journal entry from which `resume` continues."""
@@ -105,8 +116,10 @@ class FileCheck:
         self.inputs = note.assets | dict.fromkeys(deployed, _UNKNOWN_STATE)
 
     def result(self, returned: Collection[str] = ()) -> LostFiles:
-        """Return what a successful attempt has lost. returned: the files in a function's return value."""
+        """Return what the attempt has lost. returned: the files in a function's return value."""
         kept = {*returned, *self.artifacts}
+        if self.has_failed:
+            return self._of_failure(kept)
         places = [*self._in_attempt(), *self._in_workdir(kept)]
         edits_found = self._of_edits(places, kept)
         if is_allowed(self.job, Check.NEW_FILES):
@@ -116,12 +129,21 @@ class FileCheck:
         for place in places:
             misplaced = _MEANT_AS_STATE.intersection(place.created) if self.job.state else frozenset()
             if misplaced:
-                warnings.append(f"writing {words.named(misplaced)} does not change the state; {_HOW_TO_SET_STATE}")
+                fact = f"writing {words.named(misplaced)} does not change the state, and the data is {place.fate}"
+                warnings.append(f"{fact}; {_HOW_TO_SET_STATE}")
+                logged += warnings[-1:] if place.is_logged else []
             if created := set(place.created) - misplaced:
                 warning = words.new_files_warning(created, place.fate, self._lasting_place, place.download)
                 warnings.append(warning)
                 logged += [warning] if place.is_logged else []
         return LostFiles(edits_found.error, tuple(warnings), tuple(logged))
+
+    def _of_failure(self, kept: Collection[str]) -> LostFiles:
+        """Return the edits of a Python script in its own folder. It names its new files whatever its exit code."""
+        if not self.is_python or self.workdir or os.path.lexists(f"{self.directory}/in/{CALL_FILE}"):
+            return LostFiles()
+        logged = self._of_edits([next(self._in_attempt())], kept).logged
+        return LostFiles("", logged, logged)
 
     def _of_edits(self, places: Sequence[_Place], kept: Collection[str]) -> LostFiles:
         """Return the error or the warnings about the job's own files."""

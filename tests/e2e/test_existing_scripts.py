@@ -139,6 +139,33 @@ def test_files_for_a_later_step_and_returned_files_are_not_reported_as_lost(proj
     assert (first, [word for word in last.split() if ".csv" in word]) == ("", ["lost.csv"])
 
 
+EDITING_FUNCTIONS = """
+import pathlib, prime
+
+@prime.job(files=["data"])
+def returns():
+    pathlib.Path("data/rows.csv").write_text("edited")
+    return prime.File("data/rows.csv")
+
+@prime.job(files=["data"])
+def raises():
+    pathlib.Path("data/rows.csv").write_text("edited")
+    raise prime.Fail("no")
+"""
+
+
+def test_an_edit_is_logged_for_a_failed_script_but_not_for_a_failed_function_or_a_returned_file(
+    project: Project,
+) -> None:
+    job = "version: 3\nname: exits\nfiles: [data]\nbehavior: {retry: {count: 0}}\ntask: {name: python}\n"
+    script = "open('data/rows.csv', 'w').write('edited')\nraise SystemExit(3)\n"
+    files = {"jobs/exits/job.yaml": job, "jobs/exits/assets/main.py": script, "jobs/edit_jobs.py": EDITING_FUNCTIONS}
+    project.apply({"jobs/this.yaml": "owner: tests\n", **files})
+    runs = [project.run("job", "run", name) for name in ("exits", "raises", "returns")]
+    found = [(run["state"], "data/rows.csv" in lost_files(run)[0]) for run in runs]
+    assert found == [("failed", True), ("failed", False), ("success", False)]
+
+
 def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
     kept = project.folder / "kept.csv"
     script = f"ln -sf {kept} data/rows.csv && echo seen >> data/rows.csv"

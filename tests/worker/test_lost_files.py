@@ -19,6 +19,7 @@ from agent.jobspec.jobspec import Edition
 from agent.plugins.programs import python_folder
 from agent.worker.folder_changes import Folder, records_reads
 from agent.worker.lost_files import CheckNote, FileCheck
+from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
 from agent.worker.start.attempt_folder import FILE_CLOCK, AttemptFolder
 from agent.worker.workdir_listing import WorkdirListing
 from prime._contract import CACHE
@@ -97,6 +98,7 @@ def test_state_in_the_wrong_file_gets_the_right_place_as_advice(attempt, path):
     about_state, about_rows = with_state.result().warnings
     assert (path in about_state, "$JOB_DIR/out/outputs.json" in about_state, path in about_rows) == (True, True, False)
     assert reported(without) == [f"{path}, rows.csv"]
+    assert (about_state in with_state.result().logged and DELETED_WITH_WORKDIR in about_state) == bool(attempt.workdir)
 
 
 def test_a_restarted_agent_reports_the_same_files(attempt):
