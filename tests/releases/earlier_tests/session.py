@@ -23,7 +23,7 @@ PROGRAM: Final = (*PACKAGES, "pyproject.toml", "requirements.lock")
 PATCHES: Final = "tests/releases/earlier_tests"  # COMMIT.patch adapts that release's test helpers to today's internals
 
 
-def run(root: Path, commit: str, arguments: Sequence[str], current: Sequence[str] = ()) -> int:
+def run(root: Path, commit: str, arguments: Sequence[str], current: Sequence[str] = (), lanes: int = 1) -> int:
     """Run tests of a release, print the report, and return the exit code of pytest.
 
     Args:
@@ -31,13 +31,14 @@ def run(root: Path, commit: str, arguments: Sequence[str], current: Sequence[str
         commit: the release.
         arguments: those of pytest.
         current: helpers that come from the clone too.
+        lanes: the number of batches that run at a time. With 1, all tests run in one process.
     """
     history = History(root, commit)
     with tempfile.TemporaryDirectory(prefix="earlier-tests-") as name:
         folder = Path(name).resolve()
         _prepare(history, folder, current)
         _show(f"The tests of {commit} run against the source in {root}.")
-        code = _pytest(folder, arguments)
+        code = _pytest(folder, arguments, lanes)
         failures = _failures(folder)
 
     for line in Report(history).lines(failures):
@@ -72,10 +73,11 @@ def _prepare(history: History, folder: Path, current: Sequence[str]) -> None:
     (folder / ".venv").symlink_to(sys.prefix)  # some tests keep their downloads there
 
 
-def _pytest(folder: Path, arguments: Sequence[str]) -> int:
+def _pytest(folder: Path, arguments: Sequence[str], lanes: int) -> int:
+    runner = ("pytest",) if lanes == 1 else ("tests.framework.lanes", "--lanes", str(lanes), "--results", "lanes")
     output = ("-q", "--tb=short", "--no-summary", "--continue-on-collection-errors")
     selection = ("-o", f"testpaths={' '.join(FROM_OUTSIDE)}", "-m", "not walk")
-    command = [sys.executable, "-m", "pytest", "-p", PLUGIN, *output, *selection, *arguments]
+    command = [sys.executable, "-m", *runner, "-p", PLUGIN, *output, *selection, *arguments]
     return subprocess.run(command, cwd=folder, check=False).returncode
 
 
