@@ -31,6 +31,7 @@ class Rules:
         strict_templates: printing nil, a list or a map is an error, and an omitted optional param is nil.
         frees_variable_names: tasks get no `PROJECT`, `NAMESPACE` or `JOB_NAME`, and `START_DATE` and `END_DATE` only
             with a window.
+        exact_environment: `env` and `secrets` keep the spaces and tabs around their values.
         serial_success_runs: a job with `trigger.success` has one active run, unless it sets its own limit.
         alerts_without_schedule: `on: problem` also reports the failures of on-demand and webhook jobs.
         error_checks: the named checks that reject a job instead of warning, unless it lists them in `allow`.
@@ -47,6 +48,7 @@ class Rules:
     starts_beside_files: bool = False
     strict_templates: bool = False
     frees_variable_names: bool = False
+    exact_environment: bool = False
     serial_success_runs: bool = False
     alerts_without_schedule: bool = False
     error_checks: frozenset[Check] = frozenset()
@@ -67,6 +69,7 @@ RULES: Final[Mapping[Edition, Rules]] = {
         starts_beside_files=True,
         strict_templates=True,
         frees_variable_names=True,
+        exact_environment=True,
         serial_success_runs=True,
         alerts_without_schedule=True,
         error_checks=frozenset(

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.editions import rules_of
+from agent.jobspec.environment import environment_of
 from agent.jobspec.files.plugin import BUILTIN, SHELL, Plugin, script_asset
 from agent.jobspec.instances import TemplateKind, templates_of, written_instances
 from agent.jobspec.intervals import rule_of
@@ -78,6 +79,11 @@ class _Job:
     def runs_own_code(self) -> bool:
         return any(map(supports_workdir, self.bundle.plugins.values()))
 
+    def may_pad_a_variable(self) -> bool:
+        job = self.bundle.job
+        variables = (one for _path, spec in written_instances(job) for one in environment_of(job, spec).values())
+        return any("{{" in one.template or one.template.strip("\r\n") != one.template.strip() for one in variables)
+
     def gets_other_limit(self) -> bool:
         job = self.bundle.job
         is_after_success = bool(job.trigger and job.trigger.success)
@@ -134,6 +140,7 @@ _RULES: Final = {
     "frees_variable_names": _Rule(
         _Job.runs_own_code, "PROJECT, NAMESPACE and JOB_NAME are unset; START_DATE and END_DATE need a window"
     ),
+    "exact_environment": _Rule(_Job.may_pad_a_variable, "`env` and `secrets` keep leading and trailing spaces"),
     "serial_success_runs": _Rule(_Job.gets_other_limit, "only one run is active at a time"),
     "alerts_without_schedule": _Rule(_Job.gets_other_alerts, "failed runs alert the `on: problem` endpoints"),
     "edited_files_fail": _Rule(_Job.may_edit_files, "a task fails if it changes or deletes one of its `files`"),

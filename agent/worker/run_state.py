@@ -32,6 +32,11 @@ from prime._contract import STATE_BYTES_MAX, STATE_KEY, STATE_LOAD, WARNINGS_FAC
 log = logging.getLogger(__name__)
 
 AGAIN_S: Final = 1.0  # between two proposals of a state
+_NEVER_SAVED: Final = (
+    "the job has never saved its state, so the next run will start from the initial values again; unless there was no "
+    f'new data, write {{"{STATE_KEY}": {{"KEY": VALUE}}}} to $JOB_DIR/out/outputs.json, or update the '
+    "function's `prime.State` argument in place"
+)
 
 
 class _Versioned(msgspec.Struct, frozen=True):
@@ -58,10 +63,10 @@ class RunStates:
         before = frozenset(_plan(run, attempt).after)
         digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
         value, conflicts = await asyncio.to_thread(self._merged, loaded.value, digests)
-        misplaced = await asyncio.to_thread(self._check_misplaced, run.bundle, loaded.value, digests)
+        unsaved = await asyncio.to_thread(self._check_unsaved, run.bundle, loaded, digests)
         outputs = msgspec.json.encode(await self._save(attempt, run, loaded, value))
-        if misplaced:
-            return EndNote(None, None, "", None, self._replica.clock_ms(), {WARNINGS_FACT: misplaced}, None, outputs)
+        if unsaved:
+            return EndNote(None, None, "", None, self._replica.clock_ms(), {WARNINGS_FACT: unsaved}, None, outputs)
         if not conflicts:
             return outputs
         keys = listed([shorten(key) for key in conflicts])
@@ -144,20 +149,26 @@ class RunStates:
     def _job(self, bundle: str) -> JobSpec:
         return self._renderer.bundle(bundle).job
 
-    def _check_misplaced(self, bundle: str, loaded: state.State, outputs: Iterable[str]) -> str:
-        """Return a warning if outputs were meant as changes of the state, or "". An edition makes it an error."""
+    def _check_unsaved(self, bundle: str, loaded: _Versioned, digests: Iterable[str]) -> str:
+        """Return a warning if a run may have failed to report its new state, or "".
+
+        An edition makes it an error if the new values are among the outputs.
+        """
         job = self._job(bundle)
         if is_allowed(job, Check.UNSAVED_STATE):
             return ""
-        keys = state.misplaced_keys(loaded, [self._renderer.blobs.get(digest) for digest in outputs])
+        is_strict = rules_of(job).unsaved_state_fails
+        outputs = [self._renderer.blobs.get(digest) for digest in digests]
+        keys = state.misplaced_keys(loaded.value, outputs)
         if not keys:
-            return ""
+            is_never_saved = loaded.version == NO_STATE.version and not any(map(state.changes_in, outputs))
+            return _NEVER_SAVED if is_strict and is_never_saved else ""
         problem = (
             f"the state was not saved, because the run wrote {listed([shorten(key) for key in keys])} to its outputs "
             f'without `{STATE_KEY}`; write {{"{STATE_KEY}": {{"KEY": VALUE}}}} instead, or set '
             f"`allow: [{Check.UNSAVED_STATE}]` if these are ordinary outputs"
         )
-        if rules_of(job).unsaved_state_fails:
+        if is_strict:
             raise ValueError(problem)
         return problem
 

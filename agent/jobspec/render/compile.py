@@ -43,10 +43,10 @@ from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tas
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
 from agent.jobspec.template.dialects import (
     ENVIRONMENT,
+    EXACT_ENVIRONMENT,
     GO,
     NIL_TEXTS,
     STRICT,
-    STRICT_ENVIRONMENT,
     Dialect,
     refusing_nil,
 )
@@ -369,9 +369,9 @@ class _Compiler:
         self._partial_paths: set[tuple[str, ...]] | None = None
         self.bundle = bundle
         self.job = bundle.job
-        is_strict = rules_of(bundle.job).strict_templates
-        self.dialect = STRICT if is_strict else GO
-        self.env_dialect = STRICT_ENVIRONMENT if is_strict else ENVIRONMENT
+        rules = rules_of(bundle.job)
+        self.dialect = STRICT if rules.strict_templates else GO
+        self.env_dialect = EXACT_ENVIRONMENT if rules.exact_environment else ENVIRONMENT
         self.scheduled_at = scheduled_at.astimezone(UTC)
         self.started_at = started_at.astimezone(UTC)
         self.problems: list[Problem] = []
@@ -608,7 +608,7 @@ class _Compiler:
             name: the name in the template's own messages.
         """
         if "{{" not in text:
-            return text.strip()
+            return text.strip(dialect.trimmed)
         self.secrets.assumed.clear()
         self.secrets.missed()
         self.tasks.reads = TemplateAccessLog()

@@ -80,7 +80,7 @@ class Template:
             _associate(trees, parsed.trees)
         _associate(trees, self.trees)
         trees[self.name] = self.trees[self.name]
-        return execute(trees, self.name, context, budget, dialect=dialect).strip(WHITE_SPACE)
+        return execute(trees, self.name, context, budget, dialect=dialect).strip(dialect.trimmed or WHITE_SPACE)
 
 
 def _is_needless(operand: nodes.Operand) -> bool:

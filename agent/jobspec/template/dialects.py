@@ -22,12 +22,14 @@ class Dialect:
         truth: tests a value in `if`, `with`, `and` and `or`.
         printed: returns what an action prints for its value. Raises ValueRefused.
         reads_omitted: whether an optional param without a value is nil, instead of a missing key.
+        trimmed: the characters that are removed around a text. By default, all whitespace is.
     """
 
     truth: Callable[[Value], bool]
     functions: Mapping[str, Function]
     printed: Callable[[Value], Value] = lambda value: "<no value>" if value is None else value
     reads_omitted: bool = False
+    trimmed: str | None = None
 
 
 class Absent(Mapping[str, object]):
@@ -143,7 +145,11 @@ STRICT: Final = Dialect(
     printed=_single,
     reads_omitted=True,
 )
-STRICT_ENVIRONMENT: Final = replace(STRICT, printed=lambda value: "" if is_nil(value) else _single(value))
+EXACT_ENVIRONMENT: Final = replace(
+    STRICT,
+    printed=lambda value: "" if is_nil(value) else _single(value),
+    trimmed="\r\n",  # YAML blocks and secrets from files end with a line break
+)
 CONDITION: Final = Dialect(
     _strict_truth,
     {

@@ -12,7 +12,6 @@ from typing import Final
 
 from agent.jobspec.check_names import Check, advisory
 from agent.jobspec.checks.job_checks import relocate
-from agent.jobspec.checks.mistakes.job_code import is_script
 from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, shell_code
 from agent.jobspec.editions import rules_of
 from agent.jobspec.errors import Problem
@@ -23,6 +22,7 @@ from agent.jobspec.jobspec import JobSpec
 from agent.project.checks.optional_inputs import optional_inputs
 from agent.project.checks.unsent_dotenv import scripts_run_by
 from agent.project.folder import Folder, FolderJob
+from prime._contract import CALL
 
 # A command that starts with a relative path, or passes one to an interpreter
 _RUNS_SCRIPT: Final = re.compile(
@@ -62,7 +62,7 @@ def unsent_script_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
 
 def _runs_only_scripts(job: JobSpec) -> bool:
     """Return whether a job runs only scripts. An image has its own files, and functions often reach large libraries."""
-    return all(is_script(instance) for _place, instance in written_instances(job))
+    return all(one.name in (SHELL.name, "python") and CALL not in one.config for _place, one in written_instances(job))
 
 
 def _is_left_behind(folder: Folder, pattern: str, sent: Collection[str]) -> bool:

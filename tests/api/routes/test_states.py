@@ -112,6 +112,24 @@ async def test_state_that_is_written_as_a_plain_output_is_reported(tmp_path: Pat
 
 
 @in_loop
+async def test_runs_of_an_edition_job_warn_until_it_first_saves_its_state(tmp_path: Path) -> None:
+    async with with_outputs(tmp_path) as house:
+        for outputs, keys, is_warned in (
+            ('{"n": 5}', {}, False),
+            ('{"n": 5}', {"edition": 2027}, True),
+            ('{"_state": {}, "seen": "x"}', {"edition": 2027}, True),
+            ('{"n": 5}', {"edition": 2027, "allow": ["unsaved_state"]}, False),
+            ('{"_state": {"seen": ""} }', {"edition": 2027}, False),
+            ('{"_state": {"seen": "x"} }', {"edition": 2027}, False),
+            ('{"n": 0}', {"edition": 2027}, False),
+        ):
+            await house.apply(poll(outputs=outputs, **keys))
+            ended = await run(house.agent)
+            (save,) = ended["instances"][-1]["attempts"]
+            assert (ended["state"], WARNINGS_FACT in save["facts"]) == ("success", is_warned), outputs
+
+
+@in_loop
 async def test_bad_state_fails_its_attempt(tmp_path: Path) -> None:
     async with with_outputs(tmp_path) as house:
         await house.apply(poll())

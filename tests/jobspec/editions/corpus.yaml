@@ -32,8 +32,8 @@ an unquoted event:
 an unquoted param in a query:
   job: {params: {who: {default: a}}, task: {name: sql, config: {QUERY: "select '{{ .params.who }}'"}}}
   errors: [unquoted]
-a tab in env: {job: {env: {SEPARATOR: "\t"}}, errors: [ignored_setting]}
-a trailing space in env: {job: {env: {PREFIX: "Re: "}}, errors: [ignored_setting]}
+a tab in env: {job: {env: {SEPARATOR: "\t"}}, warnings: [ignored_setting]}
+a trailing space in env: {job: {env: {PREFIX: "Re: "}}, warnings: [ignored_setting]}
 whitespace as layout in env: {job: {env: {A: "a b", B: "a\nb\n", C: " {{ .DSTART }} "}}}
 a config name in lower case:
   job: {task: {name: sql, config: {QUERY: select 1, table: a}}}

@@ -72,3 +72,11 @@ def test_so_may_steps_hooks_and_secrets():
 def test_a_window_reserves_the_dates(keys):
     read = parsed(2027, env={"START_DATE": "2020-01-01", "PROJECT": "own"}, **keys)
     assert [problem.key for problem in read.problems] == ["env.START_DATE"]
+
+
+@pytest.mark.parametrize(("edition", "written"), [(None, "[][Re:][a\nb][Acme]"), (2027, "[\t][Re: ][a\nb][ Acme ]")])
+def test_an_edition_keeps_the_spaces_around_a_value(tmp_path, edition, written):
+    env = {"TAB": "\t", "PREFIX": "Re: ", "BLOCK": "a\nb\n", "CUSTOMER": "{{ .params.customer }}\n"}
+    task = shell('printf "[%s]" "$TAB" "$PREFIX" "$BLOCK" "$CUSTOMER"')
+    of = bundle(edition, task=task, env=env, params={"customer": {}}, given={"customer": " Acme "})
+    assert run(tmp_path, of).stdout == written

@@ -18,7 +18,6 @@ from agent.jobspec.checks.mistakes.shell_scripts import (
     unseen_artifacts,
 )
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
-from agent.jobspec.checks.mistakes.state_writes import unwritten_state
 from agent.jobspec.checks.mistakes.step_order import unordered_steps
 from agent.jobspec.checks.mistakes.variables import misread_variables
 from agent.jobspec.errors import Problem
@@ -40,7 +39,6 @@ _CHECKS: Final = (
     missing_repository,
     unseen_artifacts,
     unordered_steps,
-    unwritten_state,
 )
 
 

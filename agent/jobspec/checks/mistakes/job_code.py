@@ -22,7 +22,6 @@ from agent.jobspec.render.compile import STEPS_MAX
 from agent.jobspec.render.text_assets import UNRENDERED, as_tasks_read
 from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.known_values import Use, uses
-from prime._contract import CALL
 
 _ACTION: Final = re.compile(r"\{\{(?:(?!\{\{).)*?\}\}", re.DOTALL)
 _VALUE: Final = "config"  # the name of a template that is not an asset
@@ -116,11 +115,6 @@ class JobCode:
             function = step_kind(spec.config).function.partition(":")[2]
             return self.scripts.reached([Part("FILE", names=frozenset({function}), imports=frozenset(modules))])
         return self.scripts.reached(parts_of("FILE", f"python {spec.config.get('FILE') or 'main.py'}", is_entry=True))
-
-
-def is_script(spec: TaskSpec | HookSpec) -> bool:
-    """Return whether an instance runs a shell or Python script, rather than a function, an image or another plugin."""
-    return spec.name in (SHELL.name, "python") and CALL not in spec.config
 
 
 def without_actions(text: str) -> str:
