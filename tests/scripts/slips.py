@@ -188,8 +188,29 @@ def keeps_a_cursor_in_state(rng: Random) -> Habit:
             writing('{"state": {"page": %d}}'),
             writing('{"_state": {"page": %d}}', "outputs.json"),
         ]
+        like_quiet_runs = [
+            writing('{"next": %d}'),
+            writing('{"_state": {}, "page": %d}'),
+            writing('{"_state": {"page": %d}}', "$JOB_DIR/out/state.json"),
+        ]
+        slips += [replace(slip, keys={"edition": []}) for slip in like_quiet_runs]
         return replace(rng.choice(slips), remedies={"_state": saved})
     return rng.choice([saved, _look_alike(writing('{"page": 17, "_state": {"page": %d}}'))])
+
+
+def pads_a_variable(rng: Random) -> Habit:
+    """It joins two fields with a separator from `env`."""
+    separator = rng.choice(["\t", " ", ", ", " |", ","])
+    habit = Habit(
+        topic="row",
+        about=("whitespace",),
+        shell='send row "a${SEPARATOR}b"',
+        python='send("row", "a" + os.environ["SEPARATOR"] + "b")',
+        env={"SEPARATOR": separator},
+        dotenv=f"SEPARATOR='{separator}'\n",
+    )
+    in_an_edition = _look_alike(replace(habit, keys={"edition": []}))
+    return rng.choice([in_an_edition, replace(habit, remedies={"edition": in_an_edition})])
 
 
 def pushes_a_commit(rng: Random) -> Habit:
@@ -215,5 +236,5 @@ def pushes_a_commit(rng: Random) -> Habit:
 
 SLIPS: Final[tuple[Draw, ...]] = (
     *(folds_two_commands, chains_before_another_line, lists_steps_in_order),
-    *(uploads_in_the_background, keeps_a_cursor_in_state, pushes_a_commit),
+    *(uploads_in_the_background, keeps_a_cursor_in_state, pads_a_variable, pushes_a_commit),
 )
