@@ -138,6 +138,12 @@ def test_files_outside_the_working_directory_are_reported(shared):
     assert reported(check) == ["$JOB_DIR/../backups/, $JOB_DIR/log.txt", "../archive/"]
 
 
+def test_the_stop_file_of_a_function_that_exits_abruptly_is_not_reported(attempt):
+    check = attempt.start(is_python=True)
+    write(attempt.directory, {".unhandled-stop": ""})
+    assert reported(check) == []
+
+
 def test_links_are_not_followed_and_a_file_that_replaces_one_counts(attempt, tmp_path):
     write(tmp_path, {"kept/rows.csv": "old"})
     check = attempt.start()
