@@ -13,10 +13,11 @@ from typing import Final
 _PATH: Final = r"(?P<path>(?:\./)?[\w.*][\w.*/-]{0,200})"
 _QUOTED: Final = rf"""\(\s*["']{_PATH}["']"""
 _LOOKS_FOR: Final = (
-    re.compile(rf"(?<![\w.])(?:(?:glob\.)?i?glob|(?:os\.)?path\.(?:exists|isfile|isdir)){_QUOTED}\s*[,)]"),
+    re.compile(rf"(?<![\w.])(?:(?:glob\.)?i?glob|os\.walk|(?:os\.)?path\.(?:exists|isfile|isdir)){_QUOTED}\s*[,)]"),
     re.compile(rf"\.read(?=\(\S{{1,200}}\.(?:ini|cfg|conf)\b){_QUOTED}\s*[,)]"),  # configparser
     re.compile(rf"\bPath{_QUOTED}\)\.(?:exists|is_file|is_dir|r?glob)\("),
     re.compile(rf"""(?:\[|\btest) +-[defrs] +"?{_PATH}"?(?![^\s;])"""),
+    re.compile(rf"""(?m)(?:^|[;&|]|[$<]\()[ \t]*find +"?{_PATH}"? +-(?:i?name|type|maxdepth)\b"""),
     re.compile(rf"\bfor +\w+ +in +(?=\S*\*){_PATH}(?![^\s;])"),
 )
 _READS: Final = (
