@@ -102,6 +102,7 @@ class FileEvents:
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
         for version, file in sorted(new.items(), key=lambda one: (one[1].written_s, one[1].path)):
             if _is_utf8(file.path):
+                self._warnings.note_event(version, file)
                 yield from self._event(version, file)
                 self._seen.add(version)
                 if version in generations:

@@ -2,6 +2,7 @@
 
 A file that is sent again can be larger too, so growth alone proves nothing. A local file must also be the same inode,
 and still hold the bytes that it ended with. A remote file is not read, so it must have ended at the end of a block.
+A local file that the job has moved or deleted is no longer listed, so the kernel is asked to report writes to it.
 """
 
 from __future__ import annotations
@@ -13,9 +14,11 @@ from typing import Final, NamedTuple
 
 from prime._file_listing import AZURE, OBJECT_STORES, File
 from prime._file_patterns import Pattern
+from prime._file_writes import Writes
 
 STALL_MAX_S: Final = 900  # after `settle`. TCP gives up at about this time, so later growth is a new delivery
 RECENT_MAX: Final = 10_000  # files (P12)
+FOLLOWED_MAX: Final = 1000  # files (P12). All programs of a user share as few as 8,192 inotify watches
 _BLOCK_BYTES: Final = 1024  # SFTP and Azure clients write multiples of this, except at the end of a file
 _ENDING_BYTES: Final = 4096
 
@@ -67,8 +70,7 @@ class Stalls:
 
     def _continued(self, changed: Iterable[_Recent], new: dict[str, File], now_s: float) -> Iterator[Stall]:
         for recent in changed:
-            path = recent.file.path
-            file = new.get(path) or new.get(path.rpartition(".")[0])  # a.csv.uploading may have become a.csv
+            file = _successor(recent.file, new)
             if file and self._continues(recent, file, now_s):
                 yield Stall(recent.version, recent.file, file)
 
@@ -79,6 +81,58 @@ class Stalls:
         if not self._is_local:
             return recent.file.size % _BLOCK_BYTES == 0
         return recent.ending is not None and recent.ending == ending_of(file, recent.file.size, may_grow=True)
+
+
+class _Followed(NamedTuple):
+    """A version whose file is followed. watch: see `Writes.watch`."""
+
+    file: File
+    until_s: float
+    watch: int | None
+
+
+class Departures:
+    """The local files whose uploads may still continue, wherever their job moves them."""
+
+    def __init__(self, pattern: Pattern, settle_s: float) -> None:
+        self._can_stall = settle_s > 0 and not pattern.protocol
+        self._longest_s = settle_s + STALL_MAX_S
+        self._followed: dict[bytes, _Followed] = {}  # by version
+        self._writes: Writes | None = None  # only while it is needed, because a user gets 128 of them
+
+    def follow(self, version: bytes, file: File, now_s: float) -> None:
+        """Start to notice writes to a version's file, unless it is old or already followed."""
+        until_s = min(now_s, file.unchanged_since_s) + self._longest_s
+        if not self._can_stall or until_s < now_s:
+            return
+        if version not in self._followed and len(self._followed) < FOLLOWED_MAX:
+            self._writes = self._writes or Writes()
+            self._followed[version] = _Followed(file, until_s, self._writes.watch(file.path))
+
+    def compare(self, versions: Container[bytes], new: Iterable[File], now_s: float) -> dict[bytes, File]:
+        """Return the versions whose files were written to and are gone. new: a listing's files without a run."""
+        if self._writes is None:
+            return {}
+        written = self._writes.written()
+        changed = {
+            version: one.file
+            for version, one in self._followed.items()
+            if one.watch in written and version not in versions
+        }
+        expired = {version for version, one in self._followed.items() if one.until_s < now_s}
+        ended = {self._followed.pop(version).watch for version in {*changed, *expired}}
+        for watch in ended - {one.watch for one in self._followed.values()}:
+            if watch is not None:
+                self._writes.forget(watch)
+        if not self._followed:
+            self._writes = None
+        by_path = {file.path: file for file in new}
+        return {version: file for version, file in changed.items() if not _successor(file, by_path)}
+
+
+def _successor(file: File, new: dict[str, File]) -> File | None:
+    """Return the file that has taken another's place. a.csv.uploading may have become a.csv."""
+    return new.get(file.path) or new.get(file.path.rpartition(".")[0])
 
 
 def ending_of(file: File, size: int, *, may_grow: bool = False) -> bytes | None:

@@ -11,7 +11,7 @@ from typing import Final
 from prime._client import RequestFailed
 from prime._file_listing import File
 from prime._file_patterns import TEMPORARY, Pattern
-from prime._file_stalls import Stall, Stalls
+from prime._file_stalls import Departures, Stall, Stalls
 from prime._watch import Json, Watcher, WatcherWarning
 
 KEEP_S: Final = 86_400  # how long the status shows a warning
@@ -35,9 +35,14 @@ class FileWarnings:
         self._settle_s = settle_s
         self._now_s = now_s
         self._stalls = Stalls(pattern, settle_s)
+        self._departures = Departures(pattern, settle_s)
         self.latest = dict(latest)
         self._loaded: dict[str, tuple[bytes, File]] = {}  # by path: the listed versions that have a run
         self._old_files: set[int] | None = None  # hashes of the files before `since`; None = they are unknown
+
+    def note_event(self, version: bytes, file: File) -> None:
+        """Follow a version that is about to get its run, which may move the file at once."""
+        self._departures.follow(version, file, self._now_s())
 
     def note_run(self, version: bytes, file: File) -> None:
         """Remember a version that has just got its run."""
@@ -58,9 +63,12 @@ class FileWarnings:
                 self._check_replaced(*self._loaded[file.path], file)
             if file.size and _content_id(file) in gone:
                 self._report_move(gone[_content_id(file)], file)
+        for version, file in self._departures.compare(files, new.values(), now_s).items():
+            self._report_departure(version, file)
         self._loaded = {file.path: (version, file) for version, file in files.items() if version not in new}
         for version, file in self._loaded.values():  # an earlier attempt may have started their runs
             self._stalls.note_run(version, file, now_s)
+            self._departures.follow(version, file, now_s)
 
     def _report_stall(self, stall: Stall) -> None:
         if self._pattern.temporary_name(stall.partial.path):  # that name has had its own warning
@@ -73,6 +81,18 @@ class FileWarnings:
         cause = f"its upload may have stalled for longer than `settle` ({self._settle_s:g}s)"
         cure = "check the first run's data, and raise `settle` or have the sender rename complete files from *.tmp"
         self._warn("stalled", stall.grown, f"{problem}: {cause}; {cure}")
+
+    def _report_departure(self, version: bytes, file: File) -> None:
+        if self._pattern.temporary_name(file.path):  # that name has had its own warning
+            return
+        run = _run_of_event(self._watcher, file.event_key(version))
+        which = f"run {run['run']}" if run else "its run"
+        problem = f"was written to after {which} was created for its first {file.size:,} bytes"
+        loss = "and has been moved or deleted, so the rest may never be loaded"
+        settle = f"`settle` ({self._settle_s:g}s)"
+        cause = f"unless the job wrote to it, it was sent again or its upload stalled for longer than {settle}"
+        cure = "check that run's data, and have the sender rename complete files from *.tmp"
+        self._warn("stalled", file, f"{problem}, {loss}: {cause}; {cure}")
 
     def _report_move(self, old_path: str, new: File) -> None:
         if self._pattern.temporary_name(old_path):  # that name has had its own warning

@@ -26,6 +26,7 @@ programs:
   - lib/prime/_file_patterns.py
   - lib/prime/_file_stalls.py
   - lib/prime/_file_warnings.py
+  - lib/prime/_file_writes.py
   - lib/prime/_files.py
   - lib/prime/_host_keys.py
   - lib/prime/_left_files.py

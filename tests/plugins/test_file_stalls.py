@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,6 +14,7 @@ from prime._file_stalls import STALL_MAX_S
 from tests.plugins.test_file_events import Inbox
 
 SETTLE_S = 60
+needs_inotify = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has inotify")
 
 
 class Folder(Inbox):
@@ -96,6 +99,59 @@ def test_a_file_that_is_overwritten_while_its_event_waits_is_no_stall(tmp_path: 
     folder.write("2\n3\n")
     assert [*events] == [None]
     assert (folder.check(), folder.warned()) == ([], {})
+
+
+@needs_inotify
+@pytest.mark.parametrize("is_deleted", [False, True], ids=["moved", "deleted"])
+@pytest.mark.parametrize("continues", [False, True], ids=["complete", "stalled"])
+def test_an_upload_that_continues_after_its_file_is_gone_is_reported_once(tmp_path, is_deleted, continues) -> None:
+    folder = Folder(tmp_path)
+    folder.write("1\n")
+    folder.now_s += SETTLE_S
+    with folder.path.open("ab", buffering=0) as upload:
+        events = folder.source.check()
+        next(events)  # the job can be faster than the watcher's next line
+        folder.path.unlink() if is_deleted else folder.path.rename(tmp_path / "archived")
+        folder.files = {}
+        assert ([*events], folder.check(), folder.warned()) == ([None], [], {})
+        for _ in range(2 if continues else 0):
+            upload.write(b"2\n")
+            folder.check()
+    assert (folder.check(), folder.warned()) == ([], {"stalled": str(folder.path)} if continues else {})
+    assert len(folder.shelf.lines) == continues
+
+
+@needs_inotify
+def test_a_restarted_watcher_follows_the_files_that_are_still_there(tmp_path: Path) -> None:
+    folder = Folder(tmp_path)
+    folder.load("1\n")
+    folder.restart()
+    folder.check()
+    folder.files = {}
+    folder.path.rename(tmp_path / "archived").write_text("1\n2\n")
+    assert (folder.check(), [*folder.warned()]) == ([], ["stalled"])
+
+
+@needs_inotify
+def test_p12_a_file_is_followed_only_while_its_upload_can_continue(tmp_path: Path) -> None:
+    def instances() -> set[Path]:
+        return {link for link in Path("/proc/self/fd").iterdir() if "inotify" in os.path.realpath(link)}
+
+    folder, others = Folder(tmp_path), instances()
+    folder.load("1\n")
+    folder.files = {}
+    folder.check(STALL_MAX_S + 1)
+    folder.path.rename(tmp_path / "archived").write_text("1\n2\n")
+    assert (folder.check(), folder.warned()) == ([], {})
+    assert instances() <= others
+
+
+def test_files_get_their_runs_without_inotify(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "ctypes", None)
+    folder = Folder(tmp_path)
+    folder.load("1\n")
+    folder.load("1\n2\n")
+    assert [*folder.warned()] == ["stalled"]
 
 
 def test_p12_only_so_many_files_are_remembered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from agent.worker.event_files import EventFiles
 from prime._file_events import FileEvents
 from prime._file_listing import File
 from prime._file_patterns import Pattern
-from prime._file_stalls import Stalls
+from prime._file_stalls import Departures, Stalls
 from prime._file_warnings import FileWarnings
 from prime._path_patterns import PathPatterns
 from tests.chaos.mutants import Patch
@@ -75,6 +75,7 @@ MUTANTS: Final = {
     "old-arrival-unreported": _mutant(WRONG_ROWS, 9, _without_warning("before_since")),
     "chmod-unreported": _mutant(WRONG_ROWS, 16, _without_warning("metadata")),
     "stall-unreported": _mutant(WRONG_ROWS, 9, _without_warning("stalled")),
+    "archived-upload-unreported": _mutant(WRONG_ROWS, 227, (Departures, "follow", lambda *_arguments: None)),
     "resend-called-stalled": _mutant(NEEDLESS_WARNING, 2, _ANY_GROWTH),
     "generation-ignored": _mutant(WRONG_ROWS, 11, (functions, "file_of", _without_generation)),
 }

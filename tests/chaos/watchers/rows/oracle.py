@@ -36,7 +36,8 @@ class Ledger:
         swept: the deliveries that changed after their last check, with the time of that change and of their archiving.
         warned, failed: the deliveries that a warning has named, and those with a run that did not find its file.
         called_stalled: the deliveries for which a warning has blamed `settle`.
-        moved_while_open: the deliveries that the job archived before their stalled uploads were complete.
+        moved_while_open: the deliveries that the job archived before their stalled uploads were complete, with the
+            times at which each pause began and ended.
         checks: the named checks that an apply has warned about.
     """
 
@@ -48,7 +49,7 @@ class Ledger:
     warned: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)
     called_stalled: set[str] = field(default_factory=set)
-    moved_while_open: set[str] = field(default_factory=set)
+    moved_while_open: dict[str, tuple[float, float]] = field(default_factory=dict)
     checks: set[str] = field(default_factory=set)
 
     def loaded(self, name: str) -> list[str]:
@@ -92,11 +93,14 @@ def _is_invisible(ledger: Ledger, name: str) -> bool:
     """Return whether a delivery falls under one of the limits in the reference.
 
     A watcher cannot compare its first listing with an earlier one, and nothing sees a version that the job archives
-    before the next listing, unless it was in a local folder when the task started. Nor does anything see what
-    a sender writes to a file that the job has already archived.
+    before the next listing, unless it was in a local folder when the task started. Only the watcher that saw a file
+    before the job archived it notices what a sender writes to it later.
     """
     if name in ledger.moved_while_open:
-        return True
+        paused_s, resumed_s = ledger.moved_while_open[name]
+        noticed_s = min((at_s for at_s, _is_first in ledger.listings if at_s > resumed_s), default=resumed_s)
+        if any(is_first and paused_s < at_s <= noticed_s for at_s, is_first in ledger.listings):
+            return True
     for changed_s in ledger.changes[name]:
         if next((is_first for at_s, is_first in ledger.listings if at_s >= changed_s), False):
             return True

@@ -15,7 +15,7 @@ from prime._file_listing import File
 from tests.chaos.mutants import patched
 from tests.chaos.watchers import functions, play
 from tests.chaos.watchers.rows import jobs, oracle
-from tests.chaos.watchers.rows.senders import Inbox, Steps
+from tests.chaos.watchers.rows.senders import Content, Inbox, Steps
 from tests.chaos.watchers.rows.stories import Plan, plan_of
 from tests.chaos.watchers.stories import MINUTE
 
@@ -25,6 +25,26 @@ QUIET_S: Final = 3 * MINUTE  # without a change or a run, after which nothing mo
 def outcome_of(seed: int) -> play.Outcome:
     """Play and judge a seed. Never raises: whatever goes wrong is the outcome."""
     return play.judged(Player(plan_of(seed)))
+
+
+class _Writes:
+    """inotify for a simulated inbox."""
+
+    def __init__(self, inbox: Inbox) -> None:
+        self._inbox = inbox
+        self._watched: list[tuple[Content, int]] = []
+
+    def watch(self, path: str) -> int | None:
+        if (content := self._inbox.files.get(path)) is None:
+            return None
+        self._watched.append((content, content.writes))
+        return len(self._watched) - 1
+
+    def forget(self, watch: int) -> None:
+        pass
+
+    def written(self) -> set[int]:
+        return {watch for watch, (content, writes) in enumerate(self._watched) if content.writes > writes}
 
 
 class Player(play.Player):
@@ -61,7 +81,8 @@ class Player(play.Player):
             content = inbox.files[file.path]
             return f"{content.inode} {''.join(content.rows)[:size]}".encode()
 
-        with patched([(EventFiles, "_look_at", look_at), (_file_stalls, "ending_of", ending_of)]):
+        disk = [(_file_stalls, "ending_of", ending_of), (_file_stalls, "Writes", partial(_Writes, inbox))]
+        with patched([(EventFiles, "_look_at", look_at), *disk]):
             super().play()
 
     def judge(self) -> Counter[str]:

@@ -27,6 +27,7 @@ class Content:
     rows: list[str] = field(default_factory=list)
     modified_s: float = 0.0
     changed_s: float = 0.0
+    writes: int = 0
     inode: int = field(default_factory=count().__next__)
 
 
@@ -71,6 +72,7 @@ class Inbox(Remote):
     def append(self, path: str, file: Content, rows: list[str]) -> None:
         """Write to a file that was opened at a path."""
         file.rows += rows
+        file.writes += 1
         file.modified_s = file.changed_s = self.now_s()
         self._note_change(path)
 
@@ -109,9 +111,10 @@ class Inbox(Remote):
                     yield self.rng.uniform(1, 8)
                     self.append(path, file, [row])
                     if delivery.stall_s and row == rows[0]:
+                        paused_s = self.now_s()
                         yield delivery.stall_s
                 if delivery.stall_s and self.files.get(path) is not file:
-                    self.ledger.moved_while_open.add(delivery.name)
+                    self.ledger.moved_while_open[delivery.name] = paused_s, self.now_s()
             case Writer.RSYNC:
                 modified_s = self.now_s() - OLD_S if delivery.is_old else None
                 yield from self._staged(f"{folder}/.{name}.Xq3f9a", path, rows, 5, modified_s)
