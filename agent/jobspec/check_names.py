@@ -36,7 +36,7 @@ class Check(StrEnum):
     UNCONVERTED_ITEM = "unconverted_item"
     MISSING_REPOSITORY = "missing_repository"
     UNSENT_DOTENV = "unsent_dotenv"
-    UNSENT_SCRIPT = "unsent_script"
+    UNSENT_FILE = "unsent_file"
     LOCKED_PARAMS = "locked_params"
     BATCH_WINDOW = "batch_window"
     OVERLAPPING_RUNS = "overlapping_runs"

@@ -52,4 +52,4 @@ def test_plan_and_apply_report_a_script_that_is_not_sent(ask, folder):
     (folder / "export.py").write_text("print(1)\n")
     path = write_job(folder, edition=2027, task={"name": "shell", "config": {"SCRIPT": "python3 export.py"}})
     for command in ("plan", "apply"):
-        assert "[allow: unsent_script]" in ask("job", command, path).err
+        assert "[allow: unsent_file]" in ask("job", command, path).err

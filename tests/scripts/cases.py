@@ -156,7 +156,8 @@ class Case:
                 f'{_PYTHON_START}\nos.environ["HERE"] = str(Path(__file__).absolute().parent)\n'
                 f'value = sys.argv[1] if sys.argv[1:] else os.getenv("VALUE")\n{self.python_body()}'
             )
-        return {f"{self.name}/{name}": text for name, text in files.items()}
+        beside = {self.named(name): text for habit in self.habits for name, text in habit.beside.items()}
+        return {f"{self.name}/{name}": text for name, text in files.items()} | beside
 
     def query(self, condition: str) -> str:
         """Return the script's SQL."""
@@ -186,9 +187,9 @@ class Case:
         keys: dict[str, Any] = {"files": [self.name], "env": {"OUTSIDE": str(outside)}}
         for habit in self.habits:
             keys["env"] |= {self.named(name): self.named(text) for name, text in habit.env.items()}
-            for key, values in (*habit.keys.items(), ("secrets", list(map(self.named, habit.secrets)))):
+            for key, values in (*habit.keys.items(), ("secrets", habit.secrets)):
                 if values:
-                    keys[key] = [*keys.get(key, ()), *values]
+                    keys[key] = [*keys.get(key, ()), *map(self.named, values)]
             if habit.state:
                 keys["state"] = habit.state
         if self.value and self.value.channel == "env":

@@ -53,6 +53,7 @@ class Habit:
         is_harmless: the job is a faithful port, so prime has no reason to complain.
         is_look_alike: it resembles a slip, and a message about that slip is a false alarm.
         files: in the script's folder.
+        beside: the files in other folders of the checkout, which the job's `files` leave out by default.
         outside: the files in $OUTSIDE before the first run.
         env: the job's variables. `dotenv` has the lines that its crontab entry sources instead.
         secrets: the names in `dotenv` that reach the job through `prime secret import`.
@@ -74,6 +75,7 @@ class Habit:
     is_harmless: bool = False
     is_look_alike: bool = False
     files: Mapping[str, str] = field(default_factory=dict)
+    beside: Mapping[str, str] = field(default_factory=dict)
     outside: Mapping[str, str] = field(default_factory=dict)
     env: Mapping[str, str] = field(default_factory=dict)
     dotenv: str = ""

@@ -213,6 +213,44 @@ def pads_a_variable(rng: Random) -> Habit:
     return rng.choice([in_an_edition, replace(habit, remedies={"edition": in_an_edition})])
 
 
+def leaves_its_data_out(rng: Random) -> Habit:
+    """It loads whatever is in another folder of its checkout, which the job's `files` do not list."""
+    data = f"{OWN_FOLDER}_data"
+    shell = rng.choice(
+        [
+            f'for file in {data}/*.csv; do [ ! -e "$file" ] || send input "$(cat "$file")"; done',
+            f"send input $(cat {data}/*)",
+            f'DATA=${{DATA:-{data}}}\nsend input "$(find "$DATA" -name \'*.csv\' | wc -l)"',
+            f'if [ -f ./{data}/a.csv ]; then read -r row < {data}/a.csv; send input "$row"; fi',
+            'send input "$(ls "$INBOX" 2> /dev/null | wc -l)"',
+        ]
+    )
+    python = rng.choice(
+        [
+            f'for file in sorted(Path("{data}").glob("*.csv")):\n    send("input", file.read_text().strip())',
+            f'folder = os.path.join(os.getcwd(), "{data}")\nsend("input", len(list(os.walk(folder))))',
+            f'def count(folder="{data}"):\n    return os.path.exists(f"{{folder}}/a.csv")\nsend("input", count())',
+            f'try:\n    send("input", open("{data}/a.csv").read().strip())\nexcept OSError:\n    pass',
+            'send("input", len(list(Path(os.environ["INBOX"]).rglob("*.csv"))))',
+        ]
+    )
+    habit = Habit(
+        topic="input",
+        about=(f"{data}, but a run gets only",),
+        shell=shell,
+        python=python,
+        beside={f"{data}/a.csv": "1\n", f"{data}/b.csv": "2\n"},
+        env={"INBOX": data},
+        dotenv=f"INBOX={data}\n",
+        keys={"edition": []},
+    )
+    sent = _look_alike(replace(habit, keys={"edition": [], "files": [data]}))
+    if rng.random() < 0.6:
+        return replace(habit, remedies={"to `files`": sent})
+    only_mentions_it = replace(habit, shell=f"echo no {data}/a.csv today", python=f'print("no {data}/a.csv today")')
+    return rng.choice([sent, _look_alike(only_mentions_it)])
+
+
 def pushes_a_commit(rng: Random) -> Habit:
     """It clones a repository, commits and pushes. That loses nothing, so it only has correct forms."""
     folder, clone = rng.choice(
@@ -236,5 +274,5 @@ def pushes_a_commit(rng: Random) -> Habit:
 
 SLIPS: Final[tuple[Draw, ...]] = (
     *(folds_two_commands, chains_before_another_line, lists_steps_in_order),
-    *(uploads_in_the_background, keeps_a_cursor_in_state, pads_a_variable, pushes_a_commit),
+    *(uploads_in_the_background, keeps_a_cursor_in_state, pads_a_variable, leaves_its_data_out, pushes_a_commit),
 )

@@ -67,7 +67,7 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
     from agent.jobspec.checks.review import review
     from agent.project.checks.task_inputs import has_loose_checks, input_warnings
     from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
-    from agent.project.checks.unsent_scripts import unsent_script_warnings
+    from agent.project.checks.unsent_files import unsent_file_warnings
 
     for job in selection.jobs:
         unchanged = selection.unchanged.get(job.file.path)
@@ -75,7 +75,7 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
         if may_warn and (spec := job.file.parsed.job) is not None:
             warnings = input_warnings(selection.folder, job, job.file.parsed)
             warnings += unsent_dotenv_warnings(selection.folder, job, job.file.parsed)
-            warnings += unsent_script_warnings(selection.folder, job, job.file.parsed)
+            warnings += unsent_file_warnings(selection.folder, job, job.file.parsed)
             yield from map(problem_view, review(spec, warnings, promote=False))
 
 

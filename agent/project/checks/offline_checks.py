@@ -65,7 +65,7 @@ from agent.project.checks.families import family_problems
 from agent.project.checks.python_syntax import syntax_problems
 from agent.project.checks.task_inputs import input_warnings
 from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
-from agent.project.checks.unsent_scripts import unsent_script_warnings
+from agent.project.checks.unsent_files import unsent_file_warnings
 from agent.project.folder import Folder, FolderJob, JobOnDisk
 from agent.project.layout import ASSETS
 from agent.project.plugin_folder import likely_name
@@ -364,7 +364,7 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     if spec is None or folder.project is None:
         return parsed, problems, resources
     problems += input_warnings(folder, job, parsed) + unsent_dotenv_warnings(folder, job, parsed)
-    problems += unsent_script_warnings(folder, job, parsed)
+    problems += unsent_file_warnings(folder, job, parsed)
     unjudged = [
         key
         for key, plugin in plugins_named(spec).items()

@@ -9,16 +9,14 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.check_names import Check, advisory
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.environment import written_config
-from agent.jobspec.errors import PluginError, Problem
+from agent.jobspec.errors import Problem
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.instances import written_instances
-from agent.jobspec.jobspec import JobSpec
-from agent.plugins import with_shipped
+from agent.project.checks.job_scripts import code_of
 from agent.project.folder import Folder, FolderJob
 from agent.project.sent_files import Packed, Packer
 from agent.util.text import listed
@@ -34,7 +32,8 @@ def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
         return []
     packed = folder.packer.pack(job.file.path, spec.files)[0]
     files = dict(_dotenv_files(folder.packer, job.file.path, packed))
-    scripts = scripts_run_by(folder, job, spec, packed) if files else ""
+    code = code_of(folder, job, spec, packed) if files else None
+    scripts = _scripts_run_by(code) if code else ""
     if not _LOADS_DOTENV.search(scripts):
         return []
     configs = (written_config(spec, instance) for _path, instance in written_instances(spec))
@@ -49,15 +48,9 @@ def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
     return warnings
 
 
-def scripts_run_by(folder: Folder, job: FolderJob, spec: JobSpec, packed: Mapping[str, Packed]) -> str:
-    """Return the text of all scripts that a job runs, or "" if only an agent has one of its plugins."""
-    try:
-        plugins = used_plugins(spec, with_shipped(folder.plugins))
-    except PluginError:
-        return ""
-    bundle = Bundle(job=spec, project="", namespace=job.namespace, plugins=plugins)
-    code = JobCode(bundle, job.file.assets, [archive.data for archive in packed.values()])
-    instances = [instance for _path, instance in written_instances(spec)]
+def _scripts_run_by(code: JobCode) -> str:
+    """Return the text of all scripts that a job runs."""
+    instances = [instance for _path, instance in written_instances(code.job)]
     files = {part.file for instance in instances for part in code.parts_run_by(instance)}
     own = (code.own_script(instance)[1] for instance in instances)
     return "\n".join((*own, *(code.scripts.texts.get(file, "") for file in files)))

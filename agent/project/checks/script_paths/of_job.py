@@ -1,0 +1,65 @@
+"""Collects the paths in everything that a job runs."""
+
+from __future__ import annotations
+
+import ast
+import posixpath
+from collections.abc import Collection, Iterator
+from functools import lru_cache
+
+from agent.jobspec.checks.mistakes.job_code import JobCode, without_actions
+from agent.jobspec.checks.mistakes.script_files import parts_of
+from agent.jobspec.checks.mistakes.script_parts import Part
+from agent.jobspec.checks.mistakes.shell_parts import is_shell_script
+from agent.jobspec.checks.script_reads import parsed_python
+from agent.jobspec.environment import env_of
+from agent.jobspec.files.plugin import SHELL
+from agent.jobspec.instances import written_instances
+from agent.jobspec.jobspec import HookSpec, TaskSpec
+from agent.project.checks.script_paths.python import add_python_paths
+from agent.project.checks.script_paths.shell import add_shell_paths
+from agent.project.checks.script_paths.uses import UNKNOWN, PathUses
+
+_parsed = lru_cache(maxsize=128)(parsed_python)  # many jobs share their scripts
+
+
+def paths_used_by(code: JobCode) -> PathUses:
+    """Return the paths in a job's shell and Python code. Containers are skipped, because an image has its own files."""
+    uses = PathUses()
+    for _place, instance in written_instances(code.job):
+        if instance.name in (SHELL.name, "python"):
+            _add_instance(uses, code, instance)
+    return uses
+
+
+def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec) -> None:
+    environment = {name: UNKNOWN if "{{" in text else text for name, text in env_of(code.job, instance).items()}
+    own_name, own_script = code.own_script(instance)
+    if arguments := instance.config.get("ARGS"):
+        add_shell_paths(uses, f"./ {without_actions(arguments)}", environment)
+    reached: dict[str, set[str]] = {}
+    for part in code.parts_run_by(instance):
+        reached.setdefault(part.file, set()).add(part.definition)
+        uses.add(_modules_beside(part))
+    statements: list[ast.stmt] = []
+    for file, definitions in reached.items():
+        text = own_script if file == own_name else code.scripts.texts.get(file, "")
+        uses.folders.add(posixpath.dirname(file))
+        if file.endswith(".py") or not is_shell_script(text):
+            statements += _statements(file, text, definitions)
+        elif file == own_name or file.endswith((".sh", ".bash")) or text.startswith("#!"):
+            add_shell_paths(uses, text, environment)
+    add_python_paths(uses, statements, environment)
+
+
+def _modules_beside(part: Part) -> Iterator[str]:
+    """Yield the modules that Python would find in a script's own folder. Those in `src` are usually installed."""
+    folder = posixpath.dirname(part.file)
+    return (path for path in part.imports if (path.startswith(f"{folder}/") if folder else not path.startswith("src/")))
+
+
+def _statements(file: str, text: str, reached: Collection[str]) -> Iterator[ast.stmt]:
+    """Yield a module's statements, without the functions and classes that the job never calls."""
+    if (tree := _parsed(text)) is not None:
+        unused = {part.definition for part in parts_of(file, text) if part.definition not in reached}
+        yield from (statement for statement in tree.body if getattr(statement, "name", None) not in unused)

@@ -1,0 +1,76 @@
+"""The warning about the scripts and data that a job uses in the checkout, but that its `files` do not include.
+
+A script that opens a missing file fails, but one that loops over `data/*.csv` succeeds with no data.
+"""
+
+from __future__ import annotations
+
+import glob
+import posixpath
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import PurePosixPath
+
+from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.checks.job_checks import relocate
+from agent.jobspec.editions import rules_of
+from agent.jobspec.errors import Problem
+from agent.jobspec.file_entries import WHOLE_PROJECT
+from agent.jobspec.files.job import ParsedJob
+from agent.project.checks.job_scripts import code_of
+from agent.project.checks.script_paths.of_job import paths_used_by
+from agent.project.folder import Folder, FolderJob
+from agent.util.text import listed
+
+
+def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
+    """Return a warning if a job's scripts use paths that exist in the project's folder, but that a run will lack."""
+    spec = parsed.job
+    if spec is None or not rules_of(spec).starts_beside_files or WHOLE_PROJECT in (spec.files or ()):
+        return []
+    packed, errors = folder.packer.pack(job.file.path, spec.files or ())
+    if errors or (code := code_of(folder, job, spec, packed)) is None:
+        return []
+    uses = paths_used_by(code)
+    checkout = _Checkout(folder, job, {*job.file.assets, *code.file_paths})
+    missing = {entry for pattern in uses.inputs() for entry in checkout.left_behind(pattern, uses.folders)}
+    if not missing:
+        return []
+    message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
+    hint = "add its inputs to `files` unless they hold secrets, or use absolute paths"
+    return [relocate(advisory(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
+
+
+class _Checkout:
+    """A project's folder, compared with the files that one job's runs get."""
+
+    def __init__(self, folder: Folder, job: FolderJob, sent: Collection[str]) -> None:
+        self._folder = folder
+        self._job = job.file.path
+        self._sent = {"", *sent, *(str(parent) for path in sent for parent in PurePosixPath(path).parents)}
+
+    def left_behind(self, pattern: str, script_folders: Iterable[str]) -> set[str]:
+        """Return the entries that `files` lacks for a pattern. It may be relative to a script, or to a folder above."""
+        starts = {"", *(str(start) for one in script_folders for start in PurePosixPath(one, "script").parents)}
+        missing: set[str] = set()
+        for start in starts:
+            matches = list(self._matches(posixpath.normpath(posixpath.join(glob.escape(start), pattern))))
+            if matches and self._sent.issuperset(matches):
+                return set()
+            missing.update(self._entry(path) for path in matches if path not in self._sent)
+        return {entry for entry in missing if self._can_be_sent(entry)}
+
+    def _matches(self, pattern: str) -> Iterator[str]:
+        """Yield the paths that match a pattern, up to the first in a folder that is missing altogether."""
+        for path in glob.iglob(pattern, root_dir=self._folder.root, recursive=True):  # noqa: PTH207  allows `a**`
+            yield path
+            if posixpath.dirname(path) not in self._sent:
+                return
+
+    def _entry(self, path: str) -> str:
+        """Return the outermost folder above a path that is not sent, or else the path."""
+        while (parent := posixpath.dirname(path)) not in self._sent:
+            path = parent
+        return path
+
+    def _can_be_sent(self, entry: str) -> bool:
+        return entry != self._folder.project_file and self._folder.packer.has_files(self._job, entry)

@@ -1,0 +1,162 @@
+"""A job that uses a script or data from its checkout gets a warning if its `files` do not include it."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from agent.project.checks.offline_checks import validate
+from agent.project.folder import load_folder
+from tests.project.trees import write
+
+RUN = "python3 scripts/export.py --full"
+
+
+@pytest.mark.parametrize(
+    ("job", "is_warned"),
+    [
+        pytest.param({"run": RUN}, True, id="no files"),
+        pytest.param({"run": RUN, "files": ["notes.txt"]}, True, id="other files"),
+        pytest.param({"run": "date && ZONE=eu ./scripts/export.py"}, True, id="as a command"),
+        pytest.param({"steps": {"export": {"run": RUN}}}, True, id="in a step"),
+        pytest.param({"run": RUN, "files": ["scripts"]}, False, id="sent"),
+        pytest.param({"run": RUN, "files": ["."]}, False, id="the whole project"),
+        pytest.param({"run": f"cd /srv/shop && {RUN}"}, False, id="in another folder"),
+        pytest.param({"run": f"git clone /srv/shop . && {RUN}"}, False, id="cloned"),
+        pytest.param({"run": "echo scripts/export.py"}, False, id="only mentioned"),
+        pytest.param({"run": "python3 generated.py"}, False, id="not in the checkout"),
+        pytest.param({"run": RUN, "allow": ["unsent_file"]}, False, id="allowed"),
+        pytest.param({"run": RUN, "edition": "none"}, False, id="no edition"),
+    ],
+)
+def test_a_script_that_is_not_sent_is_reported(tmp_path, job, is_warned):
+    project = f"edition: 2027\nproject: shop\njobs:\n  export: {json.dumps(job)}\n"
+    write(tmp_path, {"prime.yaml": project, "scripts/export.py": "print(1)\n", "notes.txt": "x"})
+    problems = validate(load_folder(tmp_path)).problems
+    assert [(problem.check, problem.severity) for problem in problems] == [("unsent_file", "warning")] * is_warned
+
+
+PROJECT = {
+    **dict.fromkeys(["data/a.csv", "data/b.csv", "out/old.csv", "report.csv", "test/orders.sql"], "1\n"),
+    **dict.fromkeys(["app.ini", "ids.txt", "etl/settings.json", "etl/local_settings.py", "logs/.DS_Store"], "\n"),
+}
+GLOB = 'glob.glob("data/*.csv")'
+HERE = "HERE = Path(__file__).resolve().parent\n"
+
+
+def unsent(folder, keys, script=""):
+    """Return the paths that the warning names, for a job that runs etl/load.py unless `keys` say otherwise."""
+    job = ({} if "task" in keys else {"run": "python3 etl/load.py"}) | {"files": ["etl/load.py"]} | keys
+    project = f"edition: 2027\nproject: shop\njobs:\n  load: {json.dumps(job)}\n"
+    write(folder, {"prime.yaml": project, "etl/load.py": script, **PROJECT})
+    return named_in(validate(load_folder(folder)).problems)
+
+
+def named_in(problems):
+    assert all(problem.severity == "warning" for problem in problems), problems
+    messages = [problem.message for problem in problems if problem.check == "unsent_file"]
+    return "".join(message.removeprefix("the job uses ").partition(", but")[0] for message in messages)
+
+
+@pytest.mark.parametrize(
+    ("script", "missing"),
+    [
+        (GLOB, "data"),
+        ('config.read("app.ini")', "app.ini"),
+        ('if os.path.exists("data/a.csv"): pass', "data"),
+        ('Path("data").rglob("*.csv")', "data"),
+        ('Path.cwd().glob("*.csv")', "report.csv"),
+        ('glob.glob("*.csv", root_dir="data")', "data"),
+        ('os.walk("data")', "data"),
+        (HERE + '(HERE.parent / "data").iterdir()', "data"),
+        (HERE + 'json.loads((HERE / "settings.json").read_text())', "etl/settings.json"),
+        ('glob.glob(os.path.join(os.path.dirname(__file__), "..", "data", "*.csv"))', "data"),
+        ('DATA = "data"\ndef main():\n    glob.glob(f"{DATA}/{day}*.csv")\nmain()', "data"),
+        ('def load(folder):\n    os.listdir(folder)\nload("data")', "data"),
+        ('def load(folder="data"):\n    os.listdir(folder)\nload()', "data"),
+        ('parser.add_argument("-i", "--input-dir", default="data")\nos.listdir(args.input_dir)', "data"),
+        ('os.listdir(os.environ.get("INBOX", "data"))', "data"),
+        ('CONFIG = {"input": "data"}\nos.listdir(CONFIG["input"])', "data"),
+        ('os.makedirs("data", exist_ok=True)\nos.listdir("data")', "data"),
+        ('try:\n    open("ids.txt")\nexcept OSError:\n    pass', "ids.txt"),
+        ("try:\n    import local_settings\nexcept ImportError:\n    pass", "etl/local_settings.py"),
+        ('shutil.copy("app.ini", "report.csv")', "app.ini"),
+        ('pd.read_csv("data/a.csv").to_csv("report.csv")\nopen("ids.txt")', "data, ids.txt"),
+        ('inbox.glob("data/*.csv")', ""),
+        ('glob.glob("data/*.json")', ""),
+        ('glob.glob("/srv/data/*.csv")', ""),
+        ('glob.glob(f"{root}/data/*.csv")', ""),
+        ('os.listdir("logs")', ""),
+        (f"# {GLOB}", ""),
+        (f"def unused():\n    {GLOB}", ""),
+        (f'os.chdir("/srv")\n{GLOB}', ""),
+        (f'urlretrieve(url, f"data/{{day}}.csv")\n{GLOB}', ""),
+        (f"archive.extractall()\n{GLOB}", ""),
+        ('print(row["data"], response.get("data"), "report.csv")\nrun(mode="test")', ""),
+        ('with open("report.csv", "w") as file: pass\nupload("report.csv")', ""),
+        ('OUT = Path("out")\nif not OUT.exists():\n    OUT.mkdir()\n(OUT / "old.csv").write_text("")', ""),
+        ('def keep(path):\n    frame.to_csv(path)\nkeep("report.csv")', ""),
+        ('logging.basicConfig(filename="ids.txt")', ""),
+        ('a = b + "/x"\nb = a + a\nos.listdir(a)', ""),
+    ],
+)
+def test_the_inputs_of_a_python_script_are_reported(tmp_path, script, missing):
+    assert unsent(tmp_path, {}, script) == missing
+
+
+@pytest.mark.parametrize(
+    ("script", "missing"),
+    [
+        ("for name in data/*.csv; do echo $name; done", "data"),
+        ("if [ -f app.ini ]; then . ./app.ini; fi", "app.ini"),
+        ("find data -name '*.json' | xargs load", "data"),
+        ('count=$(find "./data/" -type f | wc -l)', "data"),
+        ('while read -r id; do load "$id"; done < ids.txt', "ids.txt"),
+        ('echo "$(cat data/*)"', "data"),
+        ('HERE="$(cd "$(dirname "$0")" && pwd)"\nfor name in "$HERE"/data/*.csv; do load $name; done', "data"),
+        ('ls "${INBOX:-data}"', "data"),
+        ("cd data\nwc -l *", "data"),
+        ("python3 etl/load.py --input=data --output out", "data"),
+        ("cp app.ini report.csv", "app.ini"),
+        ("echo could not find data/a.csv # or ids.txt", ""),
+        ("cat <<END\nids.txt\nEND\ndate", ""),
+        ("dbt test", ""),
+        ("find /srv/data -type f", ""),
+        ("find . -name '*.csv' -delete", ""),
+        ('ls "$HOME/data" "$JOB_DIR/out"', ""),
+        ("export > report.csv\nupload report.csv", ""),
+        ("mkdir -p out\ncurl -o out/new.csv https://example.com/data/a.csv\nload out/*.csv", ""),
+        ("ln -sf /var/lib/shop/ids.txt ids.txt\ncat ids.txt", ""),
+        ("ln -sfn /var/lib/shop/data data\ncat data/a.csv", ""),
+        ("tar -xzf /srv/data.tgz\ncat data/a.csv", ""),
+    ],
+)
+def test_the_inputs_of_a_shell_script_are_reported(tmp_path, script, missing):
+    assert unsent(tmp_path, {"run": script}) == missing
+
+
+@pytest.mark.parametrize(
+    ("script", "keys", "missing"),
+    [
+        pytest.param(GLOB, {"files": ["etl", "data"]}, "", id="sent"),
+        pytest.param(GLOB, {"files": ["etl", "data/a.csv"]}, "data/b.csv", id="partly sent"),
+        pytest.param(HERE + 'open(HERE / "settings.json")', {"files": ["etl"]}, "", id="sent with its script"),
+        pytest.param('os.listdir(os.environ["INBOX"])', {"env": {"INBOX": "data"}}, "data", id="in a variable"),
+        pytest.param('os.listdir(os.getenv("INBOX", "data"))', {"env": {"INBOX": "/srv"}}, "", id="overridden"),
+        pytest.param(
+            "", {"task": {"name": "python", "config": {"FILE": "etl/load.py", "ARGS": "data"}}}, "data", id="in ARGS"
+        ),
+        pytest.param(GLOB, {"run": "fetch --to data\npython3 etl/load.py"}, "", id="created by a command"),
+        pytest.param(GLOB, {"run": "echo done"}, "", id="not run"),
+        pytest.param(GLOB, {"edition": "none", "run": "python3 $JOB_DIR/in/etl/load.py"}, "", id="no edition"),
+    ],
+)
+def test_the_job_decides_which_inputs_are_missing(tmp_path, script, keys, missing):
+    assert unsent(tmp_path, keys, script) == missing
+
+
+def test_a_function_is_judged_by_its_own_code(tmp_path):
+    jobs = f"import glob\nimport prime\n\n@prime.job\ndef load():\n    {GLOB}\n\n@prime.job\ndef other():\n    pass\n"
+    write(tmp_path, {"prime.yaml": "edition: 2027\nproject: shop\n", "jobs/jobs.py": jobs, **PROJECT})
+    assert named_in(validate(load_folder(tmp_path)).problems) == "data"
