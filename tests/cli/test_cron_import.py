@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import codecs
+import re
+import shutil
 import subprocess
 from datetime import UTC, datetime
 
@@ -160,6 +162,26 @@ def test_a_line_that_was_moved_and_added_again_gets_its_own_project(run_import, 
     assert project_in(tmp_path)["project"] == project_in(tmp_path, "first")["project"] + "-2"
 
 
+@pytest.mark.parametrize(
+    ("keeps_comments", "lines", "repeated"),
+    [
+        (False, CRONTAB + "@daily ./new.sh\n", ["export", "poll"]),
+        (False, "*/10 * * * * ./poll.sh\n", ["poll"]),
+        (True, "*/5 * * * * ./poll.sh\n", ["poll"]),
+        (True, "@daily ./poll.sh --all\n", []),
+        (False, CRONTAB, []),  # the same project
+    ],
+    ids=["reinstalled", "rescheduled", "added-again", "other-command", "unchanged"],
+)
+def test_a_command_that_was_imported_before_is_reported(run_import, tmp_path, keeps_comments, lines, repeated):
+    run_import(CRONTAB, "--out", "first")
+    first = project_in(tmp_path, "first")["project"]
+    if keeps_comments:
+        lines = (tmp_path / "first/after.cron").read_text() + lines
+        shutil.rmtree(tmp_path / "first")
+    assert re.findall(r"job disable (\S+) -p (\S+)", run_import(lines).err) == [(job, first) for job in repeated]
+
+
 def test_text_stays_text(run_import, tmp_path):
     variables = "A='{{ .x }}: # y'\nB=$HOME/it's\nDSTART=010\nC=~/x\nNO=yes\n"
     command = (
@@ -252,6 +274,7 @@ def test_jobs_that_start_at_different_times_need_no_more_slots(run_import):
         ("false; ls", True),
         ("timeout 9 sh -c 'false | cat'", True),
         ("flock -w 5 lock -c 'false; echo done'", True),
+        ("(flock -n 9 || exit 1; false; echo done) 9> lock", True),
         ('echo "$(false)" > count', True),
         ("find . -exec false {} \\;", True),
         ("false && echo done", False),
@@ -281,6 +304,8 @@ def test_a_line_is_reported_if_the_shell_hides_its_failure(tmp_path, command, is
         ("[[ -f a && -f b ]] && ./load.sh", True),
         ("if [ -f new.csv ]; then ./load.sh; fi", False),
         ("[ -f done ] || ./load.sh", False),
+        ("(flock -n 9 || exit 0; ./load.sh) 9> lock", False),
+        ("(flock -w 5 9 && ./load.sh) 9> lock", True),
         ("./dump.sh && test -s dump && ./upload.sh", False),
         ("test -s dump", False),
     ],

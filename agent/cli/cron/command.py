@@ -13,7 +13,8 @@ import click
 
 from agent.cli.common import RUN_FAILED, USAGE, count, fail
 from agent.cli.cron import host, report
-from agent.cli.cron.crontab import BYTES_MAX, Crontab, read_crontab
+from agent.cli.cron.crontab import BYTES_MAX, Crontab, MovedLine, read_crontab
+from agent.cli.cron.earlier_imports import moved_lines, repeat_warnings
 from agent.cli.cron.errors import CannotImport, StaysInCron
 from agent.cli.cron.jobs import Conversion, convert
 from agent.cli.cron.names import slug, unused
@@ -79,6 +80,7 @@ def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], own
     _write_folder(folder, _files(data, crontab, conversion, project))
     _show_lines(conversion)
     _show_warnings(crontab, conversion, project, daemon, agent)
+    _show_repeats(conversion, project, moved_lines(crontab, folder))
     click.echo(f"\nWrote {count(len(conversion.jobs), 'job')} to {folder / PRIME_FILE}.")
     _show_next_steps(conversion, project, agent, folder.absolute())
 
@@ -136,6 +138,12 @@ def _show_warnings(
         formatting.note("warning: cron treats a Windows line ending as part of the command, but the jobs leave it out")
     if note := report.redirection_note(conversion.jobs):
         formatting.note(f"note: {note}")
+
+
+def _show_repeats(conversion: Conversion, project: Project, moved: list[MovedLine]) -> None:
+    for job in conversion.jobs:
+        for warning in repeat_warnings(job, project.name, moved):
+            formatting.note(f"warning: {job.name}: {warning}")
 
 
 def _show_next_steps(conversion: Conversion, project: Project, agent: host.LocalAgent, folder: Path) -> None:

@@ -13,6 +13,7 @@ from agent.cli.cron.errors import CannotImport
 BYTES_MAX: Final = 1 << 20
 LINES_MAX: Final = 1000  # without comments and blank lines
 _MOVED: Final = "# moved to prime as "
+_MOVED_LINE: Final = re.compile(rf"{_MOVED}(?P<project>[\w-]+)/(?P<job>[\w-]+): \s*(?P<text>\S.*)")
 _LINE: Final = re.compile(r"[^\n]*\n|[^\n]+")
 _VARIABLE: Final = re.compile(
     r"""(?P<name>[A-Za-z_][A-Za-z0-9_]*)[ \t]*=[ \t]*"""
@@ -42,6 +43,15 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
+class MovedLine:
+    """A line that an import commented out, and the job that replaced it."""
+
+    project: str
+    job: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class Crontab:
     """A crontab. lines: with their line endings."""
 
@@ -57,6 +67,11 @@ class Crontab:
     def earlier_projects(self) -> set[str]:
         """The projects that earlier imports moved lines to."""
         return {line.removeprefix(_MOVED).partition("/")[0] for line in self.lines if line.startswith(_MOVED)}
+
+    @property
+    def moved_lines(self) -> list[MovedLine]:
+        """The lines that earlier imports moved."""
+        return [MovedLine(**found.groupdict()) for found in map(_MOVED_LINE.match, self.lines) if found]
 
     def without(self, jobs: Mapping[int, str]) -> bytes:
         """Return the crontab with some lines commented out. jobs: `PROJECT/JOB` by line number."""

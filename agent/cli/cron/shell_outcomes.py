@@ -227,7 +227,12 @@ def _without_quotes(word: str) -> str:
 
 def _is_test(words: Sequence[str]) -> bool:
     program = words[0].partition(" ")[0]  # `[[ ... ]]` is one word
-    return posixpath.basename(program) in TESTS or _is_search(words)
+    return posixpath.basename(program) in TESTS or _is_search(words) or _only_locks(words)
+
+
+def _only_locks(words: Sequence[str]) -> bool:
+    """Return whether a command is `flock` on a file descriptor, as in `flock -n 9 || exit 0`."""
+    return posixpath.basename(words[0]) == "flock" and all(map(_OPTION.fullmatch, words[1:]))
 
 
 def _is_search(words: Sequence[str]) -> bool:
