@@ -64,7 +64,7 @@ def named_in(problems):
     [
         (GLOB, "data"),
         ('config.read("app.ini")', "app.ini"),
-        ('if os.path.exists("data/a.csv"): pass', "data"),
+        ('if os.path.exists("data/a.csv"): pass', "data/a.csv"),
         ('Path("data").rglob("*.csv")', "data"),
         ('Path.cwd().glob("*.csv")', "report.csv"),
         ('glob.glob("*.csv", root_dir="data")', "data"),
@@ -82,7 +82,7 @@ def named_in(problems):
         ('try:\n    open("ids.txt")\nexcept OSError:\n    pass', "ids.txt"),
         ("try:\n    import local_settings\nexcept ImportError:\n    pass", "etl/local_settings.py"),
         ('shutil.copy("app.ini", "report.csv")', "app.ini"),
-        ('pd.read_csv("data/a.csv").to_csv("report.csv")\nopen("ids.txt")', "data, ids.txt"),
+        ('pd.read_csv("data/a.csv").to_csv("report.csv")\nopen("ids.txt")', "data/a.csv, ids.txt"),
         ('inbox.glob("data/*.csv")', ""),
         ('glob.glob("data/*.json")', ""),
         ('glob.glob("/srv/data/*.csv")', ""),

@@ -236,7 +236,7 @@ def leaves_its_data_out(rng: Random) -> Habit:
     )
     habit = Habit(
         topic="input",
-        about=(f"{data}, but a run gets only",),
+        about=(data, "a run gets only"),
         shell=shell,
         python=python,
         beside={f"{data}/a.csv": "1\n", f"{data}/b.csv": "2\n"},

@@ -49,28 +49,20 @@ class _Checkout:
         self._sent = {"", *sent, *(str(parent) for path in sent for parent in PurePosixPath(path).parents)}
 
     def left_behind(self, pattern: str, script_folders: Iterable[str]) -> set[str]:
-        """Return the entries that `files` lacks for a pattern. It may be relative to a script, or to a folder above."""
+        """Return what `files` lacks for a pattern, which may be relative to a script or to any folder above one."""
         starts = {"", *(str(start) for one in script_folders for start in PurePosixPath(one, "script").parents)}
         missing: set[str] = set()
         for start in starts:
-            matches = list(self._matches(posixpath.normpath(posixpath.join(glob.escape(start), pattern))))
-            if matches and self._sent.issuperset(matches):
+            matches = set(self._matches(posixpath.normpath(posixpath.join(glob.escape(start), pattern))))
+            if matches and matches <= self._sent:
                 return set()
-            missing.update(self._entry(path) for path in matches if path not in self._sent)
-        return {entry for entry in missing if self._can_be_sent(entry)}
+            missing |= matches - self._sent - {self._folder.project_file}
+        return {path for path in missing if self._folder.packer.has_files(self._job, path)}
 
     def _matches(self, pattern: str) -> Iterator[str]:
-        """Yield the paths that match a pattern, up to the first in a folder that is missing altogether."""
+        """Yield the paths that match a pattern. A folder that is missing altogether stands for all its matches."""
         for path in glob.iglob(pattern, root_dir=self._folder.root, recursive=True):  # noqa: PTH207  allows `a**`
-            yield path
-            if posixpath.dirname(path) not in self._sent:
+            if path != pattern and (folder := posixpath.dirname(path)) not in self._sent:
+                yield folder
                 return
-
-    def _entry(self, path: str) -> str:
-        """Return the outermost folder above a path that is not sent, or else the path."""
-        while (parent := posixpath.dirname(path)) not in self._sent:
-            path = parent
-        return path
-
-    def _can_be_sent(self, entry: str) -> bool:
-        return entry != self._folder.project_file and self._folder.packer.has_files(self._job, entry)
+            yield path
