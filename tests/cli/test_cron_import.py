@@ -258,6 +258,28 @@ def test_what_remains_different_is_reported(run_import, crontab, subject):
     assert subject in run_import(crontab, "--notify", "slack://#ops").err
 
 
+@pytest.mark.parametrize(
+    "wrapper",
+    [
+        "nice -n 19 ionice -c3",
+        "/usr/bin/env -u DEBUG TOKEN=sesame",
+        "timeout -s KILL 1h",
+        "flock -w 5 /tmp/load",
+        "systemd-cat -t nightly",
+        "taskset -c 0,1",
+    ],
+)
+def test_a_warning_is_about_the_program_behind_a_wrapper(wrapper):
+    for command in ("./load.sh | gzip", "./load.sh; echo done", "curl -s localhost", "curl -fs localhost"):
+        assert list(hidden_failures(f"{wrapper} {command}")) == list(hidden_failures(command))
+
+
+@pytest.mark.parametrize("out", ["crontab/crontab", "projects/second"])
+def test_an_import_finds_an_earlier_one_that_is_not_next_to_it(run_import, out):
+    run_import("@daily ./load.sh\n")
+    assert "prime job disable load " in run_import("@daily ./load.sh\n@daily ./new.sh\n", "--out", out).err
+
+
 def test_jobs_that_start_at_different_times_need_no_more_slots(run_import):
     assert "slots" not in run_import("".join(f"0 {hour} * * * ./load.sh\n" for hour in range(4, 9))).err
 

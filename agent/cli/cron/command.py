@@ -80,7 +80,7 @@ def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], own
     _write_folder(folder, _files(data, crontab, conversion, project))
     _show_lines(conversion)
     _show_warnings(crontab, conversion, project, daemon, agent)
-    _show_repeats(conversion, project, moved_lines(crontab, folder))
+    _show_repeats(conversion, project, moved_lines(crontab, folder, Path(owner.home)))
     click.echo(f"\nWrote {count(len(conversion.jobs), 'job')} to {folder / PRIME_FILE}.")
     _show_next_steps(conversion, project, agent, folder.absolute())
 

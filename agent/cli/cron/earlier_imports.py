@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import cache
@@ -15,16 +16,38 @@ from agent.cli.cron.schedules import split_entry
 from agent.util.text import printable
 
 
-def moved_lines(crontab: Crontab, folder: Path) -> list[MovedLine]:
-    """Return the lines that were moved according to a crontab, or to the imports in the folders next to `folder`.
+def moved_lines(crontab: Crontab, folder: Path, home: Path) -> list[MovedLine]:
+    """Return the lines that were moved according to a crontab, or to the imports next to `folder` or in `home`.
 
     A crontab that was reinstalled from a file or by a deploy tool has lost its own record.
     """
     lines = list(crontab.moved_lines)
-    for file in sorted(folder.parent.glob(f"*/{AFTER}")):
+    for file in _import_records([folder.parent, home]):
         with suppress(OSError, CannotImport):
             lines += read_crontab(file.read_bytes()).moved_lines
     return list(dict.fromkeys(lines))
+
+
+def _import_records(places: Iterable[Path]) -> list[Path]:
+    """Return the AFTER file of each import in these folders.
+
+    The commands for a switch leave the terminal in the import's folder, so imports are often nested.
+    """
+    waiting = [_outside_imports(place.resolve()) for place in places]
+    found: set[Path] = set()
+    while waiting:
+        folders = {file.parent.resolve() for file in waiting.pop().glob(f"*/{AFTER}")}
+        waiting += folders - found
+        found |= folders
+    return [folder / AFTER for folder in sorted(found)]
+
+
+def _outside_imports(folder: Path) -> Path:
+    """Return the nearest folder, from this one upwards, that an import did not create."""
+    for candidate in (folder, *folder.parents):
+        if not os.path.exists(candidate / AFTER):  # noqa: PTH110 (Path.exists raises in another user's private home)
+            return candidate
+    return folder
 
 
 def repeat_warnings(job: Job, project: str, moved: Iterable[MovedLine]) -> Iterator[str]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from agent.cli.cron.shell_commands import simple_commands
+from agent.cli.cron.shell_commands import simple_commands, without_wrappers
 from agent.cli.cron.shell_grammar import TooComplex
 from agent.cli.cron.shell_outcomes import INCIDENTAL, TESTS, State, Status, outcomes
 from agent.util.text import printable
@@ -19,7 +19,7 @@ _CURL_FAILS: Final = re.compile(r"-[A-Za-z]*[fK].*|--fail(?:-with-body)?|--confi
 
 def hidden_failures(command: str) -> Iterator[str]:
     """Yield a warning for each way in which a command hides a failure from prime."""
-    commands = simple_commands(command)
+    commands = [without_wrappers(words) for words in simple_commands(command)]
     programs = [posixpath.basename(words[0]) for words in commands]
     try:
         hidden = _hidden_programs(outcomes(command))
@@ -50,9 +50,10 @@ def fails_when_skipped(command: str) -> bool:
 
 def _hidden_programs(ends: Iterable[State]) -> set[str]:
     """Return the programs that can fail in a line that succeeds. Arguments are left out: they may be passwords."""
-    return {printable(posixpath.basename(end.failed[0])) for end in ends if end.failed and end.is_success}
+    hidden = [without_wrappers(end.failed) for end in ends if end.failed and end.is_success]
+    return {printable(posixpath.basename(words[0])) for words in hidden}
 
 
-def _ignores_http_errors(words: list[str]) -> bool:
+def _ignores_http_errors(words: Sequence[str]) -> bool:
     """Return whether a simple command runs curl without --fail, or a config file that might set it."""
     return posixpath.basename(words[0]) == "curl" and not any(map(_CURL_FAILS.fullmatch, words))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import dropwhile, pairwise
 from typing import Final
 
@@ -17,6 +17,19 @@ WRAPPERS: Final = frozenset({
     *("flock", "run-one", "chronic", "cronic", "systemd-cat", "xvfb-run"),
 })  # fmt: skip
 """Programs that run another program, which is among their arguments."""
+_OPTIONS_WITH_VALUE: Final = {
+    "env": ("-u", "--unset", "-C", "--chdir"),
+    "flock": ("-w", "--wait", "--timeout", "-E", "--conflict-exit-code"),
+    "ionice": ("-c", "--class", "-n", "--classdata"),
+    "nice": ("-n", "--adjustment"),
+    "stdbuf": ("-i", "-o", "-e"),
+    "systemd-cat": ("-t", "--identifier", "-p", "--priority"),
+    "time": ("-f", "--format", "-o", "--output"),
+    "timeout": ("-k", "--kill-after", "-s", "--signal"),
+    "xargs": ("-a", "-d", "-I", "-L", "-n", "-P"),
+    "xvfb-run": ("-e", "-n", "-s"),
+}
+_WRAPPERS_WITH_OPERAND: Final = frozenset({"timeout", "flock", "chrt", "taskset"})  # as in `timeout 60 PROGRAM`
 _KEYWORDS: Final = frozenset({"if", "then", "elif", "else", "while", "until", "do", "!", "{", "}"})
 _OTHER_USER: Final = frozenset({"sudo", "su", "doas", "runuser", "pkexec"})
 _DETACHING: Final = frozenset(
@@ -33,6 +46,7 @@ _TOKEN: Final = re.compile(
     re.VERBOSE,
 )
 _ASSIGNMENT: Final = re.compile(r"\w+=")
+_PROGRAM: Final = re.compile(r"(?!-)[\w./~${}+-]+")
 _COMMAND_OPTION: Final = re.compile(r"-[a-z]*c|--command")
 _SUBSTITUTION: Final = re.compile(r"\$\(([^()]*)\)|`([^`]*)`")
 _BACKGROUND: Final = re.compile(r"(?<![&|<>])&(?![&>])")
@@ -77,6 +91,20 @@ def simple_commands(script: str) -> list[list[str]]:
             commands[-1].append("".join(shlex.split(token["word"])))
         is_redirected = bool(token["redirection"])
     return [words for command in commands if (words := list(dropwhile(_precedes_program, command)))]
+
+
+def without_wrappers(words: Sequence[str]) -> Sequence[str]:
+    """Return a simple command from its real program on, such as `./load.sh` for `nice -n 10 ./load.sh`."""
+    while (wrapper := posixpath.basename(words[0])) in WRAPPERS:
+        rest = words[1:]
+        while rest and (rest[0].startswith("-") or _ASSIGNMENT.match(rest[0])):
+            rest = rest[2:] if rest[0] in _OPTIONS_WITH_VALUE.get(wrapper, ()) else rest[1:]
+        if wrapper in _WRAPPERS_WITH_OPERAND:
+            rest = rest[1:]
+        if not rest or not _PROGRAM.fullmatch(rest[0]):
+            break
+        words = rest
+    return words
 
 
 def _precedes_program(word: str) -> bool:

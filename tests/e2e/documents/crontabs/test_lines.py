@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import random
+import re
 import shlex
 import subprocess
+from collections import Counter
 
 import yaml
 
@@ -143,3 +145,78 @@ def test_repeated_imports_give_each_line_to_one_scheduler(tmp_path):
         assert projects.setdefault(project["project"], project["jobs"]) == project["jobs"], where
         if draw.random() < 0.5:
             crontab = after
+
+
+class Schedulers:
+    """A model of cron and prime on one host, and of a user who follows everything that an import prints.
+
+    Attributes:
+        source: the lines as a deploy tool has them.
+        enabled: the command of each enabled job, by project and job.
+        terminal: the user's working directory, which the commands for a switch change.
+    """
+
+    def __init__(self, home):
+        self.home = self.terminal = home
+        self.source = []
+        self.crontab = []
+        self.enabled = {}
+        self.folders = []
+
+    def runs(self):
+        """Return how many schedules run each command."""
+        in_cron = [line[line.index("./") :] for line in self.crontab if not line.startswith("#")]
+        return Counter([*in_cron, *self.enabled.values()])
+
+    def import_and_switch(self, out):
+        (self.home / "saved").write_text("\n".join(self.crontab))
+        options = ("--user", "deploy", "--home", self.home, "--out", out)
+        result = prime("cron", "import", self.home / "saved", *options, folder=self.terminal)
+        assert result.code == 0, result.err
+        self.terminal = self.terminal / out
+        self.folders.append(self.terminal)
+
+        project = yaml.safe_load((self.terminal / "prime.yaml").read_text())
+        for name, job in project["jobs"].items():
+            self.enabled[project["project"], name] = job["run"].splitlines()[-1]
+        for name, earlier_project in re.findall(r"prime job disable (\S+) -p (\S+)", result.err):
+            self.enabled.pop((earlier_project, name), None)
+        self.crontab = (self.terminal / "after.cron").read_text().splitlines()
+
+    def undo(self):
+        project = yaml.safe_load((self.terminal / "prime.yaml").read_text())["project"]
+        self.enabled = {key: command for key, command in self.enabled.items() if key[0] != project}
+        self.crontab = (self.terminal / "before.cron").read_text().splitlines()
+
+    def edit(self, draw, new_line):
+        match draw.choice(["add", "add and reinstall", "reinstall", "add again"]) if self.source else "add":
+            case "add":
+                self.source.append(new_line)
+                self.crontab.append(new_line)
+            case "add and reinstall":
+                self.source.insert(draw.randrange(len(self.source)), new_line)
+                self.crontab = list(self.source)
+            case "reinstall":
+                self.crontab = list(self.source)
+            case "add again":
+                line = draw.choice(self.source)
+                self.crontab = [other for other in self.crontab if other != line] + [line]
+
+
+def test_each_command_runs_once_after_any_sequence_of_edits_switches_and_undos(tmp_path):
+    draw = random.Random(SEED)
+    for sequence in range(effort(short=4, long=60)):
+        host = Schedulers(tmp_path / str(sequence))
+        host.home.mkdir()
+        for step in range(6):
+            host.edit(draw, f"0 {step} * * * ./{draw.choice(['load', 'export'])}.sh {step}")
+            host.terminal = draw.choice([host.terminal, host.home])
+            is_default_free = not (host.terminal / "crontab").exists()
+            host.import_and_switch("crontab" if is_default_free else f"import-{step}")
+
+            where = f"SEED={SEED}: {host.crontab} in {host.folders}"
+            once = Counter(line[line.index("./") :] for line in host.source)
+            assert host.runs() == once, where
+            if draw.random() < 0.3:
+                host.undo()
+                assert host.runs() == once, where
