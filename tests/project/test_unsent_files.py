@@ -83,6 +83,10 @@ def named_in(problems):
         ("try:\n    import local_settings\nexcept ImportError:\n    pass", "etl/local_settings.py"),
         ('shutil.copy("app.ini", "report.csv")', "app.ini"),
         ('pd.read_csv("data/a.csv").to_csv("report.csv")\nopen("ids.txt")', "data/a.csv, ids.txt"),
+        ('subprocess.run("cat data/*.csv | load > report.csv", shell=True)', "data"),
+        ('os.system(f"load --day {day} < ids.txt")', "ids.txt"),
+        ('subprocess.run("cat data/*.csv", shell=True, cwd="/srv")', ""),
+        ('logging.getLogger("app.ini")', ""),
         ('inbox.glob("data/*.csv")', ""),
         ('glob.glob("data/*.json")', ""),
         ('glob.glob("/srv/data/*.csv")', ""),
@@ -154,6 +158,32 @@ def test_the_inputs_of_a_shell_script_are_reported(tmp_path, script, missing):
 )
 def test_the_job_decides_which_inputs_are_missing(tmp_path, script, keys, missing):
     assert unsent(tmp_path, keys, script) == missing
+
+
+@pytest.mark.parametrize(
+    ("name", "config", "missing"),
+    [
+        ("conf.json", '{"input": "data", "output": "out"}', "data"),
+        ("conf.yaml", "paths:\n  input: data/  # daily\n  output: out\n", "data"),
+        ("conf.ini", "[paths]\r\ninput = ./data\r\n# input = test\r\n", "data"),
+        ("conf.toml", 'input = "/srv/data"\nschema = "test"\n', ""),
+        ("conf.json", '{"input": "out", "output": "out"}', ""),
+        ("conf.yaml", "dev:\n  input: data\nprod:\n  input: /srv/data\n", ""),
+    ],
+)
+def test_a_folder_that_a_config_file_names_is_reported(tmp_path, name, config, missing):
+    write(tmp_path, {f"etl/{name}": config, "etl/unread.yaml": "input: test\n"})
+    script = f'conf = parse(HERE / "{name}")\nos.listdir(conf["input"])\nframe.to_csv(conf["output"])'
+    assert unsent(tmp_path, {"files": ["etl"]}, HERE + script) == missing
+
+
+@pytest.mark.parametrize(
+    ("config", "missing"),
+    [("INBOX=data", "data"), ('ROOT=$(pwd)\nexport INBOX="$ROOT/data"', "data"), ("INBOX=$HOME/data", "")],
+)
+def test_a_folder_that_a_sourced_file_names_is_reported(tmp_path, config, missing):
+    write(tmp_path, {"etl/config.sh": config})
+    assert unsent(tmp_path, {"files": ["etl"], "run": '. etl/config.sh\ncat "$INBOX"/*.csv'}) == missing
 
 
 def test_a_function_is_judged_by_its_own_code(tmp_path):

@@ -30,7 +30,7 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
     packed, errors = folder.packer.pack(job.file.path, spec.files or ())
     if errors or (code := code_of(folder, job, spec, packed)) is None:
         return []
-    uses = paths_used_by(code)
+    uses = paths_used_by(code, [archive.data for archive in packed.values()])
     checkout = _Checkout(folder, job, {*job.file.assets, *code.file_paths})
     missing = {entry for pattern in uses.inputs() for entry in checkout.left_behind(pattern, uses.folders)}
     if not missing:

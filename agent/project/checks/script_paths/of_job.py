@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import posixpath
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 
 from agent.jobspec.checks.mistakes.job_code import JobCode, without_actions
@@ -17,23 +17,28 @@ from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, TaskSpec
 from agent.project.checks.script_paths.python import add_python_paths
+from agent.project.checks.script_paths.settings import settings_read_by
 from agent.project.checks.script_paths.shell import add_shell_paths
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses
 
 _parsed = lru_cache(maxsize=128)(parsed_python)  # many jobs share their scripts
 
 
-def paths_used_by(code: JobCode) -> PathUses:
+def paths_used_by(code: JobCode, archives: Sequence[bytes]) -> PathUses:
     """Return the paths in a job's shell and Python code. Containers are skipped, because an image has its own files."""
     uses = PathUses()
-    for _place, instance in written_instances(code.job):
-        if instance.name in (SHELL.name, "python"):
-            _add_instance(uses, code, instance)
+    instances = [one for _place, one in written_instances(code.job) if one.name in (SHELL.name, "python")]
+    for instance in instances:
+        _add_instance(uses, code, instance, {})
+    if settings := settings_read_by(uses, archives):  # the first pass found the config files
+        for instance in instances:
+            _add_instance(uses, code, instance, settings)
     return uses
 
 
-def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec) -> None:
-    environment = {name: UNKNOWN if "{{" in text else text for name, text in env_of(code.job, instance).items()}
+def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, settings: Mapping[str, str]) -> None:
+    variables = {name: UNKNOWN if "{{" in text else text for name, text in env_of(code.job, instance).items()}
+    environment = {**settings, **variables}
     own_name, own_script = code.own_script(instance)
     if arguments := instance.config.get("ARGS"):
         add_shell_paths(uses, f"./ {without_actions(arguments)}", environment)

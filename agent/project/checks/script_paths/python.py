@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice, product
 from typing import Final
 
+from agent.project.checks.script_paths.shell import add_shell_paths
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses, Use, is_relative, looks_like_path
 
 _Values = tuple[str, ...]
@@ -29,7 +30,7 @@ _WRITES_LAST: Final = re.compile(r"copy\w*|move|rename|replace|symlink|urlretrie
 _WRITES: Final = re.compile(r"touch|symlink_to|basicConfig|(?:write|save|dump|to_|export)\w*|\w+(?:Handler|Writer)")
 _IGNORES_PATHS: Final = re.compile(
     r"print|debug|info|warning|error|exception|echo|exit|\w+(?:Error|Exception)|add_argument|option|get|getenv|job|step"
-    r"|format|split|(?:starts|ends)with|remove|unlink|rmtree"
+    r"|getLogger|format|split|(?:starts|ends)with|remove|unlink|rmtree"
 )
 
 
@@ -50,6 +51,9 @@ def _add_call(uses: PathUses, code: _Code, scope: str, call: ast.Call) -> None:
     paths = [path for values in (owner, *arguments) for path in values]
     if name in ("extractall", "unpack_archive"):
         uses.leaves_project = True
+    elif _runs_a_shell(call):
+        for command in arguments[0]:
+            add_shell_paths(uses, command, {})
     elif name == "chdir":
         uses.leaves_project |= not all(map(is_relative, paths))
     elif name in ("glob", "iglob", "rglob"):
@@ -66,6 +70,15 @@ def _add_call(uses: PathUses, code: _Code, scope: str, call: ast.Call) -> None:
         uses.add(paths, Use.WRITES)
     else:
         uses.add(path for path in paths if name in _TAKES_PATHS or looks_like_path(path))
+
+
+def _runs_a_shell(call: ast.Call) -> bool:
+    """Return whether a call's first argument is a shell command that starts in the script's working directory."""
+    options = {keyword.arg: keyword.value for keyword in call.keywords}
+    if not call.args or "cwd" in options:
+        return False
+    shell = options.get("shell")
+    return _name_of(call.func) in ("system", "popen") or (isinstance(shell, ast.Constant) and shell.value is True)
 
 
 class _Code:

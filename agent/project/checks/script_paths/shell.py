@@ -28,12 +28,12 @@ _IGNORES_PATHS: Final = frozenset({"echo", "printf", "rm", "git", "case"})
 _WRITES_ALL: Final = frozenset({"touch", "tee"})
 _WRITES_LAST: Final = frozenset({"cp", "mv", "ln", "rsync", "scp"})
 _LISTS: Final = frozenset({"find", "ls"})
-_TAKES_PATHS: Final = frozenset({"cat", "source", "[", "[[", "test"})
+_TAKES_PATHS: Final = frozenset({"cat", "[", "[[", "test"})
 _UNPACKS: Final = re.compile(r"unzip |git (?:clone|init) |tar (?:-?\w*x|--extract)")
 
 
-def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str]) -> None:
-    """Record the paths in a script."""
+def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str]) -> dict[str, str]:
+    """Record the paths in a script, and return its variables."""
     variables = dict(environment)
     for command in _commands(script):
         words = [_expanded(word, variables) for word in command]
@@ -42,6 +42,7 @@ def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str])
                 variables[assignment[1]] = assignment[2]
         if words := _without_redirections(uses, words):
             _add_command(uses, words[0], words[1:])
+    return variables
 
 
 def _commands(script: str) -> Iterator[list[str]]:
@@ -87,6 +88,9 @@ def _add_command(uses: PathUses, program: str, arguments: Sequence[str]) -> None
     elif program in ("cd", "pushd"):
         uses.leaves_project |= not all(map(is_relative, operands))
         uses.add(operands)
+    elif program in (".", "source"):
+        uses.add(operands)
+        uses.add(operands[:1], Use.SOURCES)
     elif program == "mkdir":
         uses.add(operands, Use.MAKES_FOLDER)
     elif program in _WRITES_ALL:

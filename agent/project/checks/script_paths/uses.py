@@ -18,6 +18,7 @@ class Use(Enum):
     """What a script does with a path."""
 
     READS = auto()  # or passes it to anything that is not known to write it
+    SOURCES = auto()  # as well as reading it
     WRITES = auto()  # the path, or anything below it
     MAKES_FOLDER = auto()
 
