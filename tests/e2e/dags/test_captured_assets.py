@@ -64,6 +64,9 @@ date = dated(end)
 with create_session() as session:
     session.add(DagRun("copy", "last", run_type="scheduled", state="success", data_interval=(end, end), **date))
     session.add(DagRun("notify", "by_hand", run_type="manual", state="queued", data_interval=(end, end), **date))
+    for days, name in ((-1, "failed_before"), (1, "failed_after")):
+        at = end.add(days=days)
+        session.add(DagRun("copy", name, run_type="scheduled", state="failed", data_interval=(at, at), **dated(at)))
 """
 CONTINUOUS: Final = """\
 from datetime import datetime
@@ -71,7 +74,7 @@ from shared import DAG, mark, task  # airflow
 
 with DAG("copy", schedule="@continuous", start_date=datetime(2026, 1, 1), max_active_runs=1):
 
-    @task(doc="include_prior_dates")
+    @task(doc="include_prior_dates, prev_start_date_success")
     def rows(data_interval_start=None, prev_data_interval_end_success=None):
         mark("copied", [at and at.timestamp() for at in (data_interval_start, prev_data_interval_end_success)])
 
@@ -90,7 +93,7 @@ FILES = AssetAlias("files")
 
 with DAG("write_file", schedule=None) as WRITER:
 
-    @task(outlets=[FILES])
+    @task(outlets=[FILES], doc="prev_data_interval_end_success")
     def write(dag_run=None, outlet_events=None):
         outlet_events[FILES].add(Asset(f"s3://files/{dag_run.conf['name']}"), extra={"batch": dag_run.conf["batch"]})
 
@@ -163,12 +166,17 @@ def check(file: Path) -> None:
     counts = {name: len(one.events) for name, one in capture.assets.histories.items()}
     assert counts == {"orders": 2, "notices": 1, "AssetAlias:files": 3}
     named = ("notices", "by_hand", "include_prior_dates", "events of s3://files/b until")
+    named += ("failed_after;", "prev_start_date_success", "prev_*_success")
     found = [(note.dag, next(word for word in named if word in note.what)) for note in capture.left_behind]
     assert sorted(found) == [
         ("by_alias", "events of s3://files/b until"),
+        ("by_alias", "prev_*_success"),
+        ("copy", "failed_after;"),
         ("copy", "include_prior_dates"),
+        ("copy", "prev_start_date_success"),
         ("notify", "by_hand"),
         ("notify", "notices"),
+        ("write_file", "prev_*_success"),
     ]
     success = capture.dags["copy"].last_success
     assert success is not None

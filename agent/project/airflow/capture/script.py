@@ -586,7 +586,8 @@ class LeftBehind:
 
     def notes(self) -> Iterator[dict[str, str]]:
         """Yield `what` stays in Airflow, with the `dag` that it belongs to; "" = all."""
-        for find in (self._runs, self._backfills, self._deadlines, self._earlier_values, self._of_all):
+        of_runs = self._runs, self._failures, self._backfills, self._deadlines
+        for find in (*of_runs, self._earlier_values, self._earlier_times, self._of_all):
             yield from ({"dag": dag_id, "what": what} for dag_id, what in find())
 
     def _runs(self) -> Iterator[tuple[str, str]]:
@@ -598,6 +599,23 @@ class LeftBehind:
         for row in self._database.rows(query.where(is_open, ~only_has_events(sql, runs)).group_by(runs.c.dag_id)):
             others = f" and {row['number'] - 1} more" if row["number"] > 1 else ""
             yield row["dag_id"], f"its unfinished run {row['first']}{others}; let Airflow finish that work"
+
+    def _failures(self) -> Iterator[tuple[str, str]]:
+        """The scheduled runs that failed after the last success. Older failures can go back for years."""
+        sql = self._sql
+        date = "execution_date" if self._database.major == 2 else "run_after"
+        runs = self._database.table("dag_run", "dag_id run_id run_type state", date)
+        is_scheduled = runs.c.run_type == "scheduled"
+        newest = sql.select(runs.c.dag_id, sql.func.max(runs.c[date]).label("newest"))
+        last = newest.where(is_scheduled, runs.c.state == "success").group_by(runs.c.dag_id).subquery()
+        is_later = sql.or_(last.c.newest.is_(None), runs.c[date] > last.c.newest)
+        query = sql.select(runs.c.dag_id, sql.func.count().label("number"), sql.func.min(runs.c.run_id).label("first"))
+        query = query.select_from(runs.outerjoin(last, last.c.dag_id == runs.c.dag_id))
+        query = query.where(is_scheduled, runs.c.state == "failed", is_later).group_by(runs.c.dag_id)
+        for row in self._database.rows(query):
+            others = f" and {row['number'] - 1} more" if row["number"] > 1 else ""
+            effect = "prime reruns failed runs only with `catchup`, and then repeats all their tasks"
+            yield row["dag_id"], f"its failed run {row['first']}{others}; {effect}, so clear them in Airflow first"
 
     def _backfills(self) -> Iterator[tuple[str, str]]:
         if "backfill" not in self._names:
@@ -620,13 +638,41 @@ class LeftBehind:
             yield row["dag_id"], "the pending deadlines of its runs in Airflow; prime will not call their callbacks"
 
     def _earlier_values(self) -> Iterator[tuple[str, str]]:
-        """The database does not record who reads the XComs of earlier runs, so only the source can tell."""
+        for dag_id in self._mentioning("include_prior_dates"):
+            cure = "if it reads them, pass the last values to its first run"
+            yield dag_id, f"the XComs of its earlier runs, and its file uses include_prior_dates; {cure}"
+
+    def _earlier_times(self) -> Iterator[tuple[str, str]]:
+        """Incremental loads use `prev_*_success` as a cursor, but only a scheduled run's interval is imported."""
+        sql = self._sql
+        runs = self._database.table("dag_run", "id dag_id run_id run_type state")
+        newest = sql.select(sql.func.max(runs.c.id)).where(runs.c.state == "success").group_by(runs.c.dag_id)
+        use_clock = self._mentioning("prev_start_date_success", "prev_end_date_success")
+        use_interval = self._mentioning(
+            "prev_data_interval_start_success", "prev_data_interval_end_success", "prev_execution_date_success"
+        )
+        for row in self._database.rows(runs.select().where(runs.c.id.in_(newest))):
+            dag_id = row["dag_id"]
+            if row["run_type"] != "scheduled" and dag_id in use_clock + use_interval:
+                lost = f"its last success {row['run_id']}, which was not scheduled, and its file uses prev_*_success"
+            elif dag_id in use_clock:
+                names = "prev_start_date_success or prev_end_date_success"
+                lost = f"the start and end times of its last success, and its file uses {names}"
+            else:
+                continue
+            yield (
+                dag_id,
+                f"{lost}; if that is its cursor, pass the time to its first run, or it may skip or repeat rows",
+            )
+
+    def _mentioning(self, *names: str) -> list[str]:
+        """Return the DAGs whose files contain any of some names. The database does not record what tasks read."""
         code = self._database.table("dag_code", "fileloc source_code")
         dags = self._database.table("dag", "dag_id fileloc")
-        files = self._sql.select(code.c.fileloc).where(code.c.source_code.like("%include_prior_dates%"))
-        for row in self._database.rows(self._sql.select(dags.c.dag_id).where(dags.c.fileloc.in_(files))):
-            cure = "if it reads them, pass the last values to its first run"
-            yield row["dag_id"], f"the XComs of its earlier runs, and its file uses include_prior_dates; {cure}"
+        has_name = self._sql.or_(*(code.c.source_code.like(f"%{name}%") for name in names))
+        files = self._sql.select(code.c.fileloc).where(has_name)
+        query = self._sql.select(dags.c.dag_id).where(dags.c.fileloc.in_(files))
+        return [row["dag_id"] for row in self._database.rows(query)]
 
     def _of_all(self) -> Iterator[tuple[str, str]]:
         if (store := self._settings.get("state_store.backend")) not in ("", OWN_STATE_STORE):
