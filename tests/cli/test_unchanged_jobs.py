@@ -346,3 +346,19 @@ async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch
         await made.agent.replica.propose(c.DeleteJob(0, "p", "n", "raw"))
         await made.agent.replica.propose(c.AdvanceTime(0))
         assert not made.table.is_behind
+
+
+@in_loop
+async def test_an_unchanged_job_is_warned_about_data_that_was_added_to_its_project(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with shop(tmp_path, monkeypatch) as made:
+        project = made.root / "optimus.yaml"
+        project.write_text(f"edition: 2027\n{project.read_text()}")
+        write(
+            made.root, {"m/load/job.yaml": "version: 3\nname: load\ntask: {name: shell, config: {SCRIPT: ls data}}\n"}
+        )
+        before, _stored = await made.apply()
+        write(made.root, {"data/a.csv": "1\n"})
+        after, stored = await made.apply()
+        assert (["unsent_file" in done.err for done in (before, after)], stored) == ([False, True], set())

@@ -43,6 +43,14 @@ PROJECT = {
 }
 GLOB = 'glob.glob("data/*.csv")'
 HERE = "HERE = Path(__file__).resolve().parent\n"
+LOADER = """
+class Loader:
+    def __init__(self, folder):
+        self.folder = folder
+    def load(self):
+        return os.listdir(self.folder)
+"""
+INBOX = {"params": {"inbox": {"default": "data"}}}
 
 
 def unsent(folder, keys, script=""):
@@ -87,6 +95,9 @@ def named_in(problems):
         ('os.system(f"load --day {day} < ids.txt")', "ids.txt"),
         ('subprocess.run("cat data/*.csv", shell=True, cwd="/srv")', ""),
         ('logging.getLogger("app.ini")', ""),
+        (LOADER + 'Loader("data").load()', "data"),
+        ('class Settings:\n    inbox = "data"\nos.listdir(Settings.inbox)', "data"),
+        (LOADER + 'Loader("/srv/data").load()', ""),
         ('inbox.glob("data/*.csv")', ""),
         ('glob.glob("data/*.json")', ""),
         ('glob.glob("/srv/data/*.csv")', ""),
@@ -152,6 +163,9 @@ def test_the_inputs_of_a_shell_script_are_reported(tmp_path, script, missing):
             "", {"task": {"name": "python", "config": {"FILE": "etl/load.py", "ARGS": "data"}}}, "data", id="in ARGS"
         ),
         pytest.param(GLOB, {"run": "fetch --to data\npython3 etl/load.py"}, "", id="created by a command"),
+        pytest.param("", INBOX | {"run": "ls {{ shellQuote .params.inbox }}"}, "data", id="in a param"),
+        pytest.param("", INBOX | {"run": "ls $INBOX", "env": {"INBOX": "{{ .params.inbox }}"}}, "data", id="passed on"),
+        pytest.param("", INBOX | {"run": "ls /srv/{{ .params.inbox }}"}, "", id="part of a path"),
         pytest.param(GLOB, {"run": "echo done"}, "", id="not run"),
         pytest.param(GLOB, {"edition": "none", "run": "python3 $JOB_DIR/in/etl/load.py"}, "", id="no edition"),
     ],

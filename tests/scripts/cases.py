@@ -148,7 +148,7 @@ class Case:
 
     def repository(self) -> dict[str, str]:
         """Return the files of the script's checkout, which are also those of the prime project."""
-        files = {name: text for habit in self.habits for name, text in habit.files.items()}
+        files = {name: self.named(text) for habit in self.habits for name, text in habit.files.items()}
         if self.kind in ("shell", "inline"):
             files["run.sh"] = f'#!/bin/sh\nHERE=$(cd "$(dirname "$0")" && pwd)\n{self.shell_script()}'
         else:

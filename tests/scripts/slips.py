@@ -223,6 +223,7 @@ def leaves_its_data_out(rng: Random) -> Habit:
             f'DATA=${{DATA:-{data}}}\nsend input "$(find "$DATA" -name \'*.csv\' | wc -l)"',
             f'if [ -f ./{data}/a.csv ]; then read -r row < {data}/a.csv; send input "$row"; fi',
             'send input "$(ls "$INBOX" 2> /dev/null | wc -l)"',
+            '. "$HERE/settings.sh"\nsend input "$(ls "$INPUT_DIR" 2> /dev/null | wc -l)"',
         ]
     )
     python = rng.choice(
@@ -232,6 +233,11 @@ def leaves_its_data_out(rng: Random) -> Habit:
             f'def count(folder="{data}"):\n    return os.path.exists(f"{{folder}}/a.csv")\nsend("input", count())',
             f'try:\n    send("input", open("{data}/a.csv").read().strip())\nexcept OSError:\n    pass',
             'send("input", len(list(Path(os.environ["INBOX"]).rglob("*.csv"))))',
+            f'subprocess.run("echo input $(cat {data}/*) >> $OUTSIDE/sent", shell=True)',
+            f'import json\nsettings = json.load(open("{OWN_FOLDER}/settings.json"))\n'
+            'send("input", len(list(os.walk(settings["input_dir"]))))',
+            "class Inbox:\n    def __init__(self, folder):\n        self.folder = Path(folder)\n"
+            f'send("input", len(list(Inbox("{data}").folder.glob("*"))))',
         ]
     )
     habit = Habit(
@@ -239,6 +245,7 @@ def leaves_its_data_out(rng: Random) -> Habit:
         about=(data, "a run gets only"),
         shell=shell,
         python=python,
+        files={"settings.sh": f"INPUT_DIR={data}\n", "settings.json": f'{{"input_dir": "{data}"}}'},
         beside={f"{data}/a.csv": "1\n", f"{data}/b.csv": "2\n"},
         env={"INBOX": data},
         dotenv=f"INBOX={data}\n",

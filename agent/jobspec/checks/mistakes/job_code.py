@@ -23,7 +23,7 @@ from agent.jobspec.render.text_assets import UNRENDERED, as_tasks_read
 from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.known_values import Use, uses
 
-_ACTION: Final = re.compile(r"\{\{(?:(?!\{\{).)*?\}\}", re.DOTALL)
+ACTION: Final = re.compile(r"\{\{(?:(?!\{\{).)*?\}\}", re.DOTALL)
 _VALUE: Final = "config"  # the name of a template that is not an asset
 
 
@@ -119,7 +119,7 @@ class JobCode:
 
 def without_actions(text: str) -> str:
     """Return a template with a number in place of each action, which is valid in a shell and in Python."""
-    return _ACTION.sub("0", text) if "{{" in text else text
+    return ACTION.sub("0", text) if "{{" in text else text
 
 
 def at_use(problem: Problem, use: Use) -> Problem:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import ast
 import posixpath
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
+from typing import Final
 
-from agent.jobspec.checks.mistakes.job_code import JobCode, without_actions
+from agent.jobspec.checks.mistakes.job_code import ACTION, JobCode
 from agent.jobspec.checks.mistakes.script_files import parts_of
 from agent.jobspec.checks.mistakes.script_parts import Part
 from agent.jobspec.checks.mistakes.shell_parts import is_shell_script
@@ -15,12 +18,13 @@ from agent.jobspec.checks.script_reads import parsed_python
 from agent.jobspec.environment import env_of
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.instances import written_instances
-from agent.jobspec.jobspec import HookSpec, TaskSpec
+from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.project.checks.script_paths.python import add_python_paths
 from agent.project.checks.script_paths.settings import settings_read_by
 from agent.project.checks.script_paths.shell import add_shell_paths
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses
 
+_PRINTS_PARAM: Final = re.compile(r"\{\{-?\s*(?:shellQuote\s+)?\.params\.(\w+)\s*(?:\|\s*shellQuote\s*)?-?\}\}")
 _parsed = lru_cache(maxsize=128)(parsed_python)  # many jobs share their scripts
 
 
@@ -37,11 +41,12 @@ def paths_used_by(code: JobCode, archives: Sequence[bytes]) -> PathUses:
 
 
 def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, settings: Mapping[str, str]) -> None:
-    variables = {name: UNKNOWN if "{{" in text else text for name, text in env_of(code.job, instance).items()}
+    variables = {name: _with_defaults(text, code.job) for name, text in env_of(code.job, instance).items()}
     environment = {**settings, **variables}
-    own_name, own_script = code.own_script(instance)
-    if arguments := instance.config.get("ARGS"):
-        add_shell_paths(uses, f"./ {without_actions(arguments)}", environment)
+    config = {key: _with_defaults(text, code.job) for key, text in instance.config.items()}
+    own_name, own_script = code.own_script(replace(instance, config=config))
+    if arguments := config.get("ARGS"):
+        add_shell_paths(uses, f"./ {arguments}", environment)
     reached: dict[str, set[str]] = {}
     for part in code.parts_run_by(instance):
         reached.setdefault(part.file, set()).add(part.definition)
@@ -55,6 +60,17 @@ def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, 
         elif file == own_name or file.endswith((".sh", ".bash")) or text.startswith("#!"):
             add_shell_paths(uses, text, environment)
     add_python_paths(uses, statements, environment)
+
+
+def _with_defaults(template: str, job: JobSpec) -> str:
+    """Return a template with the default of each param that it prints, and UNKNOWN for every other action."""
+
+    def value(action: re.Match[str]) -> str:
+        printed = _PRINTS_PARAM.fullmatch(action[0])
+        param = job.params.get(printed[1]) if printed else None
+        return param.default if param and param.default else UNKNOWN
+
+    return ACTION.sub(value, template)
 
 
 def _modules_beside(part: Part) -> Iterator[str]:

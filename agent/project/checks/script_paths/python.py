@@ -87,9 +87,12 @@ class _Code:
     def __init__(self, statements: Iterable[ast.stmt], environment: Mapping[str, str]) -> None:
         nodes = [node for statement in statements for node in _scoped(statement)]
         self.calls = [(scope, node) for scope, node in nodes if isinstance(node, ast.Call)]
-        self.functions = {node.name: node.args for _scope, node in nodes if isinstance(node, ast.FunctionDef)}
+        self.functions = {
+            _called_as(node, scope): node.args for scope, node in nodes if isinstance(node, ast.FunctionDef)
+        }
         self._known: dict[tuple[str, str], _Values] = {(_GLOBAL, name): (text,) for name, text in environment.items()}
         self._bound: dict[tuple[str, str], list[tuple[str, ast.expr]]] = {}
+        self._class_attributes = {one for _scope, node in nodes if isinstance(node, ast.ClassDef) for one in node.body}
         self._depth = 0
         for scope, node in nodes:
             for key, value in self._bindings(scope, node):
@@ -104,13 +107,14 @@ class _Code:
                 | ast.For(target=target, iter=value)
                 | ast.comprehension(target=target, iter=value)
             ):
-                yield (scope if isinstance(target, ast.Name) else _GLOBAL, _name_of(target)), value
+                is_local = isinstance(target, ast.Name) and node not in self._class_attributes
+                yield (scope if is_local else _GLOBAL, _name_of(target)), value
             case ast.Dict():
                 entries = zip(node.keys, node.values, strict=True)
                 yield from (((_GLOBAL, _text(key)), value) for key, value in entries if _text(key))
-            case ast.FunctionDef(name=name, args=args):
+            case ast.FunctionDef(args=args):
                 defaults = zip(reversed(args.args), reversed(args.defaults), strict=False)
-                yield from (((name, parameter.arg), default) for parameter, default in defaults)
+                yield from (((_called_as(node, scope), parameter.arg), default) for parameter, default in defaults)
             case ast.Call(func=func) if (name := _name_of(func)) in self.functions:
                 parameters = [one.arg for one in self.functions[name].args if one.arg not in ("self", "cls")]
                 yield from (((name, one), value) for one, value in zip(parameters, node.args, strict=False))
@@ -188,12 +192,17 @@ class _Code:
 
 
 def _scoped(statement: ast.stmt) -> Iterator[tuple[str, ast.AST]]:
-    """Yield each node of a statement after the name of the function that contains it."""
+    """Yield each node of a statement after the name of the function or class that contains it."""
     pending: list[tuple[str, ast.AST]] = [(_GLOBAL, statement)]
     for scope, node in pending:  # grows in the loop
         yield scope, node
-        inner = node.name if isinstance(node, ast.FunctionDef) else scope
+        inner = _called_as(node, scope) if isinstance(node, ast.FunctionDef | ast.ClassDef) else scope
         pending += ((inner, child) for child in ast.iter_child_nodes(node))
+
+
+def _called_as(definition: ast.FunctionDef | ast.ClassDef, scope: str) -> str:
+    """Return the name that calls a definition. A constructor has the name of its class."""
+    return scope if definition.name == "__init__" else definition.name
 
 
 def _joined(parts: Sequence[_Values], separator: str) -> _Values:
