@@ -328,9 +328,12 @@ class _Planner:
         return found + self._by_rank(_without(self._values, found), size - total_size(found))
 
     def _files_of_smaller_namespaces(self) -> tuple[Scope | None, list[Held]]:
-        """Return the namespace with the most bytes of values, and the uploads and artifacts of the smaller ones."""
+        """Return the namespace with the most bytes of values, and the uploads and artifacts of the smaller ones.
+
+        Sizes are those from before the plan, whose values all stay if the new one is rejected.
+        """
         values = [*self._values, *self._incoming]
-        use = _use_by_scope(values)
+        use = _use_by_scope([*self._snapshot.values, *self._incoming])
         largest = max(use, key=use.__getitem__, default=None)
         most = max(use.values(), default=0)
         return largest, [held for held in values if held.kind is not Kind.RESULT and use[held.scope] < most]

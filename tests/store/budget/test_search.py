@@ -14,6 +14,7 @@ from tests.store.budget.story import Story
 pytestmark = pytest.mark.system
 
 SEEDS = range(effort(short=60, long=3000))
+LEAD_CHANGES = 1992  # evicting its spent values makes the largest team smaller than the one that uploads
 
 
 def as_demand(snapshot, old, new):
@@ -36,7 +37,7 @@ BUGS = {
 
 def test_every_decision_follows_the_rules():
     counts = Counter()
-    for seed in SEEDS:
+    for seed in {*SEEDS, LEAD_CHANGES}:
         story = Story(seed)
         story.play()
         counts.update(story.counts)
