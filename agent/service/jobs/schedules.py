@@ -137,9 +137,10 @@ class Schedules:
         for name in offs:
             row = replica.table.rows.schedules.get(key_of(project, name))
             terms[name] = row.terms if row else terms_of(project, (await self._catalog.job_blob(jobs[name])).job)
-        taken = [name for name, off in offs.items() if is_elsewhere(off) and terms[name].timetable.catch_up]
-        taken = [name for name in taken if terms[name].timetable.interval]
-        after_ms = await continues_after(self._context, self._queries, project, taken)
+        taken = {name: terms[name].timetable for name, off in offs.items() if is_elsewhere(off)}
+        taken = {name: timetable for name, timetable in taken.items() if timetable.interval}
+        reported_ms = await continues_after(self._context, self._queries, project, list(taken))
+        after_ms = {name: tick_ms for name, tick_ms in reported_ms.items() if taken[name].catch_up}
         index = replica.applied_index
         if terms:
             by = caller.by(self._context.agent)
@@ -147,7 +148,7 @@ class Schedules:
             command = c.EnableSchedules(self._context.now_ms(), project, terms, by, holders, after_ms)
             index = (await self._context.propose(command)).index
         notes = await first_ticks(replica.table, project, list(terms), self._ticks, self._catalog.windows)
-        notes += take_over_notes(taken, after_ms)
+        notes += take_over_notes(taken, reported_ms, self._context.now_ms())
         if unchanged := [name for name in jobs if name not in terms]:
             notes = (*notes, f"already enabled: {listed(self._as_listed(project, unchanged), NAMED_MAX)}")
         return Accepted(index, names=self._as_listed(project, terms), notes=notes)

@@ -1,4 +1,4 @@
-"""Where a job with `catch_up` continues when it is taken over from another scheduler."""
+"""Where a job continues when it is taken over from another scheduler."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from agent.runtable.rows.model import NEVER, Origin, tick_key
+from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.table import Table
 from agent.runtable.ticks.schedule_ticks import mark_ms
 from agent.service.context import Context
 from agent.service.queries import Queries
+from agent.service.schedules.status import ticks_after
 from agent.store.history.history import RunFilter
 from agent.util.text import listed
 
@@ -41,8 +43,22 @@ def _newest_in_table(table: Table, project: str, name: str, now_ms: int) -> int 
     return next((at_ms for at_ms in ticks if tick_key(project, name, at_ms, Origin.EXTERNAL) in table.rows.ticks), None)
 
 
-def take_over_notes(names: Sequence[str], after_ms: Mapping[str, int]) -> tuple[str, ...]:
-    """Return a note about the jobs with `catch_up` that were taken over without a reported run."""
-    unreported = listed([name for name in names if name not in after_ms], NAMED_MAX)
-    text = "past ticks will not run, because the other scheduler reported no runs; use `prime backfill` for them"
-    return (f"{text}: {unreported}",) if unreported else ()
+def take_over_notes(
+    timetables: Mapping[str, Timetable], reported_ms: Mapping[str, int], now_ms: int
+) -> tuple[str, ...]:
+    """Return notes about the jobs that were taken over, and whose past ticks neither scheduler may have run."""
+    unreported = [name for name, timetable in timetables.items() if timetable.catch_up and name not in reported_ms]
+    behind = [
+        name
+        for name, tick_ms in reported_ms.items()
+        if not timetables[name].catch_up and next(ticks_after(timetables[name], tick_ms), now_ms) < now_ms
+    ]
+    notes = []
+    if unreported:
+        text = "past ticks will not run, because the other scheduler reported no runs; use `prime backfill` for them"
+        notes.append(f"{text}: {listed(unreported, NAMED_MAX)}")
+    if behind:
+        text = "ticks since the last imported run will not run without catch-up"
+        cure = "use `prime backfill` for any that the other scheduler missed"
+        notes.append(f"{text}; {cure}: {listed(behind, NAMED_MAX)}")
+    return tuple(notes)

@@ -143,6 +143,20 @@ async def test_a_take_over_with_catch_up_runs_the_ticks_after_the_newest_report(
 
 
 @in_loop
+async def test_a_take_over_without_catch_up_names_the_jobs_that_have_missed_a_tick(tmp_path: Path) -> None:
+    days = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-07", interval: "0 2 * * *"}\n'
+    jobs = ["behind", "current", "silent"]
+    async with prime(tmp_path) as agent:
+        await agent.ok("PUT", P, {"config": {"scheduler": "external"}})
+        await apply(agent, *jobs, more=days)
+        for job, day in (("behind", 6), ("current", 7)):
+            at = datetime(2024, 1, day, 2, tzinfo=UTC)
+            await agent.service.runs.report("p", job, at, "success", Caller("airflow"))
+        notes = (await agent.ok("POST", f"{SCHEDULES}/enable", {"jobs": jobs}))["notes"]
+        assert [note.rpartition(": ")[2] for note in notes if "backfill" in note] == ["behind"]
+
+
+@in_loop
 async def test_a_dag_without_a_schedule_is_paused_and_enabled(tmp_path: Path) -> None:
     spec = {"path": "dag/job.yaml", "yaml": dag_yaml()}
     async with prime(tmp_path) as agent:

@@ -74,9 +74,10 @@ from shared import DAG, mark, task  # airflow
 
 with DAG("copy", schedule="@continuous", start_date=datetime(2026, 1, 1), max_active_runs=1):
 
-    @task(doc="include_prior_dates, prev_start_date_success")
-    def rows(data_interval_start=None, prev_data_interval_end_success=None):
-        mark("copied", [at and at.timestamp() for at in (data_interval_start, prev_data_interval_end_success)])
+    @task(doc="include_prior_dates")
+    def rows(data_interval_start=None, prev_data_interval_end_success=None, prev_start_date_success=None):
+        times = data_interval_start, prev_data_interval_end_success, prev_start_date_success
+        mark("copied", [at and at.timestamp() for at in times])
 
     rows()
 """
@@ -219,7 +220,7 @@ def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_s
         project.prime("job", "enable", "report", "copy")
         first, *_later = until(lambda: project.marked("copied"), "the first interval", PATIENCE_S)
         project.prime("job", "disable", "copy", "--reason", "it has run")
-        assert first == [datetime(2026, 3, 1, 2, 0, 0, 250_000, UTC).timestamp()] * 2
+        assert first == [datetime(2026, 3, 1, 2, 0, 0, 250_000, UTC).timestamp()] * 3
 
         for batch in ("r1", "r2"):
             assert project.result(project.start("write_rates", batch=batch))[0] == "success"

@@ -152,10 +152,13 @@ class Run:
     def dag_run(self) -> dict[str, Any]:
         """All fields of Airflow's DagRun."""
         run = self.detail["run"]
+        started, ended = run["started_at"] or now().isoformat(), run["finished_at"]
+        if self._summary["origin"] == "external":  # not known; with the earliest possible time, a cursor skips nothing
+            started = ended = self.not_before.isoformat()
         return {
             **self.row,
-            "start_date": run["started_at"] or now().isoformat(),
-            "end_date": run["finished_at"],
+            "start_date": started,
+            "end_date": ended,
             "consumed_asset_events": [*map(_consumed, self.param(EVENTS).get("events", ()))],
             **self._partition(),
             **(self._history() if self._exactness is not None else {}),
