@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 
 import pytest
 
@@ -204,3 +205,14 @@ def test_a_function_is_judged_by_its_own_code(tmp_path):
     jobs = f"import glob\nimport prime\n\n@prime.job\ndef load():\n    {GLOB}\n\n@prime.job\ndef other():\n    pass\n"
     write(tmp_path, {"prime.yaml": "edition: 2027\nproject: shop\n", "jobs/jobs.py": jobs, **PROJECT})
     assert named_in(validate(load_folder(tmp_path)).problems) == "data"
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["gzip -c parts/{0}.csv > out/{0}.gz", "mkdir out/{0}; load parts/{0}.csv", "cp parts/{0}/*.csv out/{0}/$DAY"],
+)
+def test_a_generated_script_with_thousands_of_paths_is_checked_quickly(tmp_path, line):
+    write(tmp_path, {"etl/all.sh": "\n".join(["cat data/*.csv", *map(line.format, range(5000))])})
+    started_s = time.process_time()
+    assert unsent(tmp_path, {"files": ["etl"], "run": "bash etl/all.sh"}) == "data"
+    assert time.process_time() - started_s < 5

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 UNKNOWN: Final = "\0"  # in a path: a part that is computed at run time
+_WILDCARD: Final = re.compile(r"[*?[]")
 _CLIMBING: Final = re.compile(r"^(\.\.(/|$))+")
 
 
@@ -42,12 +43,49 @@ class PathUses:
 
     def inputs(self) -> list[str]:
         """Return the paths that must exist before the scripts start."""
-        return [] if self.leaves_project else [path for path in self.patterns[Use.READS] if not self._is_created(path)]
+        if self.leaves_project:
+            return []
+        made, written = _Tree(self.patterns[Use.MAKES_FOLDER]), _Tree(self.patterns[Use.WRITES])
+        return [path for path in self.patterns[Use.READS] if not made.contains(path) and not written.overlaps(path)]
 
-    def _is_created(self, path: str) -> bool:
-        if any(f"{folder}/".startswith(f"{path}/") for folder in self.patterns[Use.MAKES_FOLDER]):
-            return True
-        return any(_overlap(path, written) for written in self.patterns[Use.WRITES])
+
+class _Tree:
+    """Patterns by their folders, because a generated script has too many to compare each with every other."""
+
+    def __init__(self, patterns: Iterable[str] = ()) -> None:
+        self.children: dict[str, _Tree] = {}
+        self.wildcards: set[str] = set()  # among the names of the children
+        self.ends_pattern = False
+        for pattern in patterns:
+            node = self
+            for name in pattern.split("/"):
+                if _WILDCARD.search(name):
+                    node.wildcards.add(name)
+                node = node.children.setdefault(name, _Tree())
+            node.ends_pattern = True
+
+    def contains(self, path: str) -> bool:
+        """Return whether a path is written exactly like one of the patterns, or like a folder above one."""
+        node = self
+        for name in path.split("/"):
+            if name not in node.children:
+                return False
+            node = node.children[name]
+        return True
+
+    def overlaps(self, pattern: str) -> bool:
+        """Return whether a pattern can name the same path as one of these, or a path above or below it."""
+        nodes = [self]
+        for name in pattern.split("/"):
+            nodes = [child for node in nodes for child in node.matching(name)]
+            if any(node.ends_pattern for node in nodes):
+                return True
+        return bool(nodes)
+
+    def matching(self, name: str) -> list[_Tree]:
+        candidates = self.children.keys() if _WILDCARD.search(name) else self.wildcards | {name}
+        names = (one for one in candidates if fnmatchcase(one, name) or fnmatchcase(name, one))
+        return [self.children[one] for one in names if one in self.children]
 
 
 def is_relative(path: str) -> bool:
@@ -63,9 +101,3 @@ def looks_like_path(text: str) -> bool:
 def _pattern(path: str) -> str:
     pattern = _CLIMBING.sub("", posixpath.normpath(path.replace(UNKNOWN, "*")))
     return pattern if re.search(r"\w", pattern) and "\n" not in pattern else ""
-
-
-def _overlap(first: str, second: str) -> bool:
-    """Return whether two patterns can name the same path, or one of them a folder above the other."""
-    names = zip(first.split("/"), second.split("/"), strict=False)
-    return all(fnmatchcase(one, other) or fnmatchcase(other, one) for one, other in names)
