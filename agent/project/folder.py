@@ -91,8 +91,15 @@ class FolderJob:
     @property
     def may_have_models(self) -> bool:
         """Whether it may ask for the models of dbt. It is not parsed for that."""
-        texts = (self.file.text, *(text for _path, text in self.file.parents))
-        return self.folder is not None and any("MODELS" in text for text in texts)
+        return self.folder is not None and self._mentions("MODELS")
+
+    @property
+    def may_have_edition(self) -> bool:
+        """Whether it may set or inherit an edition. It is not parsed for that."""
+        return self._mentions("edition")
+
+    def _mentions(self, word: str) -> bool:
+        return word in self.file.text or any(word in text for _path, text in self.file.parents)
 
 
 @dataclass(slots=True)

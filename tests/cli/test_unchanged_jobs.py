@@ -348,16 +348,16 @@ async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch
         assert not made.table.is_behind
 
 
+@pytest.mark.parametrize("sets_edition", ["optimus.yaml", "m/load/this.yaml", "m/load/job.yaml"])
 @in_loop
 async def test_an_unchanged_job_is_warned_about_data_that_was_added_to_its_project(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    sets_edition: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with shop(tmp_path, monkeypatch) as made:
-        project = made.root / "optimus.yaml"
-        project.write_text(f"edition: 2027\n{project.read_text()}")
-        write(
-            made.root, {"m/load/job.yaml": "version: 3\nname: load\ntask: {name: shell, config: {SCRIPT: ls data}}\n"}
-        )
+        job = "version: 3\nname: load\ntask: {name: shell, config: {SCRIPT: ls data}}\n"
+        write(made.root, {"m/load/job.yaml": job, "m/load/this.yaml": "owner: ada\n"})
+        file = made.root / sets_edition
+        file.write_text(f"edition: 2027\n{file.read_text()}")
         before, _stored = await made.apply()
         write(made.root, {"data/a.csv": "1\n"})
         after, stored = await made.apply()

@@ -69,10 +69,9 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
     from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
     from agent.project.checks.unsent_files import unsent_file_warnings
 
-    # With an edition, a new file in the project's folder can cause a warning about a job that has not changed.
-    has_edition = bool(selection.folder.valid_project.edition)
     for job in selection.jobs:
-        unchanged = None if has_edition else selection.unchanged.get(job.file.path)
+        # With an edition, a new file in the project's folder can cause a warning about a job that has not changed.
+        unchanged = None if job.may_have_edition else selection.unchanged.get(job.file.path)
         may_warn = unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job)
         if may_warn and (spec := job.file.parsed.job) is not None:
             warnings = input_warnings(selection.folder, job, job.file.parsed)
