@@ -59,6 +59,6 @@ def take_over_notes(
         notes.append(f"{text}: {listed(unreported, NAMED_MAX)}")
     if behind:
         text = "ticks since the last imported run will not run without catch-up"
-        cure = "use `prime backfill` for any that the other scheduler missed"
+        cure = "`prime backfill` any that the other scheduler missed, after importing its other runs for the same days"
         notes.append(f"{text}; {cure}: {listed(behind, NAMED_MAX)}")
     return tuple(notes)
