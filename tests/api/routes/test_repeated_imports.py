@@ -169,10 +169,9 @@ class Move:
         rows = {**shelves.get("p/n/imports", {}), **shelves.get("p/report--partitions", {})}
         updates: list[Any] = [json.loads(row.value) for name, row in rows.items() if name.startswith((PENDING, QUEUED))]
         listed = (await self._agent.ok("GET", "/api/v1/runs?job=report"))["runs"]
-        runs = [
-            await self._agent.ok("GET", f"/api/v1/runs/{one['id']}") for one in listed if one["state"] != "cancelled"
-        ]
-        updates += [run["params"]["asset_events"] for run in runs]
+        queries = self._agent.service.queries  # the route leaves out params that take long to read, as on a busy host
+        runs = [await queries.run(one["id"]) for one in listed if one["state"] != "cancelled"]
+        updates += [(await queries.bundle(run)).params["asset_events"] for run in runs]
         return [json.loads(event["extra"])["number"] for update in updates for event in update["events"]]
 
 
