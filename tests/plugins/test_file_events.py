@@ -14,34 +14,10 @@ from prime._calls import files_keys
 from prime._file_events import FileEvents
 from prime._file_listing import File
 from prime._seen_files import SeenFiles
+from tests.plugins.inboxes import MARCH_S, Inbox
 from tests.plugins.shelves import Shelf, watcher_with
 
 HOUR_S = 3600
-MARCH_S = 1_772_323_200  # 2026-03-01
-
-
-class Inbox:
-    """Files and a clock that the test sets."""
-
-    def __init__(self, pattern: str = "s3://drop/*", **options) -> None:
-        self.now_s, self.files, self.shelf = float(MARCH_S), dict[str, File](), Shelf()
-        self._pattern, self._options = pattern, options
-        self.restart()
-
-    def restart(self, epoch: str = "first") -> None:
-        self.watcher = watcher_with(self.shelf, epoch)
-        outside = {"listing": lambda _pattern, **_options: self.files.values(), "now_s": lambda: self.now_s}
-        self.source = FileEvents(self.watcher, self._pattern, **self._options, **outside)
-
-    def put(self, path: str, tag: str = "a", age_s: float = 0) -> None:
-        self.files[path] = File(path, 1, self.now_s - age_s, tag, self.now_s - age_s)
-
-    def check(self, after_s: float = 1) -> list[str]:
-        self.now_s += after_s
-        return [event.body["path"] for event in self.source.check() if event is not None]
-
-    def warned(self) -> dict[str, str]:
-        return {warning.kind: warning.path for warning in self.watcher.warnings}
 
 
 def test_each_version_is_one_event_oldest_first_also_after_a_restart() -> None:

@@ -11,7 +11,7 @@ import pytest
 from prime import _file_stalls
 from prime._file_listing import File
 from prime._file_stalls import STALL_MAX_S
-from tests.plugins.test_file_events import Inbox
+from tests.plugins.inboxes import Inbox
 
 SETTLE_S = 60
 needs_inotify = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has inotify")
