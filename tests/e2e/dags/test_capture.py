@@ -229,7 +229,8 @@ def test_an_airflow_moves_by_the_printed_commands(production: Production, start_
     production.type("echo of-a-trial | prime secret set AIRFLOW_VAR_SHOP --namespace main", agent)
     (reset,) = re.findall("`(prime secret delete .*)`", production.type(variables, agent))
     production.type(reset, agent)
-    assert "warning" not in production.type(successes, agent)
+    (warning,) = re.findall("warning.*", production.type(successes, agent))
+    assert "orders moves without its failed run scheduled__2026-03-03" in warning  # which `catchup` reruns below
     production.type(enable, agent)
     production.type(remove, agent)
     assert documented[2:] == [secrets, plan, apply, again, variables, successes, enable, remove]
