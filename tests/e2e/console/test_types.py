@@ -36,7 +36,7 @@ def test_the_modules_have_the_types_that_they_say(tmp_path: Path) -> None:
     (tmp_path / "tsconfig.json").write_text(json.dumps({"compilerOptions": OPTIONS, "include": [f"{FOLDER}/js/*.js"]}))
     programs = node_packages() / ".bin"
     types = (str(programs / "openapi-typescript"), "openapi.json", "-o", "prime-api.d.ts")
-    subprocess.run(types, cwd=tmp_path, check=True, capture_output=True, timeout=120)
+    subprocess.run(types, cwd=tmp_path, check=True, timeout=120)
     done = subprocess.run(
         (str(programs / "tsc"), "-p", "."), cwd=tmp_path, capture_output=True, text=True, timeout=200, check=False
     )
