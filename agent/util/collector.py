@@ -16,20 +16,30 @@ COMPARE_S: Final = 86_400.0
 
 
 @contextmanager
+def paused_collections() -> Iterator[None]:
+    """Start no collection during the block. Blocks of several threads may overlap, and the first one ends the pause."""
+    if not gc.isenabled():
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
+
+
+@contextmanager
 def uncollected() -> Iterator[None]:
     """Exclude all objects created inside from the cycle collector.
 
     A collection of them would block every thread. A state that is dropped later is freed by its reference counts. Only
     cyclic garbage from this moment stays, until `ShortCollections` includes all objects again.
     """
-    collects = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.freeze()
-        if collects:
-            gc.enable()
+    with paused_collections():
+        try:
+            yield
+        finally:
+            gc.freeze()
 
 
 @contextmanager

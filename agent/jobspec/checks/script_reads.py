@@ -5,7 +5,6 @@ from __future__ import annotations
 import ast
 import posixpath
 import re
-import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -13,6 +12,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.file_archive import Member, Unpacker
 from agent.jobspec.statements.ignore_comments import ignored_checks
 from agent.jobspec.statements.model import Mark
+from agent.util.python_parser import parse_python
 
 SCRIPT_BYTES_MAX: Final = 256 * 1024
 _LARGE_ARCHIVE_BYTES: Final = 16 * 1024
@@ -156,9 +156,7 @@ def _run_attributes(definition: ast.AST) -> Iterator[str]:
 
 def parsed_python(source: str) -> ast.Module | None:
     """Return the tree of a Python file, or None if it cannot be parsed."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # such as about "\d"; the task's log shows them
-        try:
-            return ast.parse(source)
-        except (SyntaxError, ValueError, RecursionError, MemoryError):  # it may be for a newer Python
-            return None
+    try:
+        return parse_python(source)
+    except (SyntaxError, ValueError, RecursionError, MemoryError):  # it may be for a newer Python
+        return None

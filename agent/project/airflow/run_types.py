@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.project.airflow.facts import Dag
+from agent.util.python_parser import parse_python
 from agent.util.text import listed
 from prime._dag_contract import template_reads_run_type
 
@@ -39,7 +40,7 @@ def first_read(source: str) -> int | None:
     if _FIELD not in source:
         return None
     try:
-        nodes = list(ast.walk(ast.parse(source)))
+        nodes = list(ast.walk(parse_python(source)))
     except (SyntaxError, ValueError, RecursionError):  # it needs a newer Python than this one
         return None
     runs = _NAMES_OF_RUNS.union(*map(_bound_to_run, nodes))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import ast
 import posixpath
 import re
-import warnings
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -16,6 +15,7 @@ from agent.jobspec.jobspec import JobSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.project.checks.package_files import script_paths
 from agent.project.sent_files import Packed
+from agent.util.python_parser import parse_python
 
 SETTINGS: Final = ".dlt/config.toml"
 _IMPORTS_DLT: Final = re.compile(rb"(?m)^[ \t]*import (?:[\w. ]+,)* *dlt\b")
@@ -114,9 +114,7 @@ def _has_dlt(archive: bytes) -> bool:
 
 @lru_cache(maxsize=256)
 def _parsed(code: bytes) -> list[ast.stmt]:
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        try:
-            return ast.parse(code).body
-        except (SyntaxError, ValueError, RecursionError, MemoryError):  # a template, or `python_syntax.py` reports it
-            return []
+    try:
+        return parse_python(code).body
+    except (SyntaxError, ValueError, RecursionError, MemoryError):  # a template, or `python_syntax.py` reports it
+        return []

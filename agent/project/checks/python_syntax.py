@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import ast
 import posixpath
 import re
 import sys
-import warnings
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -18,6 +16,7 @@ from agent.jobspec.project_files import asset_path
 from agent.project.checks.package_files import script_paths
 from agent.project.checks.task_inputs import shipped_or_copied
 from agent.project.folder import Folder, FolderJob
+from agent.util.python_parser import parse_python
 
 _REQUIRED: Final = re.compile(rb"""requires-python\s*=\s*["'][^"'\n0-9]*3\.([0-9]{1,3})""")
 _VERSION: Final = re.compile(r"3\.([0-9]{1,3})")
@@ -68,14 +67,12 @@ def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> tuple[str
 
 
 def _error_in(source: bytes) -> SyntaxError | None:
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # such as about "\d"; the task's log shows them
-        try:
-            ast.parse(source)
-        except SyntaxError as error:
-            return error
-        except (ValueError, RecursionError, MemoryError) as error:  # a NUL byte, or thousands of brackets
-            return SyntaxError(str(error) or "the code is nested too deeply")
+    try:
+        parse_python(source)
+    except SyntaxError as error:
+        return error
+    except (ValueError, RecursionError, MemoryError) as error:  # a NUL byte, or thousands of brackets
+        return SyntaxError(str(error) or "the code is nested too deeply")
     return None
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import ast
 import re
-import warnings
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
 from agent.project.airflow.setups.repository import Repository
 from agent.project.airflow.versions import OF_IMAGES, PROVIDER, PROVIDER_BY_WORD
+from agent.util.python_parser import parse_python
 
 _FAMILIES: Final = ("apache", "atlassian", "cncf", "common", "dbt", "microsoft")  # their providers have two words
 
@@ -56,8 +56,7 @@ def read_code(repository: Repository, first: Iterable[str], others: Iterable[str
 
 def _parsed(repository: Repository, file: str) -> ast.AST:
     try:
-        with warnings.catch_warnings(action="ignore"):
-            return ast.parse(repository.text(file))
+        return parse_python(repository.text(file))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         place = f"{file}:{getattr(error, 'lineno', 1)}"
         repository.notes.append(f"cannot parse {place} as Python; add the packages that this file imports")

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar, cast
 
 from agent.util.python import python_command
+from agent.util.python_parser import parse_python
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -27,7 +28,7 @@ _PICKLE_DEPTH: Final = 10_000  # pickling needs several frames for each level of
 
 def syntax_tree(source: bytes) -> ast.Module:
     """Parse a file. Blocks, and raises what `ast.parse` raises."""
-    return _analyse(ast.parse, source)
+    return _analyse(parse_python, source)
 
 
 def globals_read(source: bytes) -> frozenset[str]:
