@@ -78,7 +78,7 @@ class ShortCollections:
         elif self._has_doubled():
             self._includes_all = True
             gc.unfreeze()
-        elif len(gc.get_objects(OLDEST)) > SURVIVORS_MAX:
+        elif _count_survivors() > SURVIVORS_MAX:
             gc.freeze()
 
     def _has_doubled(self) -> bool:
@@ -88,6 +88,16 @@ class ShortCollections:
         blocks = sys.getallocatedblocks()
         self._blocks = self._blocks or blocks
         return blocks > 2 * self._blocks
+
+
+def _count_survivors() -> int:
+    """Return the number of objects in the oldest generation.
+
+    No other thread may run while their list exists. The list can reference a tuple that such a thread is still
+    building, and Python raises SystemError there when it resizes a tuple with a second reference. `map` creates,
+    measures and drops the list without returning to the interpreter, so no thread switch can occur.
+    """
+    return next(map(len, map(gc.get_objects, [OLDEST])))
 
 
 @contextmanager

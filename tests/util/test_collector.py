@@ -52,3 +52,24 @@ def test_garbage_among_the_excluded_objects_is_freed_once_memory_has_doubled() -
             assert old() is None
             assert len(gc.get_objects()) < SURVIVORS_MAX, "the next collection is short again"
     """)
+
+
+def test_a_full_collection_does_not_disturb_a_thread_that_builds_a_tuple() -> None:
+    run("""
+        import sys, threading
+        from concurrent.futures import ThreadPoolExecutor
+
+        def build():
+            while not done.is_set():
+                tuple(str(number) for number in range(300))
+
+        sys.setswitchinterval(0.0001)
+        gc.freeze()
+        done, kept = threading.Event(), [[] for _ in range(SURVIVORS_MAX // 2)]
+        with short_collections(), ThreadPoolExecutor() as pool:
+            builder = pool.submit(build)
+            for _ in range(300):
+                gc.collect()
+            done.set()
+        builder.result()
+    """)
