@@ -12,7 +12,6 @@ from agent.cluster.local_values import WORKSPACE, LocalValues
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable import levels
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.disk_budget import usage_ratios
 from transport.frames import Lane
@@ -83,7 +82,7 @@ class StorageReports:
     async def _ask(self, agent: Agent) -> StorageReport | None:
         if self._calls is None or agent.node == self._replica.driver.node.id:
             return await self.own()
-        if agent.lost or agent.level < levels.DISK_BUDGET:
+        if agent.lost:
             return None
         try:
             return await self._calls.request(agent.node, GetStorage(), StorageReport, timeout_s=ASK_S, lane=Lane.BULK)

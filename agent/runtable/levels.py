@@ -7,10 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-PREVIOUS: Final = 25  # 0.29.0, from which a cluster can be upgraded agent by agent
-NEWEST: Final = 26  # this release
+PREVIOUS: Final = 26  # 0.30.0, from which a cluster can be upgraded agent by agent
+NEWEST: Final = 27  # this release
 
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
-DISK_BUDGET: Final = 26  # agents report what they store
-IMPORTED_ASSETS: Final = 26  # the shelf `imports`
-ASSET_EVENTS: Final = 26  # the `airflow` plugin can publish an event from the REST API

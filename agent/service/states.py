@@ -12,7 +12,6 @@ from agent.errors import Refusal
 from agent.jobspec import state
 from agent.jobspec.jobspec import JobSpec
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.state_rows import NO_STATE, ROW_BYTES_MAX, Shelf, StoredState, asset_key
 from agent.runtable.runs.state_hooks import shelf_for
@@ -97,8 +96,6 @@ class States:
     async def put_row(self, writer: AttemptKey, shelf: Shelf, name: str, value: object, version: int) -> None:
         """Replace a version of a row on an attempt's shelf. A missing row has version 0, and None deletes the row."""
         context = self._context
-        if shelf is Shelf.IMPORTS:
-            context.replica.refuse_newer(levels.IMPORTED_ASSETS, f"the shelf {shelf}")
         data = msgspec.json.encode(value)
         if len(data) > ROW_BYTES_MAX:
             raise Refusal("invalid", f"value: the row has {len(data)} bytes, and the limit is {ROW_BYTES_MAX}", 422)

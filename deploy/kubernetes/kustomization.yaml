@@ -14,7 +14,7 @@ resources:
 images:
   - name: prime  # set your image
     newName: registry.example.com/prime
-    newTag: "0.30.0"
+    newTag: "0.31.0"
 configMapGenerator:
   - name: prime-settings  # a change gives it a new name, which restarts the agents one by one
     files: [prime.toml]

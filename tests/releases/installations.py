@@ -17,7 +17,7 @@ import pytest
 
 ROOT: Final = Path(__file__).parents[2]
 PACKAGES: Final = ("agent", "consensus", "executors", "transport", "prime")
-EARLIER: Final = "de1a05d6"  # the previous release, from which a cluster is upgraded agent by agent
+EARLIER: Final = "5bb61477"  # the previous release, from which a cluster is upgraded agent by agent
 PYTHON: Final = (sys.executable, "-S", "-P")  # without the hook of `.venv`, which would find modules in this clone
 
 

@@ -15,7 +15,7 @@ from typing import Final
 from agent.runtable.released.encoding import ReleasedEncoder
 
 # The archives' levels, lowest first. Each archive also serves the levels since the previous one.
-LEVELS: Final = (17, 18, 19, 20, 21, 22, 23, 24, 25)
+LEVELS: Final = (17, 18, 19, 20, 21, 22, 23, 24, 25, 26)
 
 
 @cache

@@ -15,7 +15,6 @@ from agent.errors import Refusal
 from agent.jobspec import state
 from agent.project.airflow.capture.events import CapturedConsumer, CapturedHistory
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.handlers.states import rows_of
 from agent.runtable.rows.model import RunState
 from agent.runtable.rows.state_rows import NO_ROW, ROW_BYTES_MAX, RowChange, Shelf, StoredState
@@ -150,7 +149,6 @@ class AssetImports:
     async def load(self, project: str, name: str, sent: AssetImportBody, caller: Caller) -> list[ImportOutcomeView]:
         """Import what Airflow had for a DAG. Every step can be repeated, so a failed import can be too."""
         context = self._context
-        context.replica.refuse_newer(levels.IMPORTED_ASSETS, "importing asset state and events")
         _check(sent, name, await self.uses(project, name))
         dag = await self._dag(project, name)
         owner = partitions_job(dag.id) if dag.partitioned == "assets" else name

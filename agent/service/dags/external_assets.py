@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agent.errors import Refusal
-from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import Job, Role
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Origin, Run
@@ -121,7 +120,6 @@ class ExternalAssets:
     async def post(self, asset: ExternalAsset, event: PostedEvent, caller: Caller) -> Run:
         """Submit the run that publishes an event (P1, P2). Raises Refusal: "not_allowed", "invalid", ..."""
         _require_rights(asset, event, caller)
-        self._context.replica.refuse_newer(levels.ASSET_EVENTS, "an asset event")
         _check_extra(event.extra)
         request = RunRequest(
             origin=Origin.EVENT,

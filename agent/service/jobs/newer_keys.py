@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import dataclasses
 import pkgutil
-import re
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from functools import cache
 
 import msgspec
 
-from agent.jobspec.file_patterns import variables_in
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.python_calls import is_dag
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
 from agent.service.context import Context
@@ -62,14 +59,7 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
-    if blob.job.trigger and blob.job.trigger.files and variables_in(blob.job.trigger.files):
-        yield "a variable in trigger.files"
-    if blob.job.requires_prime == "0.30" and is_dag(blob.job):  # it relies on `Run.initiator`
-        yield "airflow.exact_context"
     texts = (msgspec.json.encode(blob.job), *assets)
-    for field in (".event.event_file", ".event.event_key"):
-        if re.search(rb"(?<![\w)])" + re.escape(field.encode()), texts[0]):  # not .params.event.event_key
-            yield f"the notification field {field}"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtable import levels
 from prime._dag_contract import asset_id, receiver_job
 from tests.api.dags import consumer_files, dag_file
 from tests.api.harness import in_loop
@@ -63,9 +62,6 @@ async def test_p2_a_key_repeats_the_response_and_an_invalid_event_starts_nothing
         ):
             status, error = await agent.call("POST", url, EVENT | body)
             assert (status, error["code"]) == refusal
-        agent.replica.table.rows.level = levels.PREVIOUS
-        assert (await agent.call("POST", url, EVENT))[1]["code"] == "feature_level"
-        agent.replica.table.rows.level = levels.NEWEST
         assert [run["id"] for run in (await agent.ok("GET", "/api/v1/runs"))["runs"]] == [first["prime_run_id"]]
 
 

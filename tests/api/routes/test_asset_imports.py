@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from agent.runtable import levels
 from agent.service.dags import asset_imports
 from agent.util.timestamps import moment
 from prime._dag_assets import EMPTY_SET
@@ -275,8 +274,6 @@ async def test_an_invalid_import_changes_nothing(tmp_path: Path, monkeypatch: py
         assert (await refusal(histories={"orders": {"events": [event(1, extra="[")]}}))[1] == "invalid"
         monkeypatch.setattr(asset_imports, "ROW_BYTES_MAX", 150)
         assert await refusal(histories={"orders": {"events": [event(1)]}}) == (413, "too_large")
-        agent.replica.table.rows.level = levels.PREVIOUS
-        assert await refusal() == (409, "feature_level")
         assert (agent.replica.table.rows.states, agent.replica.table.rows.shelves) == ({}, {})
 
 

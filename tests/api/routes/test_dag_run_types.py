@@ -13,7 +13,6 @@ import pytest
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.project.airflow.facts import Dag
 from agent.project.airflow.jobs import Translation
-from agent.runtable import levels
 from tests.api.dags import PAST
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import REPAIRS, REPLAYS
@@ -114,12 +113,3 @@ async def test_a_run_that_a_task_started_keeps_its_type_when_a_user_retries_it(
         assert (run["run_type"], run["triggered_by"], run["external_trigger"]) == (run_type, "operator", True)
         (state,) = (await task.ask("projects/shop/jobs/orders/states?run_id=mine"))[1]["runs"]
         assert state["initiator"] == (await task.ask(f"runs/{state['id']}"))[1]["initiator"] == "task"
-
-
-@in_loop
-async def test_the_key_waits_for_the_last_upgrade(tmp_path: Path) -> None:
-    async with prime(tmp_path) as agent:
-        await put(agent, {})
-        agent.replica.table.rows.level = levels.PREVIOUS
-        _status, code = await agent.refused("POST", JOBS, orders({}, exact_context=True))
-        assert code == "feature_level"

@@ -42,25 +42,6 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         await agent.ok("POST", JOBS, sent)
 
 
-@pytest.mark.parametrize("keys", ["edition: 2027", "allow: [unquoted]"])
-@in_loop
-async def test_an_edition_waits_for_the_last_upgrade(tmp_path: Path, keys: str) -> None:
-    async with prime(tmp_path) as agent:
-        agent.replica.table.rows.level = levels.PREVIOUS
-        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", f"{keys}\n")}]}
-        assert await agent.refused("POST", JOBS, sent) == REFUSED
-
-
-@pytest.mark.parametrize("files", ["{pattern: /in/**, exclude: done}", "'/{{ .proj.INBOX }}/*.csv'"])
-@in_loop
-async def test_exclusions_and_variables_in_patterns_wait_for_the_last_upgrade(tmp_path: Path, files: str) -> None:
-    async with prime(tmp_path) as agent:
-        await agent.ok("PUT", "/api/v1/projects/p", {"variables": {"INBOX": "in"}})
-        agent.replica.table.rows.level = levels.PREVIOUS
-        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", f"trigger: {{files: {files}}}\n")}]}
-        assert await agent.refused("POST", JOBS, sent) == REFUSED
-
-
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:
     assert newer_keys.released_keys() <= job_keys(), "a renamed type or field must be renamed in the record too"
 
@@ -76,11 +57,3 @@ async def test_beside_an_agent_before_the_previous_release_no_job_is_applied_and
         assert await agent.refused("POST", JOBS, sent) == REFUSED
         assert await agent.refused("POST", "/api/v1/projects/p/jobs/hello/runs", {}) == REFUSED
         assert list(agent.replica.table.rows.jobs["p"]) == ["hello"]
-
-
-@in_loop
-async def test_a_webhooks_own_event_key_is_not_the_new_notification_field(tmp_path: Path) -> None:
-    keys = "trigger: {webhook: {secret: HOOK}}\nenv: {KEY: '{{ .params.event.event_key }}'}\n"
-    async with prime(tmp_path) as agent:
-        agent.replica.table.rows.level = levels.PREVIOUS
-        await agent.ok("POST", JOBS, {"specs": [{"path": "old/job.yaml", "yaml": job_yaml("old", keys)}]})
