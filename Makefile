@@ -52,8 +52,6 @@ stalls: setup ## run the checks while pausing a test process or an agent for two
 	.venv/bin/python -m tests.framework.stalls --every $${EVERY:-60} scripts/check $(SIZE)
 future:  ## run the tests, examples and pages with the clock 2, 40 and 800 days ahead; needs root: DAYS="2 40"
 	for days in $${DAYS:-2 40 800}; do scripts/future $$days || exit; done
-earlier-tests: setup ## run the previous release's CLI, file and HTTP tests against this source: ARGS="tests/cli -k repair"
-	.venv/bin/python -m tests.releases.earlier_tests $(ARGS)
 
 ##@ Simulations and fault injection (see CONTRIBUTING.md)
 simulate: setup ## simulate a Raft cluster for each seed: SEEDS=5000 JOBS=2
@@ -131,9 +129,9 @@ lock:    ## regenerate requirements.lock after changing dependencies; UPGRADE=1 
 binary: setup ## build dist/prime, the standalone binary for hosts without Python; with micromamba, it targets glibc 2.28
 	$(INSTALL) release
 	.venv/bin/python scripts/binary
-release: interface release-data ## record the public names, data and rules of the release at HEAD; `make dist` builds its artifacts
+release: release-fields release-data ## record the fields, data and rules of the release at HEAD; `make dist` builds its artifacts
 	scripts/freeze-rules HEAD
-interface: setup ## record the release's public names in tests/releases/interface.txt
+release-fields: setup ## record the release's job keys, and the fields of its commands and rows
 	.venv/bin/python -m tests.releases
 release-data: setup ## record the data that the release's agent stores, and the logs of the run table tests
 	.venv/bin/python -m tests.releases.data

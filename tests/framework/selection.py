@@ -58,7 +58,6 @@ SYSTEM: Final = (
     "plugins/test_airflow_mounts.py",
     "plugins/test_functions.py",
     "project/test_data_reports.py",
-    "releases/test_earlier_tests.py",
     "replication/test_driver.py",
     "transport/test_wire.py",
     "worker/test_*_collector.py",

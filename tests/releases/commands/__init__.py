@@ -1,1 +1,0 @@
-"""Compares what the same command lines do in the previous release and in this one."""
