@@ -270,7 +270,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         volumes: the named volumes that Docker containers mount, such as ["archive:/archive:ro"].
         artifacts: patterns for the files to keep from each attempt, such as ["report.html", "logs/**"].
         notify: the channels to alert when the job has a problem, such as ["mail://data@example.com"].
-        edition: the rules that the job follows, such as 2027. Default: the project's edition. "none" opts out.
+        edition: has no effect. Only 2027 is accepted.
         allow: the named checks to silence, such as ["not_expanded"].
         keys: any top-level key of a job.yaml.
     """

@@ -53,7 +53,6 @@ class FileEvents:
         settle_s: how long a file must be unchanged. None = the default for its file system.
         since: the date or time in UTC before which modified files are ignored; "" = none are.
         listing: `list_files`, or a simulation of it.
-        ignores_temporary: files with a writer's temporary name get no run, instead of a warning.
     """
 
     def __init__(
@@ -66,12 +65,10 @@ class FileEvents:
         now_s: Callable[[], float] = time.time,
         *,
         exclude: Sequence[str] = (),
-        ignores_temporary: bool = False,
     ) -> None:
         self._watcher, self._pattern, self._now_s = watcher, pattern, now_s
         self._parsed = Pattern(pattern)
         self._listing = partial(listing, pattern, exclude=exclude)
-        self._ignores_temporary = ignores_temporary
         default_s = 0.0 if self._parsed.protocol in OBJECT_STORES else SETTLE_S
         self._settle_s = default_s if settle_s is None else settle_s
         self._since_s = datetime.fromisoformat(since).replace(tzinfo=timezone.utc).timestamp() if since else None
@@ -80,7 +77,7 @@ class FileEvents:
         self._looks: dict[str, _Look] = {}  # by path, while the file exists
         self._notes = _Notes(watcher.outside.request)
         self._was_file = self._notes.value.get("file") == self._parsed.location
-        self._settings = [pattern, list(exclude), since, ignores_temporary]  # a change answers the earlier warnings
+        self._settings = [pattern, list(exclude), since]  # a change answers the earlier warnings
         earlier = self._notes.value["warnings"] if self._notes.value.get("settings") == self._settings else {}
         self._warnings = FileWarnings(watcher, self._parsed, self._settle_s, earlier, now_s)
         self._warnings.publish()
@@ -96,7 +93,6 @@ class FileEvents:
         self._watcher.note = self._note(has_matches=bool(files or self._seen))
         self._watcher.waiting = waiting = len(unseen)
         self._warnings.compare(files, unseen)
-        self._warnings.check_names(new.values())
         self._warnings.publish()
         self._store_notes()
         unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
@@ -118,7 +114,7 @@ class FileEvents:
         files = {}
         old_files: list[File] = []
         for file in self._listed():
-            if self._ignores_temporary and self._parsed.temporary_name(file.path):
+            if self._parsed.temporary_name(file.path):
                 continue
             if self._since_s is None or file.written_s >= self._since_s:
                 files[self._hash(file, f"{file.modified_s:.6f}\0{file.tag}")] = file
@@ -215,15 +211,13 @@ def file_events(
     exclude: Sequence[str] = (),
     host_keys: Sequence[str] = (),
     variables: Mapping[str, str] | None = None,
-    ignores_temporary: bool = False,
+    ignores_temporary: bool = True,  # noqa: ARG001  stored watchers pass it
 ) -> FileEvents:
     """Return the source for the keys of `trigger.files`. variables: the values of those that the keys use."""
     expand = partial(with_variables, variables=variables or {})
     listing = partial(list_files, host_keys=[*map(expand, host_keys)])
     excluded = [*map(expand, exclude)]
-    return FileEvents(
-        watcher, expand(pattern), settle_s, since, listing, exclude=excluded, ignores_temporary=ignores_temporary
-    )
+    return FileEvents(watcher, expand(pattern), settle_s, since, listing, exclude=excluded)
 
 
 def _content(path: str) -> bytes | None:

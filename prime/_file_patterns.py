@@ -10,18 +10,13 @@ from typing import Final, NamedTuple
 from prime._path_patterns import ANY_DEPTH, PathPatterns
 
 UNFINISHED: Final = (".tmp", ".part", ".filepart")
-# The names under which common programs write before they rename. An edition ignores them, so the list is frozen.
-TEMPORARY: Final = {
-    "_temporary": "Spark or Hadoop",
-    "__magic*": "Spark or Hadoop",
-    "*._COPYING_": "Hadoop",
-    "*.partial": "rclone or a browser",
-    "*.crdownload": "a browser",
-    "*.opdownload": "a browser",
-    "*.download": "a browser",
-    "*.gstmp": "gsutil",
-    "~$*": "Microsoft Office",
-}
+# The names under which common programs write before they rename. They start no run.
+TEMPORARY: Final = (
+    *("_temporary", "__magic*", "*._COPYING_"),  # Spark and Hadoop
+    *("*.partial", "*.crdownload", "*.opdownload", "*.download"),  # rclone and browsers
+    "*.gstmp",  # gsutil
+    "~$*",  # Microsoft Office
+)
 VARIABLE: Final = re.compile(r"\{\{ *\.proj\.([A-Za-z_]\w*) *\}\}", re.ASCII)
 _IS_TEMPORARY: Final = {name: re.compile(translate(name), re.IGNORECASE).match for name in TEMPORARY}
 

@@ -5,12 +5,12 @@ Most come from comparing a listing with the previous one of the same attempt. No
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from prime._client import RequestFailed
 from prime._file_listing import File
-from prime._file_patterns import TEMPORARY, Pattern
+from prime._file_patterns import Pattern
 from prime._file_stalls import Departures, Stall, Stalls
 from prime._watch import Json, Watcher, WatcherWarning
 
@@ -71,8 +71,6 @@ class FileWarnings:
             self._departures.follow(version, file, now_s)
 
     def _report_stall(self, stall: Stall) -> None:
-        if self._pattern.temporary_name(stall.partial.path):  # that name has had its own warning
-            return
         run = _run_of_event(self._watcher, stall.partial.event_key(stall.version))
         which = f"run {run['run']}" if run else "its run"
         problem = (
@@ -83,8 +81,6 @@ class FileWarnings:
         self._warn("stalled", stall.grown, f"{problem}: {cause}; {cure}")
 
     def _report_departure(self, version: bytes, file: File) -> None:
-        if self._pattern.temporary_name(file.path):  # that name has had its own warning
-            return
         run = _run_of_event(self._watcher, file.event_key(version))
         which = f"run {run['run']}" if run else "its run"
         problem = f"was written to after {which} was created for its first {file.size:,} bytes"
@@ -95,8 +91,6 @@ class FileWarnings:
         self._warn("stalled", file, f"{problem}, {loss}: {cause}; {cure}")
 
     def _report_move(self, old_path: str, new: File) -> None:
-        if self._pattern.temporary_name(old_path):  # that name has had its own warning
-            return
         problem = f"looks like {_shown(old_path)}, which already had a run, and gets another"
         self._warn("moved", new, f"{problem}; add the archive folder or the sender's temporary names to `exclude`")
 
@@ -111,13 +105,6 @@ class FileWarnings:
         if run and (run["ended_s_ago"] is None or run["ended_s_ago"] < changed_s_ago):
             problem = f"changed before the end of run {run['run']}, which may have read a newer or incomplete version"
             self._warn("changed", new, f"{problem}; check that run's data, and give each delivery a name of its own")
-
-    def check_names(self, files: Iterable[File]) -> None:
-        """Warn about the files with temporary names among those that are about to get a run."""
-        for file in files:
-            if name := self._pattern.temporary_name(file.path):
-                problem = f"gets a run, but looks like a temporary file from {TEMPORARY[name]}"
-                self._warn("temporary", file, f'{problem}; add "{name}" to `exclude`, or set an `edition` to ignore it')
 
     def check_old_files(self, files: Sequence[File]) -> None:
         """Warn about the files that `since` hides, if they have arrived after the previous listing."""

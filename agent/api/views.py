@@ -226,25 +226,16 @@ def applied(done: Accepted) -> s.AppliedView:
 
 def jobs_applied(done: Accepted) -> c.JobsAppliedView:
     """Convert the result of applying jobs."""
-    warnings, advisories = warnings_and_advisories(done.warnings)
-    cross_job_warnings, cross_job_advisories = warnings_and_advisories(done.cross_job_warnings)
     return c.JobsAppliedView(
         index=done.index,
         names=list(done.names),
         jobs=list(done.names),
         unused_state=list(done.unused_state),
-        cross_job_warnings=cross_job_warnings,
-        cross_job_advisories=cross_job_advisories,
+        cross_job_warnings=problems(done.cross_job_warnings),
         grouped_notes=list(done.grouped_notes),
-        warnings=warnings,
-        advisories=advisories,
+        warnings=problems(done.warnings),
         notes=list(done.notes),
     )
-
-
-def warnings_and_advisories(items: Sequence[Problem]) -> tuple[list[s.ProblemView], list[s.ProblemView]]:
-    """Convert warnings, and set the advisories apart, because a program may require `warnings` to be empty."""
-    return problems(item for item in items if not item.advisory), problems(item for item in items if item.advisory)
 
 
 def problems(items: Iterable[Problem]) -> list[s.ProblemView]:

@@ -328,11 +328,6 @@ class ChangedModelView(TypedDict, closed=True):
     id: str
     cause: OutdatedCause
 
-class ChangedRuleView(TypedDict, closed=True):
-    name: str
-    applies: bool
-    text: str
-
 class ChangesAnswer(TypedDict, closed=True):
     changes: list[AuditView]
     meta: MetaView
@@ -1059,8 +1054,6 @@ class JobsAppliedView(TypedDict, closed=True):
     unused_state: list[UnusedStateView]
     cross_job_warnings: list[ProblemView]
     grouped_notes: list[str]
-    advisories: list[ProblemView]
-    cross_job_advisories: list[ProblemView]
 
 class JobsBody(TypedDict):
     specs: Sequence[JobSpecFile]
@@ -1544,7 +1537,6 @@ class PlannedJobView(TypedDict, closed=True):
     old_models: OldModelsView | None
     warnings: list[str]
     preview: str
-    rules: list[ChangedRuleView]
 
 class PlannedModelView(TypedDict, closed=True):
     project: str
@@ -1694,7 +1686,6 @@ class ProblemView(TypedDict, closed=True):
     name: str
     hint: str
     check: str
-    advisory: bool
 
 class ProblemsAnswer(TypedDict, closed=True):
     open_ticks: int
@@ -2602,7 +2593,6 @@ class WarningPlanView(TypedDict, closed=True):
     warnings: list[ProblemView]
     notes: list[str]
     downstreams: dict[str, list[str]]
-    advisories: list[ProblemView]
 
 WatcherState: TypeAlias = Literal["blocked", "disabled", "failing", "starting", "watching"]
 

@@ -496,16 +496,7 @@ def problem_view(problem: Problem) -> api.ProblemView:
     }
     if problem.check:
         view["check"] = str(problem.check)
-    if problem.advisory:
-        view["advisory"] = True
-    return cast("api.ProblemView", view)  # the generated type requires the two keys, which agents also omit
-
-
-def split_advisories(warnings: Iterable[api.ProblemView]) -> tuple[list[api.ProblemView], list[api.ProblemView]]:
-    """Return the warnings that stdout may count or list, and the advisories, which must not fail a script."""
-    listed_warnings = list(warnings)
-    advisories = [warning for warning in listed_warnings if warning.get("advisory")]
-    return [warning for warning in listed_warnings if not warning.get("advisory")], advisories
+    return cast("api.ProblemView", view)  # the generated type requires `check`, which agents also omit
 
 
 def show_problems(problems: Iterable[Problem | api.ProblemView], folder: Folder | None) -> None:

@@ -1,20 +1,21 @@
-"""The names of the checks that a job can silence with `allow` (docs/editions.md#named-checks).
+"""The names of the checks that a job can silence with `allow` (docs/reference/checks.md).
 
-To add a check, name it here and create its warnings with `advisory`. Before a job is applied, `checks/review.py` drops
-the warnings that it allows, and turns those that its edition forbids into errors. A check that runs during an attempt
-asks `is_allowed` instead.
+To add a check, name it here and create its warnings with `warning_of`. Before a job is applied, `checks/review.py`
+drops the warnings that it allows, and turns those of REJECTING into errors. A check that runs during an attempt asks
+`is_allowed` instead.
 """
 
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.jobspec import JobSpec
 
 
 class Check(StrEnum):
-    """A named check. Jobs store these names, so a released one is never removed."""
+    """A named check. Jobs list these names in `allow`, so the name of a deleted check moves to RETIRED."""
 
     NOT_EXPANDED = "not_expanded"
     UNQUOTED = "unquoted"
@@ -26,11 +27,8 @@ class Check(StrEnum):
     COMPARISON = "comparison"
     IGNORED_EVENT = "ignored_event"
     REMOVED_VARIABLE = "removed_variable"
-    REPLACED_DEFAULT = "replaced_default"
-    PRINTED_LIST = "printed_list"
     TIME_COMPARISON = "time_comparison"
     IGNORED_FAILURE = "ignored_failure"
-    MISSING_WORKDIR = "missing_workdir"
     UNSEEN_ARTIFACTS = "unseen_artifacts"
     UNORDERED_STEPS = "unordered_steps"
     UNCONVERTED_ITEM = "unconverted_item"
@@ -39,7 +37,6 @@ class Check(StrEnum):
     UNSENT_FILE = "unsent_file"
     LOCKED_PARAMS = "locked_params"
     BATCH_WINDOW = "batch_window"
-    OVERLAPPING_RUNS = "overlapping_runs"
     EVENT_DEPENDENCY = "event_dependency"
     LATE_EVENTS = "late_events"
 
@@ -48,7 +45,25 @@ class Check(StrEnum):
     NEW_FILES = "new_files"
     OLD_FILES = "old_files"
     UNSAVED_STATE = "unsaved_state"
-    MISSING_VALUE = "missing_value"
+
+
+REJECTING: Final = frozenset(
+    {
+        Check.NOT_EXPANDED,
+        Check.UNQUOTED,
+        Check.IGNORED_SETTING,
+        Check.SILENT_ALERT,
+        Check.DROPPED_EVENTS,
+        Check.LOST_TICKS,
+        Check.SHARED_ITEMS,
+        Check.COMPARISON,
+        Check.IGNORED_EVENT,
+        Check.REMOVED_VARIABLE,
+    }
+)
+"""The checks that reject a job instead of warning, unless it lists them in `allow`."""
+RETIRED: Final = frozenset({"missing_value", "missing_workdir", "overlapping_runs", "printed_list", "replaced_default"})
+"""The names that `allow` accepts without effect."""
 
 
 def is_allowed(job: JobSpec, check: str) -> bool:
@@ -56,6 +71,6 @@ def is_allowed(job: JobSpec, check: str) -> bool:
     return check in (job.allow or ())
 
 
-def advisory(check: Check, key: str, message: str, hint: str = "") -> Problem:
+def warning_of(check: Check, key: str, message: str, hint: str = "") -> Problem:
     """Return a check's warning about a key of a job. `relocate` finds the key's file and line."""
-    return Problem("", 1, 1, key, message, Severity.WARNING, hint=hint, check=check, advisory=True)
+    return Problem("", 1, 1, key, message, Severity.WARNING, hint=hint, check=check)

@@ -60,8 +60,7 @@ class Problem:
     long key or message loses its middle, because both may repeat the user's text, and a text can have many problems.
     `hint` says what to do. It is appended to `message`, and a terminal shows it on its own line.
 
-    `check` is the name that silences a warning in `allow` (`check_names.py`). An `advisory` is a warning that 0.29.0
-    did not give. The CLI prints it to stderr, but leaves it out of the counts and lists that scripts read from stdout.
+    `check` is the name that silences a warning in `allow` (`check_names.py`).
     """
 
     file: str
@@ -74,7 +73,6 @@ class Problem:
     name: str = ""  # of the missing secret or param
     hint: str = ""
     check: str = ""
-    advisory: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "message", with_hint(self.message, self.hint))
@@ -84,8 +82,8 @@ class Problem:
                 object.__setattr__(self, name, f"{text[:half]}{_LEFT_OUT}{text[-half:]}")
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the fields for a JSON document, which has `check` and `advisory` only if they are set."""
-        return {name: value for name, value in asdict(self).items() if value or name not in ("check", "advisory")}
+        """Return the fields for a JSON document, which has `check` only if it is set."""
+        return {name: value for name, value in asdict(self).items() if value or name != "check"}
 
     def __str__(self) -> str:
         key = f"{self.key}: " if self.key else ""

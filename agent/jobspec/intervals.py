@@ -10,7 +10,6 @@ from zoneinfo import ZoneInfo
 
 from agent.jobspec import lookback
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.editions import rules_of
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.python_calls import has_sources, is_dag
 from agent.jobspec.ticks import latest_tick, schedule_of
@@ -54,9 +53,9 @@ def default_time(bundle: Bundle, now: datetime) -> datetime:
     """Return the scheduled time of a manual run that names none.
 
     That is usually now. But at 02:05, the incremental window of a job that runs daily at 02:00 is the coming day, which
-    has almost no data yet. With an edition, the result is then 02:00.
+    has almost no data yet. The result is then 02:00.
     """
-    if not rules_of(bundle.job).manual_run_at_latest_tick:
+    if is_dag(bundle.job):  # Airflow dates a manual run by its request, and infers the interval
         return now
     if bundle.interval is not None or not rule_of(bundle).is_incremental:
         return now

@@ -22,7 +22,6 @@ from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
 from agent.enums import TriggerRule as TriggerRule
 from agent.enums import WhenDisabled as WhenDisabled
-from agent.jobspec.edition_names import Edition as Edition
 from agent.jobspec.key_roles import Edit, key
 from agent.jobspec.timing import time_lists, window
 
@@ -779,8 +778,8 @@ class JobSpec:
     """What a watcher reads and starts. It comes from `watchers.watcher_spec`, never from a file."""
     run_name: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
     """A template that names each run (`render/run_names.py`)."""
-    edition: Edition | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
-    """The set of safer rules that the job opts into. `editions.rules_of` says what they are."""
+    edition: str | UnsetType = key("2027", edit=Edit.CODE, watcher=True)
+    """A format tag, without which a 0.30.0 agent would run the job by other rules. Jobs from Airflow have none."""
     allow: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
     """The named checks that the job silences."""
 

@@ -121,6 +121,11 @@ def is_dag(job: JobSpec) -> bool:
     return any(step_kind(step.config).kind is Kind.DAG_TASK for step in job.steps or ())
 
 
+def is_from_airflow(job: JobSpec) -> bool:
+    """Return whether a job runs a DAG, or is one of those that prime generates beside a DAG."""
+    return any(step_kind(step.config).of_dag for step in job.steps or ())
+
+
 def is_publisher(job: JobSpec) -> bool:
     """Return whether a job publishes the events of one of Airflow's asset watchers."""
     return any(step_kind(step.config).kind is Kind.DAG_PUBLISH for step in job.steps or ())

@@ -9,7 +9,6 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET
 
-from agent.jobspec.editions import rules_of
 from agent.jobspec.file_patterns import is_remote, packages_for, variables_in
 from agent.jobspec.files.channels import EVENTS
 from agent.jobspec.jobspec import (
@@ -122,7 +121,7 @@ def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -
     described: dict[str, Any] = {"values": {}, "state": [], "watcher": []}
     secrets: dict[str, str] = {}
     if isinstance(trigger, FilesTriggerSpec):
-        values = _file_settings(job, trigger)
+        values = _file_settings(trigger)
         described |= {"function": "prime._file_events:check", "values": values, "watcher": ["watcher"]}
     else:
         secrets = secrets_of(trigger)
@@ -135,14 +134,11 @@ def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -
     return replace(task, config=task.config | rendered)
 
 
-def _file_settings(job: JobSpec, trigger: FilesTriggerSpec) -> dict[str, object]:
+def _file_settings(trigger: FilesTriggerSpec) -> dict[str, object]:
     """Return the arguments of `file_events`. Unused ones are left out, so that older jobs keep their watchers."""
-    optional = {
-        "exclude": trigger.exclude,
-        "host_keys": trigger.host_key,
-        "ignores_temporary": rules_of(job).ignores_temporary_files,
-    }
-    used = {name: value for name, value in optional.items() if value}
+    optional = {"exclude": trigger.exclude, "host_keys": trigger.host_key}
+    used: dict[str, object] = {name: value for name, value in optional.items() if value}
+    used["ignores_temporary"] = True  # a 0.30.0 worker does so only if it is told to
     return {"pattern": trigger.pattern, "settle_s": trigger.settle_s, "since": trigger.since, **used}
 
 

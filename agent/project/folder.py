@@ -23,7 +23,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from agent.jobspec.errors import Position, Problem, Severity, has_errors
+from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
@@ -92,11 +92,6 @@ class FolderJob:
     def may_have_models(self) -> bool:
         """Whether it may ask for the models of dbt. It is not parsed for that."""
         return self.folder is not None and self._mentions("MODELS")
-
-    @property
-    def may_have_edition(self) -> bool:
-        """Whether it may set or inherit an edition. It is not parsed for that."""
-        return self._mentions("edition")
 
     def _mentions(self, word: str) -> bool:
         return word in self.file.text or any(word in text for _path, text in self.file.parents)
@@ -245,21 +240,11 @@ class Folder(Reader):
 
     def origin(self, path: str, key: str, line: int) -> Origin | None:
         """Return the place of a problem in a text that was generated from the project file, and otherwise None."""
-        if (path, key) == (self.project_file, "edition") and self.defaults:
-            return self._edition_origin()
         job, _slash, asset = path.partition(f"/{ASSETS}/")
         if not is_inline(path) or job not in self.read_inline():
             return None
         written, _defined = self.read_inline()[job]
         return written.asset_origin(asset, line) if asset else written.origin(key)
-
-    def _edition_origin(self) -> Origin:
-        """Return the place of the project's edition, which jobs inherit from the one-line text in `defaults`."""
-        from agent.jobspec.files.project import project_positions
-        from agent.project.inline_jobs import Origin
-
-        positions = project_positions(self.read(self.root / self.project_file), self.project_file)
-        return Origin(positions.get("edition", Position(self.project_file, 1, 1)), "edition")
 
     def at_origin(self, problem: Problem) -> Problem:
         """Return a problem with an inline job at its place in prime.yaml, and any other problem unchanged."""
@@ -274,9 +259,8 @@ class Folder(Reader):
 
     @property
     def defaults(self) -> _Parents:
-        """What every job except a DAG inherits from the project file, in the form of a this.yaml."""
-        edition = self.project.edition if self.project is not None else ""
-        return ((self.project_file, f"edition: {edition}\n"),) if edition else ()
+        """The project's `edition` as a this.yaml. Without it, a 0.30.0 agent would read the jobs by other rules."""
+        return ((self.project_file, "edition: 2027\n"),) if self.project and self.project.has_edition else ()
 
     def keep_imports(self, named: Collection[str] = (), *, is_read: bool = True) -> None:
         """From now on, import only the jobs files that have changed. For the arguments see `KeptImports`."""
@@ -672,10 +656,10 @@ def _load_presets(folder: Folder) -> None:
 
 def _item_warnings(jobs_file: str, file: JobOnDisk, job: jobs_files.Defined) -> list[Problem]:
     """Return the warnings about a Python job's items, unless the job or a `this.yaml` above it allows them."""
-    from agent.jobspec.check_names import Check, advisory
+    from agent.jobspec.check_names import Check, warning_of
     from agent.jobspec.checks.review import review
 
     if not job.item_warnings or file.parsed.job is None:
         return []
-    warnings = (advisory(Check.UNCONVERTED_ITEM, "", text) for text in job.item_warnings)
+    warnings = (warning_of(Check.UNCONVERTED_ITEM, "", text) for text in job.item_warnings)
     return review(file.parsed.job, [replace(warning, file=jobs_file, line=job.line) for warning in warnings])

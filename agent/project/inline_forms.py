@@ -131,7 +131,7 @@ _FORMS: Final[Mapping[str, _Form]] = {
     "task": _Form(_is_mapping, "a mapping such as {name: sql}", "for a shell command, write `run: COMMAND`"),
     "steps": _Form(_is_mapping, "a mapping of step names to steps", _CONCURRENT),
     "owner": _Form(_is_text, "a string"),
-    "edition": _Form(_is_text, "a year, or `none`"),
+    "edition": _Form(_is_text, "2027"),
     "behavior": _Form(_is_mapping, "a mapping"),
     "metadata": _Form(_is_mapping, "a mapping"),
     "dependencies": _Form(lambda node: isinstance(node, Sequence), "a list", "to name jobs, use `after` or `needs`"),

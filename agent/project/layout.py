@@ -7,7 +7,6 @@ import re
 from pathlib import Path
 from typing import Final
 
-from agent.jobspec.edition_names import Edition
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE
 
 ENVIRONMENTS_FILE: Final = "environments.yaml"
@@ -24,7 +23,6 @@ _ALMOST: Final = {
 }
 """For each name that is read, the forms that browsers, editors and other systems make of it."""
 _PROJECT_LINE: Final = re.compile(r"""^["']?project["']?[ \t]*:""", re.MULTILINE)
-_EDITION_LINE: Final = re.compile(r"""^["']?edition["']?[ \t]*:[ \t]+["']?([0-9]{4})["']?[ \t]*(#|$)""", re.MULTILINE)
 _READ_MAX: Final = 1 << 20  # characters, as in `yaml_document.TEXT_MAX`
 
 
@@ -76,10 +74,9 @@ def why_no_project(path: Path) -> str:
             text = file.read(_READ_MAX)
     except OSError as error:
         return f"it cannot be read: {error.strerror}"
-    edition_line = _EDITION_LINE.search(text)
-    if edition_line and _may_be_edition(edition_line[1]) and _PROJECT_LINE.search(text):
+    if _PROJECT_LINE.search(text):
         return ""  # even with a syntax error further down, which is then reported at its line
-    from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose
+    from agent.jobspec.yaml_document import MappingNode, Problems, compose
 
     problems = Problems()
     root = compose(text, PRIME_FILE, problems)
@@ -87,13 +84,4 @@ def why_no_project(path: Path) -> str:
         first = problems.listed()[0]
         return f"line {first.line} has an error: {first.message}"
     entries = root.entries if isinstance(root, MappingNode) else {}
-    edition = entries["edition"].value if "edition" in entries else None
-    has_edition = isinstance(edition, Scalar) and _may_be_edition(edition.text)
-    missing = [] if has_edition else [f"`edition: {max(Edition)}`"]
-    missing += [] if "project" in entries else ["`project: NAME`"]
-    return f"it needs {' and '.join(missing)} at the top level" if missing else ""
-
-
-def _may_be_edition(text: str) -> bool:
-    """Return whether a text is the year of the first edition or a later one, which a newer release may know."""
-    return re.fullmatch("[0-9]{4}", text) is not None and text >= min(Edition)
+    return "" if "project" in entries else "it needs `project: NAME` at the top level"

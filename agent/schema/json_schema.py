@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from agent.jobspec.files import edition_key
-from agent.jobspec.jobspec import Edition
 from agent.schema.keys import NAME, TEXT, TEXT_OR_TEXTS, TEXTS_BY_NAME, Schema, descriptions_of, keys_of
 from agent.testing.case import World
 from agent.testing.expected_values import OF_INSTANCE, OF_TEST
@@ -21,7 +20,7 @@ NO_EFFECT: Final = "no effect"
 _LINK: Final = re.compile(r"\[([^\[\]]+)\]\([^()]+\)")
 _STEP: Final = re.compile(r"\[\]|[^.\[]+")
 _ITEM: Final = "[]"
-EDITION: Final[Schema] = {"enum": [*map(int, Edition), *map(str, Edition), edition_key.NONE, None]}
+EDITION: Final[Schema] = {"enum": [int(edition_key.ACCEPTED), edition_key.ACCEPTED, None]}
 
 
 def _mapping(properties: Mapping[str, Any] | None = None) -> Schema:

@@ -14,7 +14,7 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import Bounds, DataDays, DataWindows, data_of, tick_words, times_around
-from agent.jobspec.editions import hides_ticks
+from agent.jobspec.plain_wording import hides_ticks
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog

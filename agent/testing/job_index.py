@@ -9,7 +9,6 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from agent.jobspec.bundle import Planned, plan
-from agent.jobspec.editions import rules_of
 from agent.jobspec.errors import Position, SpecError, has_errors
 from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
@@ -117,9 +116,9 @@ class JobIndex:
         return errors_of(SpecError([problem for problem in problems if problem.key == "name"] or problems), self.folder)
 
     def needs_time(self, name: str) -> bool:
-        """Return whether a job's tests must give a scheduled time. With an edition, only a window requires one."""
+        """Return whether a job's tests must give a scheduled time. Only a window requires one."""
         spec = self.source(name).file.parsed.draft if name in self else None
-        if spec is None or not rules_of(spec).hides_ticks:
+        if spec is None:
             return True
         return spec.task.window is not None and bool(spec.task.window.size or spec.task.window.preset)
 

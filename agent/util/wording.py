@@ -1,4 +1,4 @@
-"""The wording for projects that have no use for ticks and windows (docs/editions.md#plain-wording).
+"""The wording for projects that have no use for ticks and windows (docs/concepts.md#plain-wording).
 
 It works like a locale. The API chooses the wording for each request and marks a plain response with a header, which
 the CLI and the web UI follow. `worded` then translates prime's own texts.

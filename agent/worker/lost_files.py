@@ -18,7 +18,6 @@ import msgspec
 
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.check_names import Check, is_allowed
-from agent.jobspec.editions import rules_of
 from agent.jobspec.file_archive import Member
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.workdir import EXECUTORS, supports_workdir
@@ -29,7 +28,6 @@ from agent.worker.workdir_listing import WorkdirListing, entries_beside
 from prime import _left_files as words
 from prime._contract import (
     ALLOW,
-    CALL_FILE,
     COPY_FOLDER,
     EDITS_WATCHED,
     OUTPUTS_FILE,
@@ -88,7 +86,6 @@ class FileCheck:
         artifacts: the paths of the files that the attempt has stored for download.
         is_final: no other instance of its run will read a file.
         is_hook: the attempt is not one of the job's task or steps.
-        has_failed: the attempt has failed, and its task has returned an exit code.
     """
 
     job: JobSpec
@@ -102,7 +99,6 @@ class FileCheck:
     workdir: WorkdirListing | None = None
     artifacts: Collection[str] = ()
     is_final: bool = False
-    has_failed: bool = False
 
     def note(self) -> CheckNote:
         """Return the journal entry from which `resume` continues."""
@@ -118,14 +114,12 @@ class FileCheck:
     def result(self, returned: Collection[str] = ()) -> LostFiles:
         """Return what the attempt has lost. returned: the files in a function's return value."""
         kept = {*returned, *self.artifacts}
-        if self.has_failed:
-            return self._of_failure(kept)
         places = [*self._in_attempt(), *self._in_workdir(kept)]
-        edits_found = self._of_edits(places, kept)
+        error = self._edit_error(places)
         if is_allowed(self.job, Check.NEW_FILES):
-            return edits_found
-        warnings = list(edits_found.warnings)
-        logged = list(edits_found.logged)
+            return LostFiles(error)
+        warnings = []
+        logged = []
         for place in places:
             misplaced = _MEANT_AS_STATE.intersection(place.created) if self.job.state else frozenset()
             if misplaced:
@@ -136,30 +130,16 @@ class FileCheck:
                 warning = words.new_files_warning(created, place.fate, self._lasting_place, place.download)
                 warnings.append(warning)
                 logged += [warning] if place.is_logged else []
-        return LostFiles(edits_found.error, tuple(warnings), tuple(logged))
+        return LostFiles(error, tuple(warnings), tuple(logged))
 
-    def _of_failure(self, kept: Collection[str]) -> LostFiles:
-        """Return the edits of a Python script in its own folder. It names its new files whatever its exit code."""
-        if not self.is_python or self.workdir or os.path.lexists(f"{self.directory}/in/{CALL_FILE}"):
-            return LostFiles()
-        logged = self._of_edits([next(self._in_attempt())], kept).logged
-        return LostFiles("", logged, logged)
-
-    def _of_edits(self, places: Sequence[_Place], kept: Collection[str]) -> LostFiles:
-        """Return the error or the warnings about the job's own files."""
+    def _edit_error(self, places: Sequence[_Place]) -> str:
+        """Return the error about changes to the job's own files, or ""."""
         edited = {path: change for place in places for path, change in place.edited.items()}
         if not edited or is_allowed(self.job, Check.EDITED_FILES):
-            return LostFiles()
+            return ""
         changed = {path for path, change in edited.items() if change == "changed"}
         deleted = edited.keys() - changed
-        if rules_of(self.job).edited_files_fail:
-            return LostFiles(_error(changed, deleted, self._lasting_place))
-        fate = DELETED_WITH_WORKDIR if self.workdir else words.DELETED_WITH_ATTEMPT
-        for_log = {path for place in places if place.is_logged for path in changed & place.edited.keys()}
-        for_log.difference_update(kept)
-        logged = words.edit_warnings(for_log, (), fate, self._lasting_place)
-        others = words.edit_warnings(changed - for_log, deleted, fate, self._lasting_place)
-        return LostFiles("", (*logged, *others), tuple(logged))
+        return _error(changed, deleted, self._lasting_place)
 
     @property
     def _lasting_place(self) -> str:

@@ -13,7 +13,6 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec import state, state_merge
 from agent.jobspec.check_names import Check, is_allowed
-from agent.jobspec.editions import rules_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import shorten
 from agent.rendering.renderer import Renderer
@@ -152,25 +151,21 @@ class RunStates:
     def _check_unsaved(self, bundle: str, loaded: _Versioned, digests: Iterable[str]) -> str:
         """Return a warning if a run may have failed to report its new state, or "".
 
-        An edition makes it an error if the new values are among the outputs.
+        Raises ValueError if the new values are among the outputs.
         """
         job = self._job(bundle)
         if is_allowed(job, Check.UNSAVED_STATE):
             return ""
-        is_strict = rules_of(job).unsaved_state_fails
         outputs = [self._renderer.blobs.get(digest) for digest in digests]
         keys = state.misplaced_keys(loaded.value, outputs)
         if not keys:
             is_never_saved = loaded.version == NO_STATE.version and not any(map(state.changes_in, outputs))
-            return _NEVER_SAVED if is_strict and is_never_saved else ""
-        problem = (
+            return _NEVER_SAVED if is_never_saved else ""
+        raise ValueError(
             f"the state was not saved, because the run wrote {listed([shorten(key) for key in keys])} to its outputs "
             f'without `{STATE_KEY}`; write {{"{STATE_KEY}": {{"KEY": VALUE}}}} instead, or set '
             f"`allow: [{Check.UNSAVED_STATE}]` if these are ordinary outputs"
         )
-        if is_strict:
-            raise ValueError(problem)
-        return problem
 
     def _merged(self, loaded: state.State, outputs: Iterable[str]) -> tuple[state.State, list[str]]:
         """Return the state after the changes in some outputs, and the keys on which they disagree."""

@@ -293,8 +293,7 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
     found = await plan.warnings(
         sent.previews, settings, applied=sent.applied, unchanged=sent.unchanged, downstream_of=sent.downstream_of
     )
-    warnings, advisories = views.warnings_and_advisories(found.warnings)
-    return c.WarningPlanView(warnings, found.notes, found.downstreams, advisories)
+    return c.WarningPlanView(views.problems(found.warnings), found.notes, found.downstreams)
 
 
 @ROUTES.add("DELETE", f"{_N}/jobs/{{job}}", "deleteJob", Role.USER, Within.JOB)

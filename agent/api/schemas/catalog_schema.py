@@ -150,9 +150,7 @@ class SecretBody(Request, frozen=True):
 class JobsAppliedView(AppliedView, frozen=True):
     """The result of applying or deleting jobs. `jobs` has their names.
 
-    `advisories` has the warnings that were added after 0.29.0, for jobs without an edition.
     `cross_job_warnings` repeats the `warnings` that depend on other jobs, which a later request may resolve.
-    `cross_job_advisories` does the same for `advisories`.
     `grouped_notes` is empty unless several jobs got a new revision. It is then `notes` without a line for each job.
     """
 
@@ -160,20 +158,14 @@ class JobsAppliedView(AppliedView, frozen=True):
     unused_state: list[UnusedStateView] = []
     cross_job_warnings: list[ProblemView] = []
     grouped_notes: list[str] = []
-    advisories: list[ProblemView] = []
-    cross_job_advisories: list[ProblemView] = []
 
 
 class WarningPlanView(View, frozen=True):
-    """The warnings for a set of jobs. `downstreams` lists the direct dependents of each job in `downstream_of`.
-
-    `advisories` is as in `JobsAppliedView`.
-    """
+    """The warnings for a set of jobs. `downstreams` lists the direct dependents of each job in `downstream_of`."""
 
     warnings: list[ProblemView]
     notes: list[str]
     downstreams: dict[str, list[str]]
-    advisories: list[ProblemView] = []
 
 
 class PlanView(View, frozen=True):

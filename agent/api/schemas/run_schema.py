@@ -47,8 +47,7 @@ class GivenBody(Request, frozen=True):
 class RunBody(Request, frozen=True):
     """A request for a run of an applied job.
 
-    - `scheduled_at`: the time that the run stands for. Default: now, or the latest tick of an incremental job with an
-      edition.
+    - `scheduled_at`: the time that the run stands for. Default: now, or the latest tick of an incremental job.
     - `params`: values of the job's parameters. That of a file param is the response of `uploadFile`.
     - `params_from`: an earlier run of the job, which supplies the params and files that `params` lacks. With it, a
       null in `params` selects the param's default.

@@ -37,7 +37,6 @@ class ProblemView(View, frozen=True):
     - `name`: of the missing secret or param, else empty.
     - `hint`: the part of `message` that says what to do. Not every problem sets it.
     - `check`: the name that silences the problem in a job's `allow`. Only named checks set it.
-    - `advisory`: set on a warning that was added after 0.29.0, for a job without an edition.
     """
 
     file: str
@@ -50,7 +49,6 @@ class ProblemView(View, frozen=True):
     name: str = ""
     hint: str = ""
     check: str | msgspec.UnsetType = msgspec.UNSET
-    advisory: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class ProblemDetails(View, frozen=True):

@@ -24,7 +24,6 @@ from agent.cli.project.init_jobs import JOBS, job_files, job_name, pytest_files
 from agent.cli.project.init_source import Source, of_wheel, running_source
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
-from agent.jobspec.edition_names import Edition
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE
 
 PROJECT: Final = """\
@@ -236,8 +235,6 @@ def init(
         formatting.note(f"note: {plain(note)}")
     if "python" in tasks or (JOB_PATH in files.get("optimus.yaml", "") and not start.sent):  # not for dbt or Airflow
         _note_link_command(folder)
-    if JOB_PATH in files.get("optimus.yaml", "") and not start.sent:
-        _note_edition(folder)
     _warn_of_passwords(folder, start.sent)
     _print_steps(folder, start.steps, capture)
     if capture is None:
@@ -282,14 +279,8 @@ def _init_minimal(folder: Path, owner: str) -> None:
     if declared := next((name for name in USUAL_FILES if (folder / name).is_file()), ""):
         remedy = f"add `requirements: {declared}` beside `path: jobs` in optimus.yaml"
         formatting.note(f"note: jobs do not get the packages in {declared}; to install them, {remedy}")
-    _note_edition(folder)
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
     formatting.note(plain(f"try: {change}prime job run hello --local --param name=Ada"))
-
-
-def _note_edition(folder: Path) -> None:
-    remedy = f"add `edition: {max(Edition)}` to {folder / OPTIMUS_FILE}"
-    formatting.note(plain(f"note: to get the safer defaults that the guides assume, {remedy}"))
 
 
 def _note_link_command(folder: Path) -> None:

@@ -59,7 +59,6 @@ from agent.cli.common import (
     reason_option,
     show_applied,
     show_problems,
-    split_advisories,
     with_reason,
     without,
 )
@@ -141,7 +140,7 @@ def job() -> None:
 @day_option
 @click.option(
     "--at",
-    help="Scheduled time (RFC 3339). Default: now, or the latest scheduled time of an incremental job with an edition.",
+    help="Scheduled time (RFC 3339). Default: now, or the latest scheduled time of an incremental job.",
     type=TIME,
 )
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
@@ -635,12 +634,10 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
         fail(f"there is nothing to check: {no_project(where)}", USAGE)
     errors = placed(report.of(Severity.ERROR), folder)
     warnings = placed(report.of(Severity.WARNING), folder)
-    for_scripts, advisories = split_advisories(warnings)
     if formatting.wants_document():
-        formatting.problems(advisories)
-        lists = {"errors": errors, "warnings": for_scripts, **({"advisories": advisories} if advisories else {})}
+        lists = {"errors": errors, "warnings": warnings}
         views = {
-            name: [without(problem, "severity", "code", "name", "hint", "advisory") for problem in problems]
+            name: [without(problem, "severity", "code", "name", "hint") for problem in problems]
             for name, problems in lists.items()
         }
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}
@@ -648,8 +645,7 @@ def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     else:
         formatting.problems([*errors, *warnings])
         tested = [(len(tests.cases), "test")] if tests is not None and tests.cases else []
-        counted_warnings = warnings if sys.stdout.isatty() else for_scripts
-        counts = (report.jobs, "job"), *tested, (len(errors), "error"), (len(counted_warnings), "warning")
+        counts = (report.jobs, "job"), *tested, (len(errors), "error"), (len(warnings), "warning")
         click.echo(", ".join(count(*counted) for counted in counts))
         if dags:
             click.echo(dag_summary(dags))
@@ -690,8 +686,8 @@ def compile_(
 
     Pass the same options as `job run` to preview that run's inputs.
     """
-    from agent.jobspec.editions import hides_ticks
     from agent.jobspec.instances import tasks_of
+    from agent.jobspec.plain_wording import hides_ticks
     from agent.jobspec.render.resources import run_resources, with_declared
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.template_lookups import MASK, Masked

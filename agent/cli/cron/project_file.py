@@ -10,7 +10,6 @@ from typing import Final
 
 from agent.cli.cron.jobs import Job, Settings
 from agent.cli.cron.secrets import has_password
-from agent.jobspec.edition_names import Edition
 from agent.util.text import printable
 
 _PLAIN: Final = re.compile(r"(?!(?i:y|n|yes|no|on|off|true|false|null)$)[A-Za-z_/][\w./-]*", re.ASCII)
@@ -38,7 +37,6 @@ def project_text(project: Project, jobs: Sequence[Job]) -> str:
     first = jobs[0].settings
     lines = [
         f"# The crontab of {project.user} on {printable(project.host)}. See `prime help from-cron`.",
-        f"edition: {Edition.E2027}",
         f"project: {project.name}",
         "",
         "x-cron: &cron",

@@ -99,9 +99,7 @@ def _post(
     """Send the changed ones among some jobs of one namespace."""
     url: Final = ("projects", selection.folder.valid_project.name, "namespaces", jobs[0].namespace, "jobs")
     specs = [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
-    response = post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
-    response["warnings"] += response.get("advisories", ())  # older agents send none
-    return response
+    return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
 
 
 def _drop_settled_tables(client: api.Client, responses: Sequence[api.JobsAppliedView]) -> None:

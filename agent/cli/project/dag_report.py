@@ -29,7 +29,7 @@ def dag_report(
     checked = {job.file.path for job in jobs}
     ids = {path: dag_id for found in read for path, dag_id in found.dag_ids.items() if path in checked}
     named = [(ids[one.file], one.severity) for one in problems if one.file in ids]
-    named += [(one.key or one.file, one.severity) for one in folder.dag_problems(below) if not one.advisory]
+    named += [(one.key or one.file, one.severity) for one in folder.dag_problems(below)]
     unread = {found.unread for found in read if found.unread}
     refused = {name for name, severity in named if severity is Severity.ERROR} - unread
     concerned = {name for name, _severity in named}  # DAGs, and files whose problem names no DAG

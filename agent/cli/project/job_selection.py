@@ -214,12 +214,12 @@ def _unchanged(
 
 
 def _promoted_input_warnings(folder: Folder, job: FolderJob) -> list[Problem]:
-    """Return the problems that an edition may reject, but that an agent cannot find without the project's folder."""
+    """Return the problems that may reject a job, but that an agent cannot find without the project's folder."""
     from agent.jobspec.checks.review import review
     from agent.project.checks.task_inputs import input_warnings
 
     spec = job.file.parsed.job
-    return review(spec, input_warnings(folder, job, job.file.parsed)) if spec is not None and spec.edition else []
+    return review(spec, input_warnings(folder, job, job.file.parsed)) if spec is not None else []
 
 
 def _refuse_errors(selection: Selection, where: Path) -> None:

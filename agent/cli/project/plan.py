@@ -25,7 +25,6 @@ from agent.cli.common import (
     plan_format_option,
     python_option,
     show_problems,
-    split_advisories,
     without,
 )
 from agent.cli.lazy import Command
@@ -106,10 +105,7 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     unused = unused_state_in([*planned, between])
     view["unused_state"] = [without(one, "note") for one in unused]
     notes += [f"! {plain(one['note'])}" for one in unused]
-    warnings, advisories = split_advisories(warnings)
     view["warnings"] = warnings
-    if advisories:
-        view["advisories"] = advisories
     view["notes"] = job_notes
     if _is_markdown():  # a pull request shows only stdout
         notes += _warning_lines(warnings, further)
@@ -192,7 +188,6 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "keeps_code": True,
             "old_models": None,
             "warnings": [],
-            "rules": [],
         }
 
 
@@ -355,8 +350,6 @@ def _details(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) 
     if "code" in job:  # the code says what new files mean for the job, and their hashes would not
         values = [one for one in values if not _is_of_files(one)]
     yield from _values(values)
-    for rule in job.get("rules", ()):  # an older agent sends none
-        yield f"    {'now' if rule['applies'] else 'no longer'}: {plain(rule['text'])} ({plain(rule['name'])})"
     if moved := job.get("window"):
         yield f"    the window changes: tick {moved['tick']} will cover {moved['after']} instead of {moved['before']}"
     if job.get("renamed_to"):

@@ -57,23 +57,19 @@ def recheck_across_requests(client: api.Client, selection: Selection, responses:
         _note_failure(error)
         return
     for response in responses:
-        early = [*response["cross_job_warnings"], *response.get("cross_job_advisories", ())]  # older agents send none
-        response["warnings"] = _without(response["warnings"], [*early, *final["warnings"]])
+        response["warnings"] = _without(response["warnings"], [*response["cross_job_warnings"], *final["warnings"]])
     responses[-1]["warnings"] += final["warnings"]
 
 
 def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
     """Yield the warnings about missing files. Only the CLI can find these, because agents cannot see the folder."""
     from agent.jobspec.checks.review import review
-    from agent.project.checks.task_inputs import has_loose_checks, input_warnings
+    from agent.project.checks.task_inputs import input_warnings
     from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
     from agent.project.checks.unsent_files import unsent_file_warnings
 
     for job in selection.jobs:
-        # With an edition, a new file in the project's folder can cause a warning about a job that has not changed.
-        unchanged = None if job.may_have_edition else selection.unchanged.get(job.file.path)
-        may_warn = unchanged is None or unchanged["lacks_inputs"] or has_loose_checks(selection.folder, job)
-        if may_warn and (spec := job.file.parsed.job) is not None:
+        if (spec := job.file.parsed.job) is not None:
             warnings = input_warnings(selection.folder, job, job.file.parsed)
             warnings += unsent_dotenv_warnings(selection.folder, job, job.file.parsed)
             warnings += unsent_file_warnings(selection.folder, job, job.file.parsed)
@@ -83,9 +79,7 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
 def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView:
     """Ask an agent for the warnings. Raises Refused, which callers catch, because warnings never fail a command."""
     body["unchanged"] = [job["name"] for job in selection.unchanged.values()]
-    response = client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
-    response["warnings"] += response.get("advisories", ())  # older agents send none
-    return response
+    return client.post(("projects", selection.folder.valid_project.name, "warnings", "plan"), body, read_s=APPLY_S)
 
 
 def _rejections(error: Refused, project_file: str) -> list[api.ProblemView]:

@@ -177,7 +177,7 @@ class BatchTrial:
 
 def _about_unread_env(problem: Problem) -> Problem:
     message = f"ignoring the job's `env` variables that it never reads, {problem.message}"
-    return replace(problem, message=message, check=Check.BATCH_WINDOW, advisory=True)
+    return replace(problem, message=message, check=Check.BATCH_WINDOW)
 
 
 def _renderings(bundle: Bundle, assets: Mapping[str, bytes], at: datetime) -> tuple[Rendering, dict[Mark, Rendering]]:

@@ -28,7 +28,7 @@ def delivery_problems(job: JobSpec, variables: Mapping[str, str]) -> Iterator[Pr
 
 
 def _warning(message: str, hint: str) -> Problem:
-    return Problem("", 1, 1, "trigger.files", message, Severity.WARNING, hint=hint, advisory=True)
+    return Problem("", 1, 1, "trigger.files", message, Severity.WARNING, hint=hint)
 
 
 def variable_problem(files: FilesTriggerSpec, variables: Mapping[str, str]) -> str | None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.lookback_checks import is_rolling
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem
@@ -37,7 +37,7 @@ def endless_waits(project: str, job: JobSpec, event_jobs: Container[str]) -> Ite
         if name in event_jobs and name != followed:
             message = f"{name} runs on events, which never satisfy a dependency, so scheduled runs wait for it in vain"
             hint = f"remove the dependency; to run after each event, {_use_trigger('the schedule', name)}"
-            yield advisory(Check.EVENT_DEPENDENCY, f"dependencies[{index}].job", message, hint)
+            yield warning_of(Check.EVENT_DEPENDENCY, f"dependencies[{index}].job", message, hint)
 
 
 def _use_trigger(replaced: str, name: str) -> str:
@@ -62,4 +62,4 @@ def late_events(job: JobSpec, writer: str, table: str) -> Problem:
     can_reload = not (job.behavior.depends_on_past or any(task.approval for task in tasks_of(job).values()))
     if can_reload:
         hint = f"set `lookback` to the longest delay that you expect; beyond that, {hint}"
-    return advisory(Check.LATE_EVENTS, "task.window", message, hint)
+    return warning_of(Check.LATE_EVENTS, "task.window", message, hint)

@@ -1,38 +1,30 @@
-"""The last step of a job's checks, which applies its `allow` list and its edition to what they found."""
+"""The last step of a job's checks, which applies its `allow` list to what they found."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
 
-from agent.jobspec.check_names import is_allowed
-from agent.jobspec.editions import rules_of
+from agent.jobspec.check_names import REJECTING, is_allowed
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.python_calls import is_from_airflow
 
 
 def review(job: JobSpec, problems: Iterable[Problem], *, promote: bool = True) -> list[Problem]:
-    """Drop the warnings that a job allows, and turn those that its edition forbids into errors.
+    """Drop the warnings that a job allows, and turn the serious ones into errors.
 
     Call it once, after all checks have run, because an error makes later checks skip their work.
 
     promote: False when a run is requested, which a named check never rejects.
     """
-    errors = rules_of(job).error_checks if promote else frozenset()
+    if is_from_airflow(job):  # a DAG file has no `allow`, and Airflow would run it
+        return list(problems)
     reviewed = []
     for problem in problems:
-        if is_allowed(job, problem.check):
-            continue
-        if problem.check in errors:
-            reviewed.append(replace(_with_name(problem), severity=Severity.ERROR, advisory=False))
-        elif problem.advisory:
-            reviewed.append(replace(_with_name(problem), advisory=not job.edition))
-        else:
+        if not problem.check:
             reviewed.append(problem)
+        elif not is_allowed(job, problem.check):
+            severity = Severity.ERROR if promote and problem.check in REJECTING else problem.severity
+            reviewed.append(replace(problem, message=f"{problem.message} [allow: {problem.check}]", severity=severity))
     return reviewed
-
-
-def _with_name(problem: Problem) -> Problem:
-    if not problem.check:
-        return problem
-    return replace(problem, message=f"{problem.message} [allow: {problem.check}]")

@@ -1,4 +1,4 @@
-"""The start date of a schedule that has none, which an edition allows as long as the job's past does not matter."""
+"""The start date of a schedule that has none, which is allowed as long as the job's past does not matter."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from agent.jobspec.timing.schedules import NO_START
 
 def with_start(job: JobSpec, schedule: Reader) -> JobSpec:
     """Return a job with the default start date if it needs one. Report an error if it may not have that default."""
-    if not job.schedule.interval or is_start_given(schedule):
+    if not job.schedule.interval or _is_start_given(schedule):
         return job
     if reason := _why_start_matters(job):
         cure = "set its first day as `start: YYYY-MM-DD`, or in a job.yaml as schedule.start_date"
@@ -21,7 +21,7 @@ def with_start(job: JobSpec, schedule: Reader) -> JobSpec:
     return replace(job, schedule=replace(job.schedule, start_date=NO_START))
 
 
-def is_start_given(schedule: Reader) -> bool:
+def _is_start_given(schedule: Reader) -> bool:
     """Return whether a schedule has a start date, valid or not."""
     return schedule.has("start_date") and not schedule.is_blank("start_date")
 

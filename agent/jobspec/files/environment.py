@@ -8,27 +8,32 @@ from typing import Any, Final
 
 from msgspec import UNSET
 
+from agent.jobspec.environment import JOB_VARIABLES, WINDOW_DATES
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.yaml_document import shorten
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PRIME_PREFIX: Final = "PRIME_"
 
-# Released jobs must keep applying, so these sets never grow. A name that prime reserves later can only get a warning.
 _RESERVED: Final = frozenset({
     *("JOB_DIR", "OPTIMUS_HOST", "OPTIMUS_HOSTNAME", "WORKSPACE", "WORKSPACE_LOST", "JOB_DESTINATION"),
     *("DSTART", "DEND", "START_DATE", "END_DATE", "EXECUTION_TIME", "SCHEDULE_TIME", "SCHEDULE_DATE"),
 })  # fmt: skip
-_SET_IN_CONFIG: Final = frozenset(
-    {"JOB_NAME", "JOB_LABELS", "PROJECT", "NAMESPACE", "INSTANCE_TYPE", "INSTANCE_NAME", "SCHEDULED_AT"}
-)
+_SET_IN_CONFIG: Final = frozenset({"JOB_LABELS", "INSTANCE_TYPE", "INSTANCE_NAME", "SCHEDULED_AT"})
 """prime's variables that a config value may override, as in Optimus."""
+
+
+def freed_names(job: Reader) -> tuple[str, ...]:
+    """Return the names of prime's environment variables that a job may set in `env` and `secrets`."""
+    window = (job if job.has("steps") else job.child("task")).child("window")
+    has_window = window.string("size", "") or window.string("preset", "")
+    return (*JOB_VARIABLES, *(() if has_window else WINDOW_DATES))
 
 
 def read_environment(reader: Reader, freed: Collection[str], config: Collection[str] = ()) -> dict[str, Any]:
     """Read `env` and `secrets` as spec fields, without invalid ones.
 
-    freed: prime's names that the job's edition leaves to it. config: the names in `config` beside them.
+    freed: the result of `freed_names`. config: the names in `config` beside them.
     """
     env = {}
     taken = dict.fromkeys(config, "config")
@@ -71,7 +76,7 @@ def _name_problem(name: str, taken: dict[str, str], freed: Collection[str]) -> t
     if not _NAME.fullmatch(name):
         hint = "use letters, digits and '_', and do not start with a digit"
         return f"{shorten(name)} is not a valid environment variable name", hint
-    if name in _SET_IN_CONFIG and name not in freed:
+    if name in _SET_IN_CONFIG:
         return f"prime sets {name} for every task", "to override it, move it to the task's `config`"
     if (name in _RESERVED and name not in freed) or name.startswith(_PRIME_PREFIX):
         return f"{name} is reserved for prime's own environment variables", "choose another name"

@@ -16,7 +16,7 @@ from typing import Any, Final
 from msgspec import UNSET, UnsetType
 
 from agent import __version__
-from agent.jobspec.editions import RULES
+from agent.jobspec.check_names import RETIRED, Check
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels, params
@@ -24,11 +24,11 @@ from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
 from agent.jobspec.files.declared_params import as_json, read_params
-from agent.jobspec.files.default_start import is_start_given, with_start
+from agent.jobspec.files.default_start import with_start
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
-from agent.jobspec.files.edition import freed_names, with_edition
-from agent.jobspec.files.edition_key import read_edition
-from agent.jobspec.files.environment import read_environment
+from agent.jobspec.files.edition_key import check_edition
+from agent.jobspec.files.environment import freed_names, read_environment
+from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
 from agent.jobspec.files.job_dump import dump_job
@@ -81,11 +81,11 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.limits import ENTRIES_MAX
-from agent.jobspec.python_calls import is_dag
+from agent.jobspec.python_calls import is_dag, is_from_airflow
 from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import cron, duration, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
-from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, shorten
+from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
 from agent.util import pod_templates
 from prime._contract import BATCH_SIZE_MAX
 
@@ -225,9 +225,8 @@ def _without_wrong_window(job: JobSpec, problems: Sequence[Problem]) -> JobSpec:
 def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     """Read the keys of a job."""
     version = _version(reader)
-    edition = read_edition(reader) or UNSET
-    needs_start = not (edition and RULES[edition].optional_start)
-    schedule = _schedule(reader.child("schedule"), needs_start=needs_start)
+    check_edition(reader)
+    schedule = _schedule(reader.child("schedule"))
     written = [(item, _dependency(item)) for item in reader.children("dependencies", "; write `- job: NAME`")]
     name = reader.required("name", _JOB_EXPECTED, pattern=JOB_NAME)
     dependencies = (patterns or Patterns()).resolve(name, written)
@@ -236,7 +235,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         dependencies.append(DependencySpec(type=kind, job=schedule.after))
     owner = reader.required("owner", "the person or team that is responsible for the job")
     behavior = _behavior(reader.child("behavior"))
-    freed = freed_names(edition, reader)
+    freed = freed_names(reader)
     task, steps = read_work(reader, version, freed)
     job = JobSpec(
         version=version or VERSIONS[-1],
@@ -262,15 +261,17 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         writes=read_tables(reader, "writes"),
         requires_prime=_required_release(reader) or UNSET,
         run_name=reader.string("run_name", "", expected='a template in quotes, such as "{{ .params.day }}"') or UNSET,
+        allow=_allowed_checks(reader) or UNSET,
     )
+    if is_from_airflow(job):
+        job = replace(job, edition=UNSET)
     for key in ("asset", "notify"):
         reader.find(key)
     if not reader.has("steps") and reader.find("window") is not None:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_workdir(with_partitions(job, reader), reader)
-    job = with_edition(job, edition, reader)
-    job = job if needs_start else with_start(job, reader.child("schedule"))
+    job = with_start(with_implied_behavior(job), reader.child("schedule"))
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)
@@ -279,6 +280,15 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED)
     return job
+
+
+def _allowed_checks(reader: Reader) -> tuple[str, ...]:
+    names = tuple(dict.fromkeys(reader.strings("allow")))
+    for name in names:
+        if name not in list(Check) and name not in RETIRED:
+            known = nearest(name, map(str, Check)) or f"; expected one of {', '.join(sorted(Check))}"
+            reader.problem("allow", f"there is no check named {shorten(name)}{known}")
+    return names
 
 
 def _timezone(schedule: ScheduleSpec, task: TaskSpec) -> str:
@@ -321,7 +331,7 @@ def _version(reader: Reader) -> int:
 # --- schedule ------------------------------------------------------------------------------------------------------
 
 
-def _schedule(reader: Reader, *, needs_start: bool) -> ScheduleSpec:
+def _schedule(reader: Reader) -> ScheduleSpec:
     location = read_location(reader, "location", "UTC")
     start, end = (read_date(reader, key, location or "UTC") for key in ("start_date", "end_date"))
     interval = _interval(reader)
@@ -338,9 +348,6 @@ def _schedule(reader: Reader, *, needs_start: bool) -> ScheduleSpec:
         if not continuous:
             reader.problem(key, f"{CONTINUOUS} cannot be combined with other intervals or `except`; remove them")
         interval = ""
-    if interval and needs_start and not is_start_given(reader):
-        cure = 'set the first day as `start_date: YYYY-MM-DD`, or in Python as start="YYYY-MM-DD"'
-        reader.missing("start_date", f"a job with {'`times`' if times else '`interval`'} requires a start date; {cure}")
     if start and end and end <= start:
         reader.problem("end_date", f"{end} must be after start_date ({start})")
     if interval and location:

@@ -12,8 +12,8 @@ from typing import Any
 
 import yaml
 
-from agent.jobspec.editions import hides_ticks
 from agent.jobspec.jobspec import CONTINUOUS, JobSpec
+from agent.jobspec.plain_wording import hides_ticks
 from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.schedules import NO_START
@@ -28,8 +28,7 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain: dict[str, Any] = _plain(job)
     plain.pop("partition", None)
     plain.pop("feeds", None)
-    if job.edition:
-        plain["edition"] = int(job.edition)
+    plain.pop("edition", None)
     if hides_ticks(job):
         window = plain["task"].pop("window", {})
         if "location" in window:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig, read_airflow
-from agent.jobspec.files.edition_key import read_edition
+from agent.jobspec.files.edition_key import check_edition
 from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
 from agent.jobspec.files.pools import POOL_PREFIX, pools_of
 from agent.jobspec.files.unexpanded import plain_values
@@ -41,7 +41,7 @@ _LOCK_FILES: Final = ("poetry.lock", "Pipfile.lock", "pylock.toml")
 _UV_FILES: Final = ("pyproject.toml", "uv.lock")
 JOBS: Final = "jobs"  # the key of a prime.yaml's inline jobs, and the default folder of its other jobs
 MAIN: Final = "main"  # the default namespace of a prime.yaml
-_NO_INLINE_JOBS: Final = f"only {PRIME_FILE} can contain jobs; rename this file, and set its `edition`"
+_NO_INLINE_JOBS: Final = f"only {PRIME_FILE} can contain jobs; rename this file"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +75,7 @@ class ProjectConfig:
     """The content of a project file. Values keep their source text; `config` and `variables` are free-form.
 
     Attributes:
-        edition: the default of its jobs; "" = none.
+        has_edition: it sets `edition`, or is a prime.yaml, in which 0.30.0 requires that key.
         inline_jobs: the entries of `jobs` in a prime.yaml. They are only lowered when a command needs the jobs.
     """
 
@@ -90,7 +90,7 @@ class ProjectConfig:
     password_exemptions: tuple[str, ...] = ()
     namespaces: tuple[NamespaceConfig, ...] = ()
     auth: dict[str, str] = field(default_factory=dict, repr=False)  # credentials: not shown in logs
-    edition: str = ""
+    has_edition: bool = False
     inline_jobs: Mapping[str, Entry] = field(default_factory=dict, repr=False, compare=False)
 
 
@@ -144,9 +144,10 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
         password_exemptions=project.strings("password_exemptions"),
         namespaces=_namespaces(reader, is_prime_file=is_prime_file),
         auth=reader.string_map("auth"),
-        edition=str(read_edition(reader, is_required=is_prime_file) or ""),
+        has_edition=is_prime_file or reader.has("edition"),
         inline_jobs=_inline_jobs(reader) if is_prime_file else {},
     )
+    check_edition(reader)
     _check_pools(project.child("config"), config)
     _warn_of_misplaced(project, "config", (key for key in config.config if not _is_setting(key)))
     _warn_of_misplaced(project, "variables", config.variables)

@@ -18,7 +18,6 @@ import msgspec
 
 from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Place, Precedence, SensorSpec, place_of, plan, spec_of
-from agent.jobspec.editions import rules_of
 from agent.jobspec.environment import Variable, environment_of, written_config
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.file_params import with_paths
@@ -41,15 +40,7 @@ from agent.jobspec.render.launch import (
 from agent.jobspec.render.template_context import fixed_context, params_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
-from agent.jobspec.template.dialects import (
-    ENVIRONMENT,
-    EXACT_ENVIRONMENT,
-    GO,
-    NIL_TEXTS,
-    STRICT,
-    Dialect,
-    refusing_nil,
-)
+from agent.jobspec.template.dialects import ENVIRONMENT, GO, STRICT, Dialect
 from agent.jobspec.template.errors import PRINTS_NIL
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
@@ -105,7 +96,6 @@ class Compiled:
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
         archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
         omitted: {name: reason} for the job's environment variables that a fail or teardown hook runs without.
-        printed_nil: {config key or asset: line} for the texts in which a missing value became `<no value>` or `<nil>`.
         beside_files: whether it is a shell script that starts in `in/`.
     """
 
@@ -124,7 +114,6 @@ class Compiled:
     archives: dict[str, str] = field(default_factory=dict)
     omitted: dict[str, str] = field(default_factory=dict)
     beside_files: bool = False
-    printed_nil: dict[str, int] = field(default_factory=dict)
 
 
 def compile_instance(
@@ -347,7 +336,6 @@ class _Compiler:
             instance whose outputs they read.
         borrows_assets: the job is generated from another one and has its assets, as a watcher does. Assets that only
             the other job can render, such as a query that reads the event, are left out without a problem.
-        dialect, env_dialect: of the job's own config and assets, and of its `env`. A plugin's texts always have Go's.
     """
 
     def __init__(
@@ -369,13 +357,9 @@ class _Compiler:
         self._partial_paths: set[tuple[str, ...]] | None = None
         self.bundle = bundle
         self.job = bundle.job
-        rules = rules_of(bundle.job)
-        self.dialect = STRICT if rules.strict_templates else GO
-        self.env_dialect = EXACT_ENVIRONMENT if rules.exact_environment else ENVIRONMENT
         self.scheduled_at = scheduled_at.astimezone(UTC)
         self.started_at = started_at.astimezone(UTC)
         self.problems: list[Problem] = []
-        self.printed_nil: dict[str, int] = {}
         self.missing: list[Problem] = []
         self.secrets = Secrets(secrets)
         self.open_params = bundle.open_params
@@ -462,7 +446,6 @@ class _Compiler:
             executable=frozenset(self.bundle.executable) & files.keys(),
             archives=self.bundle.files or {},
             omitted=self.omitted,
-            printed_nil=self.printed_nil,
             beside_files=starts_beside_files(self.bundle, spec),
             script=script_file(self.bundle.plugins[spec.name], given),
         )
@@ -552,7 +535,7 @@ class _Compiler:
             whole = self.context
             if key not in spec.config and PROJECT_NAME in text:
                 self.context = {**whole, PROJECT_NAME: self.bundle.project}
-            values[key] = self._value(_config_path(path, key), key, text, self.dialect if key in spec.config else GO)
+            values[key] = self._value(_config_path(path, key), key, text, STRICT if key in spec.config else GO)
             self.context = whole
             if key in spec.config or len(self.problems) == before:
                 continue
@@ -571,7 +554,7 @@ class _Compiler:
         """
         problems_before = len(self.problems)
         missing_before = len(self.missing)
-        value = self._value(variable.key(path), variable.name, variable.template, self.env_dialect)
+        value = self._value(variable.key(path), variable.name, variable.template, ENVIRONMENT)
         found = [*self.problems[problems_before:], *self.missing[missing_before:]]
         if not (found and variable.of_job):
             return {variable.name: value}
@@ -606,6 +589,7 @@ class _Compiler:
             key: the key in the spec to which the text belongs.
             asset: the path, if the text is an asset.
             name: the name in the template's own messages.
+            dialect: a plugin's texts have Go's, and those of the job a stricter one.
         """
         if "{{" not in text:
             return text.strip(dialect.trimmed)
@@ -618,7 +602,7 @@ class _Compiler:
                 template = parse(text, name or file or key, self.budget)
                 if not asset:
                     self._warn_of_constants(template, "", key)
-                rendered = template.render(self.context, self.partials, self.budget, dialect)
+                return template.render(self.context, self.partials, self.budget, dialect)
             except TemplateError as error:
                 problem = self._placed(error, file, key)
                 secret = self.secrets.missed()
@@ -627,19 +611,6 @@ class _Compiler:
                 place = replace(problem, key=f"secret.{secret}" if file else key)
                 self.missing.append(missing_secret(place, secret, self.bundle.namespace))
                 self.secrets.assumed.add(secret)  # to find the other problems of the text too
-            else:
-                if any(mark in rendered for mark in NIL_TEXTS):
-                    self._note_printed_nil(template, file or key, dialect)
-                return rendered
-
-    def _note_printed_nil(self, template: Template, place: str, dialect: Dialect) -> None:
-        """Record the first action of a text that prints nil. The same words can also be plain text, or in a value."""
-        if place.startswith("task.") and not self.is_task:  # the task reports its own config
-            return
-        try:
-            template.render(self.context, self.partials, Budget(STEPS_MAX), refusing_nil(dialect))
-        except TemplateError as error:
-            self.printed_nil[place] = error.line
 
     def _is_secret_at(self, error: TemplateError, secret: str) -> bool:
         """Return whether rendering stopped at this secret, under `.secret` or `.partition_secret`."""
@@ -776,8 +747,8 @@ class _Compiler:
         if path in self.defaults:
             return self._text(text, self.plugin_key, asset=path, name=f"{self.task.name}: {path}")
         if not self.job.steps or self.task.name in DAILY_QUERIES or _OF_ONE_STEP.search(text):
-            return self._text(text, path, asset=path, dialect=self.dialect)
-        rendered = self.siblings.assets.get((path, text)) or self._text(text, path, asset=path, dialect=self.dialect)
+            return self._text(text, path, asset=path, dialect=STRICT)
+        rendered = self.siblings.assets.get((path, text)) or self._text(text, path, asset=path, dialect=STRICT)
         self.siblings.assets[path, text] = rendered  # "" after a problem, which each step must find for itself
         return rendered
 

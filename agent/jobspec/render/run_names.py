@@ -14,7 +14,7 @@ from agent.jobspec.partitions import rendered_key
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.render.template_context import params_context, reads_params, system_variables
 from agent.jobspec.template import Budget, TemplateError, parse
-from agent.jobspec.template.dialects import ENVIRONMENT, Absent
+from agent.jobspec.template.dialects import RUN_NAME, Absent
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import SECRET_ROOTS
 from agent.jobspec.yaml_document import nearest
@@ -60,7 +60,7 @@ def _rendered(bundle: Bundle, template: str, scheduled_at: datetime) -> str:
     if job.partitions:
         context["partition"] = rendered_key(job)
     budget = Budget(STEPS_MAX)
-    return parse(template, KEY, budget).render(context, budget=budget, dialect=ENVIRONMENT)
+    return parse(template, KEY, budget).render(context, budget=budget, dialect=RUN_NAME)
 
 
 def run_name_problems(bundle: Bundle, at: datetime) -> Iterator[Problem]:

@@ -1,4 +1,4 @@
-"""The rules for truth values, comparisons and printing: Go's, and the variants for `when`, `env` and editions."""
+"""The rules for truth values, comparisons and printing: Go's, and prime's variants of them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from agent.jobspec.template.errors import PRINTS_NIL, STRING_AS_TRUTH, ValueRefu
 from agent.jobspec.template.functions import FUNCTIONS, Function
 from agent.jobspec.template.values import Omitted, Value, is_nil, is_omitted, truth
 
-NIL_TEXTS: Final = ("<no value>", "<nil>")  # as an action prints nil, and as `print` and `printf` do
 _PRINTING: Final = ("print", "printf", "println", "html", "js", "urlquery")
 
 
@@ -115,19 +114,6 @@ def _converting(function: Function, convert: Callable[[Value], Value]) -> Functi
     return replace(function, call=lambda *values: function.call(*map(convert, values)))
 
 
-def _not_nil(value: Value) -> Value:
-    if value is None:
-        raise ValueRefused(PRINTS_NIL)
-    return value
-
-
-def refusing_nil(dialect: Dialect) -> Dialect:
-    """Return a dialect that fails wherever this one prints nil as one of NIL_TEXTS."""
-    printing = {name: _converting(dialect.functions[name], _not_nil) for name in _PRINTING}
-    printed = _not_nil if dialect is GO else dialect.printed
-    return replace(dialect, functions={**dialect.functions, **printing}, printed=printed)
-
-
 def _strict_index(item: Value, *indexes: Value) -> Value:
     look_up = FUNCTIONS["index"].call
     for index in indexes:
@@ -136,18 +122,16 @@ def _strict_index(item: Value, *indexes: Value) -> Value:
 
 
 GO: Final = Dialect(truth, FUNCTIONS)
-ENVIRONMENT: Final = replace(  # as GitHub Actions passes an omitted input
-    GO, printed=lambda value: "" if value is None else value
-)
+RUN_NAME: Final = replace(GO, printed=lambda value: "" if value is None else value)
 STRICT: Final = Dialect(
     truth,
     {**{name: _strict_function(name) for name in FUNCTIONS}, "index": replace(FUNCTIONS["index"], call=_strict_index)},
     printed=_single,
     reads_omitted=True,
 )
-EXACT_ENVIRONMENT: Final = replace(
+ENVIRONMENT: Final = replace(
     STRICT,
-    printed=lambda value: "" if is_nil(value) else _single(value),
+    printed=lambda value: "" if is_nil(value) else _single(value),  # as GitHub Actions passes an omitted input
     trimmed="\r\n",  # YAML blocks and secrets from files end with a line break
 )
 CONDITION: Final = Dialect(

@@ -32,7 +32,7 @@ def advisories(dags: Iterable[tuple[Dag, str]]) -> Iterator[Problem]:
 
 
 def _advisory(file: str, line: int, key: str, text: str) -> Problem:
-    return Problem(file, line, 1, key, text, Severity.WARNING, hint=_HINT, advisory=True)
+    return Problem(file, line, 1, key, text, Severity.WARNING, hint=_HINT)
 
 
 def first_read(source: str) -> int | None:

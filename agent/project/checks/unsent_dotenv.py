@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.environment import written_config
@@ -43,7 +43,7 @@ def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) ->
         if missing := [variable for variable in _variables_in(path) if variable in unset]:
             message = f"{name} is never uploaded, so the job's scripts will run without {listed(missing)}"
             hint = f"set the values in `env`, or run `prime secret import {name}` and list the names in `secrets`"
-            warning = advisory(Check.UNSENT_DOTENV, "files", message, hint)
+            warning = warning_of(Check.UNSENT_DOTENV, "files", message, hint)
             warnings.append(relocate(warning, job.file.path, parsed.positions))
     return warnings
 

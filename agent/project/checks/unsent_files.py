@@ -10,9 +10,8 @@ import posixpath
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import PurePosixPath
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.job_checks import relocate
-from agent.jobspec.editions import rules_of
 from agent.jobspec.errors import Problem
 from agent.jobspec.file_entries import WHOLE_PROJECT
 from agent.jobspec.files.job import ParsedJob
@@ -25,7 +24,7 @@ from agent.util.text import listed
 def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
     """Return a warning if a job's scripts use paths that exist in the project's folder, but that a run will lack."""
     spec = parsed.job
-    if spec is None or not rules_of(spec).starts_beside_files or WHOLE_PROJECT in (spec.files or ()):
+    if spec is None or WHOLE_PROJECT in (spec.files or ()):
         return []
     packed, errors = folder.packer.pack(job.file.path, spec.files or ())
     if errors or (code := code_of(folder, job, spec, packed)) is None:
@@ -37,7 +36,7 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
         return []
     message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
     hint = "add its inputs to `files` unless they hold secrets, or use absolute paths"
-    return [relocate(advisory(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
+    return [relocate(warning_of(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
 
 
 class _Checkout:

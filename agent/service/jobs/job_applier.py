@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import INCREMENTAL
-from agent.jobspec.editions import hides_ticks
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
+from agent.jobspec.plain_wording import hides_ticks
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.jobspec.watchers import SUFFIX

@@ -12,15 +12,12 @@ from typing import Any, Final
 
 import msgspec
 
-from agent.jobspec.bundle import preset_of
 from agent.jobspec.data_windows import DataDays, data_of
-from agent.jobspec.editions import hides_ticks
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.rule_changes import changed_rules
 from agent.jobspec.tables import dbt_models
 from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.indexes import families
@@ -107,14 +104,6 @@ class NextTickChangeView(msgspec.Struct, frozen=True):
     after_data: DataDays | None = None
 
 
-class ChangedRuleView(msgspec.Struct, frozen=True):
-    """A rule of an edition that matters to a job. `applies` is false if the job would stop following it."""
-
-    name: str
-    applies: bool
-    text: str
-
-
 class PlannedJobView(msgspec.Struct, frozen=True):
     """What an apply would change about a job.
 
@@ -134,7 +123,6 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `preview`: opaque input for `planWarnings`.
     - `code`: how its code changes, also through a variable; null if the job is new or keeps its code.
     - `keeps_code`: it is applied, and its code stays the same.
-    - `rules`: the run-time rules that a change of its `edition` turns on or off.
     """
 
     name: str
@@ -155,7 +143,6 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     old_models: OldModelsView | None = None
     warnings: list[str] = []
     preview: bytes = b""
-    rules: list[ChangedRuleView] = []
 
 
 class JobPlans:
@@ -255,8 +242,7 @@ class JobPlans:
                     now_ms = self._context.now_ms()
                     window = await moved_window(self._catalog, project, old.job, blob.job, scope.presets, now_ms)
                     unused = unused_state.of_change(self._catalog.table, project, old.job, blob.job)
-                    rules = _changed_rules(scope, old.job, blob.job, file.assets)
-                    plan = msgspec.structs.replace(plan, window=window, unused_state=unused, rules=rules)
+                    plan = msgspec.structs.replace(plan, window=window, unused_state=unused)
                 plans.append(plan)
         table = self._context.replica.table
         choose_for_new_jobs(table, project, jobs)
@@ -305,8 +291,6 @@ class JobPlans:
         old = applied[row.spec]
         before = _facts(row.namespace, old)
         after = _facts(namespace, blob)
-        if hides_ticks(old.job) != hides_ticks(blob.job) and old.job.task.window == blob.job.task.window:
-            before, after = map(_without_window, (before, after))  # only one side shows its empty window
         changes = []
         texts = {}
         for key in sorted({*before, *after}):
@@ -408,14 +392,6 @@ def _with_change(plan: PlannedJobView, change: ScheduleChangeView | None) -> Pla
     return msgspec.structs.replace(plan, schedule=change, next_tick=tick)
 
 
-def _changed_rules(
-    scope: Scope, applied: JobSpec, planned: JobSpec, assets: Mapping[str, bytes]
-) -> list[ChangedRuleView]:
-    preset = preset_of(planned, scope.presets)
-    rules = changed_rules(applied, planned, plugins=scope.plugins, preset=preset, assets=assets)
-    return [ChangedRuleView(*rule) for rule in rules]
-
-
 def _asset_diff(path: str, applied: str, planned: str) -> str:
     """Return the changed lines of an asset; "" if it only repeats changes of a dbt project's files."""
     before, after = (dbt_models.compared(path, text) for text in (applied, planned))
@@ -455,10 +431,6 @@ def _facts(namespace: str, blob: JobBlob) -> dict[str, Any]:
     facts |= {f"assets/{path} executable": True for path in blob.executable}
     facts |= {"behavior.retry": OF_PROJECT} if blob.project_retry else {}
     return {"revision": 1, **facts, "namespace": namespace}
-
-
-def _without_window(facts: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in facts.items() if not key.startswith(("task.window", "window"))}
 
 
 def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:

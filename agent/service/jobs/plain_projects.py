@@ -1,4 +1,4 @@
-"""The projects that get plain wording, because all their jobs have an edition and no window."""
+"""The projects that get plain wording, because none of their jobs has a window."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from agent.errors import Refusal
-from agent.jobspec.editions import hides_ticks
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.plain_wording import hides_ticks
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.table import Table
 from agent.service.jobs.catalog import Catalog

@@ -24,7 +24,7 @@ from agent.service.jobs.job_validation import known_executors, known_queues
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 
-VERDICT_BYTES_MAX: Final = 8192  # P12: about 20 warnings. A larger verdict loses its advisories, or else is dropped
+VERDICT_BYTES_MAX: Final = 8192  # P12: about 20 warnings. A larger verdict only counts its warnings
 VERDICTS_BYTES_MAX: Final = 1024 * 1024  # of one request, whose command must fit into a frame
 
 
@@ -32,7 +32,7 @@ class _Verdict(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The result of a job's checks, in `Job.verdict`.
 
     - `digest`, `surroundings`: the hashes of all that they have read.
-    - `omitted`: the file of the first advisory, and the number of advisories, if they were too large to keep.
+    - `omitted`: the file of the first warning, and the number of warnings, if they were too large to keep.
     """
 
     digest: str
@@ -42,13 +42,13 @@ class _Verdict(msgspec.Struct, frozen=True, array_like=True, gc=False):
     omitted: tuple[str, int] | None = None
 
     def all_warnings(self) -> tuple[Problem, ...]:
-        """Return the warnings, with one that stands for the omitted advisories."""
+        """Return the warnings, with one that stands for the omitted ones."""
         if self.omitted is None:
             return self.warnings
         file, count = self.omitted
         text = f"{count} of the warnings about this unchanged job {'is' if count == 1 else 'are'} not repeated"
         hint = "`prime job validate` lists all warnings"
-        return (*self.warnings, Problem(file, 1, 1, "", text, Severity.WARNING, hint=hint, advisory=True))
+        return (*self.warnings, Problem(file, 1, 1, "", text, Severity.WARNING, hint=hint))
 
 
 class _Stored(msgspec.Struct, frozen=True, gc=False):
@@ -110,19 +110,17 @@ def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterabl
     verdict = _Verdict(job_digest(file, file.files), surroundings, lacks_inputs(job, file.assets), tuple(warnings))
     data = msgspec.msgpack.encode(verdict)
     if len(data) > VERDICT_BYTES_MAX:
-        data = _without_advisories(data)
+        data = _without_warnings(data)
     return data if len(data) <= VERDICT_BYTES_MAX else b""
 
 
-def _without_advisories(data: bytes) -> bytes:
+def _without_warnings(data: bytes) -> bytes:
     """Return a shorter verdict. Without any verdict, the job would count as updated at each apply."""
     verdict = _verdicts.decode(data)
-    advisories = [warning for warning in verdict.warnings if warning.advisory]
-    if not advisories:
+    if not verdict.warnings:
         return data
-    others = tuple(warning for warning in verdict.warnings if not warning.advisory)
-    omitted = (advisories[0].file, len(advisories))
-    return msgspec.msgpack.encode(msgspec.structs.replace(verdict, warnings=others, omitted=omitted))
+    omitted = (verdict.warnings[0].file, len(verdict.warnings))
+    return msgspec.msgpack.encode(msgspec.structs.replace(verdict, warnings=(), omitted=omitted))
 
 
 def within_budget(verdicts: Sequence[bytes]) -> list[bytes]:
@@ -132,7 +130,7 @@ def within_budget(verdicts: Sequence[bytes]) -> list[bytes]:
     for position in sorted(range(len(kept)), key=lambda position: -len(kept[position])):
         if excess <= 0 or not kept[position]:
             break
-        kept[position] = _without_advisories(kept[position])
+        kept[position] = _without_warnings(kept[position])
         excess -= len(verdicts[position]) - len(kept[position])
     room = VERDICTS_BYTES_MAX
     for position in sorted(range(len(kept)), key=lambda position: len(kept[position])):

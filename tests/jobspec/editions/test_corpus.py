@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-
 from agent.jobspec.editions import RULES
+
 from agent.jobspec.errors import Severity
 from agent.jobspec.jobspec import Edition
 from agent.project.checks.offline_checks import validate

@@ -6,8 +6,8 @@ import json
 
 import msgspec
 import pytest
-
 from agent.jobspec.editions import NO_EDITION, RULES, rules_of
+
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.jobspec import Edition
 from prime._contract import DAG_ROLE

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.jobspec.editions import hides_ticks
 from agent.jobspec.files.job import dump_job, parse_job
+from agent.jobspec.plain_wording import hides_ticks
 from tests.jobspec.editions.jobs import parsed, shell
 
 STEPS = {"task": None, "steps": {"load": {"task": "shell", "config": {"SCRIPT": "true"}}}}

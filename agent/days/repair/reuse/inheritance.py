@@ -21,8 +21,8 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
-from agent.jobspec.editions import rules_of
 from agent.jobspec.instances import tasks_of, templates_of, written_instances
+from agent.jobspec.python_calls import is_dag
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.workdir import has_workspace
@@ -211,10 +211,10 @@ class EarlierRuns:
         return await asyncio.to_thread(_read_outputs_of, templates, marked)
 
     async def _needs_new_folder(self, run: Run, bundle: Bundle) -> bool:
-        """Return whether a changed job's edition forbids the files that its old version wrote. Raises BlobError."""
-        if run.workspace is None or not rules_of(bundle.job).fresh_folder_for_new_code:
+        """Return whether a changed job must start without the files that its old version wrote. Raises BlobError."""
+        if run.workspace is None or is_allowed(bundle.job, Check.OLD_FILES):
             return False
-        if is_allowed(bundle.job, Check.OLD_FILES):
+        if is_dag(bundle.job):  # Airflow keeps a run's successful tasks under a new version of its DAG
             return False
         if await self._recoded_steps(run, bundle):
             return True

@@ -1,5 +1,5 @@
 """The named checks that read a job's templates and scripts, to find code that would run without doing what it means.
 
-In an edition, a false alarm rejects a correct job. Each check therefore stays silent unless the text leaves little
-doubt. `tests/jobspec/editions/corpus.yaml` fixes what they accept and reject.
+A false alarm can reject a correct job, so each check stays silent unless the text leaves little doubt.
+`tests/jobspec/mistakes/corpus.yaml` lists what they accept and reject.
 """

@@ -6,36 +6,30 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.mistakes.events import ignored_event, overlapping_runs, silent_problem_alerts
+from agent.jobspec.checks.mistakes.events import ignored_event
 from agent.jobspec.checks.mistakes.job_code import JobCode
-from agent.jobspec.checks.mistakes.padded_values import padded_values
 from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
 from agent.jobspec.checks.mistakes.repository import missing_repository
 from agent.jobspec.checks.mistakes.shell_scripts import (
     ignored_failures,
     ignored_failures_in_lists,
-    missing_workdir,
     unseen_artifacts,
 )
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
 from agent.jobspec.checks.mistakes.step_order import unordered_steps
-from agent.jobspec.checks.mistakes.variables import misread_variables
+from agent.jobspec.checks.mistakes.variables import removed_variables
 from agent.jobspec.errors import Problem
-from agent.jobspec.python_calls import step_kind
+from agent.jobspec.python_calls import is_from_airflow
 
 _PROBLEMS_MAX: Final = 10  # of each check
 _CHECKS: Final = (
     misprinted_params,
     misleading_comparisons,
     literal_shell_syntax,
-    padded_values,
-    misread_variables,
+    removed_variables,
     ignored_event,
-    overlapping_runs,
-    silent_problem_alerts,
     ignored_failures,
     ignored_failures_in_lists,
-    missing_workdir,
     missing_repository,
     unseen_artifacts,
     unordered_steps,
@@ -44,7 +38,7 @@ _CHECKS: Final = (
 
 def likely_mistakes(bundle: Bundle, assets: Mapping[str, bytes], archives: Iterable[bytes]) -> list[Problem]:
     """Return what the checks find. `relocate` places the problems. archives: those of the job's `files`."""
-    if any(step_kind(step.config).of_dag for step in bundle.job.steps or ()):
+    if is_from_airflow(bundle.job):
         return []
     code = JobCode(bundle, assets, archives)
     return [problem for check in _CHECKS for problem in _first_distinct(check(code))]

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.mistakes.job_code import JobCode, Text, at_use
-from agent.jobspec.editions import rules_of
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.files import params
 from agent.jobspec.instances import TemplateKind
 from agent.jobspec.jobspec import EVENT, JobSpec, ParamSpec, ParamType
@@ -25,20 +23,16 @@ _EQUALITIES: Final = frozenset({"eq", "ne"})
 _COMPARISONS: Final = _EQUALITIES | {"lt", "le", "gt", "ge"}
 _RUN_TIMES: Final = (("DSTART",), ("DEND",), ("SCHEDULE_TIME",))
 _TIME_WITH_OFFSET: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[+-]\d\d:\d\d)")
-_SQL_FILTER: Final = re.compile(r"\b(where|and|or|on)\s+\S+\s*([<>=!]+|like|in\s*\()\s*\{\{-?\s*$", re.IGNORECASE)
-_HANDLES_NULL: Final = re.compile(r"\bis\s+null\b", re.IGNORECASE)
 
 
 def misprinted_params(code: JobCode) -> Iterator[Problem]:
-    """Yield a problem for each list, map or omitted param that a template prints. Rule 3 makes these errors."""
+    """Yield an error for each list, map or omitted param that a template prints."""
     job = code.job
-    is_strict = rules_of(job).strict_templates
     texts = code.templates if job.params else ()
     for text in (text for text in texts if text.kind in (TemplateKind.CONFIG, TemplateKind.ENV)):
         for use in code.uses(text):
             for problem in (*_printed_collections(job, text, use), *_printed_nils(job, text, use)):
-                placed = at_use(problem, use)
-                yield replace(placed, severity=Severity.ERROR, check="", advisory=False) if is_strict else placed
+                yield at_use(problem, use)
 
 
 def _printed(use: Use) -> Iterator[tuple[str, nodes.Operand]]:
@@ -58,11 +52,11 @@ def _printed_collections(job: JobSpec, text: Text, use: Use) -> Iterator[Problem
         value = _as_argument(operand)
         if job.params[name].multiple:
             message = f"the {name} param is a list, which has no plain text form such as a script or query expects"
-            yield advisory(Check.PRINTED_LIST, text.key, message, _list_advice(text, value))
+            yield Problem("", 1, 1, text.key, message, hint=_list_advice(text, value))
         elif _holds_collection(job, name):
             message = f"the {name} param is a JSON list or object, which a template does not print as JSON"
             hint = f"write {{{{ toJson {value} }}}}, or print one of its fields"
-            yield advisory(Check.PRINTED_LIST, text.key, message, hint)
+            yield Problem("", 1, 1, text.key, message, hint=hint)
 
 
 def _holds_collection(job: JobSpec, name: str) -> bool:
@@ -85,17 +79,10 @@ def _printed_nils(job: JobSpec, text: Text, use: Use) -> Iterator[Problem]:
         return
     for function, operand in _printed(use):
         name = _param_name(job, use, operand)
-        if name and _may_be_nil(job.params[name]) and _misprints_nil(job, text, use, function):
+        becomes_empty = text.kind is TemplateKind.ENV and not function
+        if name and _may_be_nil(job.params[name]) and not becomes_empty:
             message = f"the {name} param is optional, so {{{{ {use.pipeline} }}}} has no value when a run omits it"
-            yield advisory(Check.MISSING_VALUE, text.key, message, _nil_advice(name, job.params[name]))
-
-
-def _misprints_nil(job: JobSpec, text: Text, use: Use, function: str) -> bool:
-    if function == "sqlQuote":  # without an edition it gives NULL, which is only wrong in a filter
-        before = use.source.text[max(use.pipeline.position - 200, 0) : use.pipeline.position]
-        is_filter = bool(_SQL_FILTER.search(before)) and not _HANDLES_NULL.search(use.source.text)
-        return rules_of(job).strict_templates or is_filter
-    return bool(function) or text.kind is not TemplateKind.ENV
+            yield Problem("", 1, 1, text.key, message, hint=_nil_advice(name, job.params[name]))
 
 
 def _nil_advice(name: str, param: ParamSpec) -> str:
@@ -141,11 +128,11 @@ def _equality_problems(job: JobSpec, text: Text, use: Use, call: Call, tested: s
             if name not in tested:
                 message = f'the {name} param is nil when a run omits it, and nil is not equal to ""'
                 hint = f"to test whether it is set, write `{call.function} {_as_argument(operand)} nil`"
-                yield advisory(Check.COMPARISON, text.key, message, hint)
+                yield warning_of(Check.COMPARISON, text.key, message, hint)
         elif _is_outside_choices(param, other):
             choices = param.choices or ()
             message = f"the {name} param is never {other}, because its choices are {listed([*map(shorten, choices)])}"
-            yield advisory(Check.COMPARISON, text.key, message, "compare it with one of those")
+            yield warning_of(Check.COMPARISON, text.key, message, "compare it with one of those")
 
 
 def _is_outside_choices(param: ParamSpec, operand: nodes.Operand) -> bool:
@@ -173,7 +160,7 @@ def _is_fixed_time(operand: nodes.Operand) -> bool:
 def _time_warning(text: Text, call: Call) -> Problem:
     instants = (f'(toDate "2006-01-02T15:04:05Z07:00" {_as_argument(time)}).Unix' for time in call.arguments)
     message = f"`{call.function}` compares times as text, which is wrong if their UTC offsets differ"
-    return advisory(Check.TIME_COMPARISON, text.key, message, f"write `{call.function} {' '.join(instants)}`")
+    return warning_of(Check.TIME_COMPARISON, text.key, message, f"write `{call.function} {' '.join(instants)}`")
 
 
 def _param_name(job: JobSpec, use: Use, operand: nodes.Operand) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from agent.jobspec.bundle import executor_of
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.checks.mistakes.script_parts import Part
 from agent.jobspec.environment import written_config
@@ -40,7 +40,7 @@ def missing_repository(code: JobCode) -> Iterator[Problem]:
             if command := _NEEDS_REPOSITORY.search(part.commands):
                 message = f"{part.file} runs `git {command[1]}`, but a task's folder is not a Git repository"
                 hint = "clone the repository first, or name a checkout on the agent's host with `git -C PATH`"
-                yield advisory(Check.MISSING_REPOSITORY, path, message, hint)
+                yield warning_of(Check.MISSING_REPOSITORY, path, message, hint)
 
 
 def _may_find_repository(part: Part) -> bool:

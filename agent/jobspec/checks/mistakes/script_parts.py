@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from agent.jobspec.editions import JOB_VARIABLES, WINDOW_DATES
+from agent.jobspec.environment import JOB_VARIABLES, WINDOW_DATES
 
 VARIABLES: Final = (*JOB_VARIABLES, *WINDOW_DATES)
 _EXPANSION: Final = re.compile(r"\$\{?\w+\}?")

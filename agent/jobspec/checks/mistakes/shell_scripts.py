@@ -1,4 +1,4 @@
-"""The checks of a task's own shell script: ignored failures, paths that need `workdir`, and others' artifacts."""
+"""The checks of a task's own shell script: ignored failures, and others' artifacts."""
 
 from __future__ import annotations
 
@@ -6,16 +6,15 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from agent.jobspec.bundle import Place, executor_of, place_of
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.bundle import Place, place_of
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, shell_code
-from agent.jobspec.editions import rules_of
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
-from agent.jobspec.workdir import starts_in_workdir, supports_workdir
+from agent.jobspec.workdir import supports_workdir
 
 _HANDLES_FAILURES: Final = re.compile(r"\bset\s+([-+]\w*\s+)*[-+]\w*e|errexit|\$\{?\?|\btrap\b.{0,200}\bERR\b")
 # A whole unindented line that runs a program which does a job's real work. With a pipe or a list, `set -e` is no cure.
@@ -32,7 +31,6 @@ _DECIDES_ITSELF: Final = re.compile(r"\bset\s+\+\w*e|\$\{?\?")
 _IS_CONDITIONAL: Final = re.compile(r"^\s|^(if|elif|while|until)\b|\|\||[;()]|\b(exit|break|continue|return)\b")
 _CONTINUATION: Final = re.compile(r"(?:(?<=&&)|(?<=\|))[ \t]*\n")
 _NOT_COMMANDS: Final = frozenset({"", "fi", "done", "esac", "else", "}", ")", "exit"})
-_FINDS_FILES: Final = re.compile(r"\b(cd|pushd|JOB_DIR|WORKSPACE)\b")
 _WRITES_NOTHING: Final = re.compile(r"(\s*(true|:|echo|printf|ls|cat|exit)\b[^;\n|&>`(]*[;\n]?|\s*:[;\n]?)*+\s*")
 
 
@@ -44,7 +42,7 @@ def ignored_failures(code: JobCode) -> Iterator[Problem]:
         if work := next(filter(None, map(_WORK.fullmatch, _commands(text)[:-1])), None):
             message = f"if `{work['program']}` fails, {name} continues and the task can still succeed"
             hint = "start the script with `set -e`"
-            yield advisory(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
+            yield warning_of(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
 
 
 def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
@@ -58,7 +56,7 @@ def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
         if work := next(filter(None, matches), None):
             message = f"if `{work['program']}` fails before `&&`, {name} continues and the task can still succeed"
             hint = "put each command on its own line"
-            yield advisory(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
+            yield warning_of(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
 
 
 def _commands(text: str) -> list[str]:
@@ -68,26 +66,7 @@ def _commands(text: str) -> list[str]:
 
 
 def _stops_at_failures(code: JobCode, spec: TaskSpec | HookSpec) -> bool:
-    return rules_of(code.job).strict_shell and code.bundle.plugins[spec.name].script_key == SHELL.script_key
-
-
-def missing_workdir(code: JobCode) -> Iterator[Problem]:
-    """Yield a warning for each shell task that names one of the job's `files` relative to the wrong folder."""
-    bundle = code.bundle
-    if not code.job.files or rules_of(code.job).starts_beside_files:
-        return
-    for path, spec, name, text in _shell_scripts(code):
-        script = shell_code(text)
-        if executor_of(bundle, spec) != "process" or starts_in_workdir(bundle, spec) or _FINDS_FILES.search(script):
-            continue
-        commands = re.sub(r">\s*\S+|\b(echo|printf)\b[^;|&\n]*", "", script)
-        words = (
-            word.removeprefix("./") for word in re.findall(r"[^\s;|&<()\"=]+", commands) if re.search("[./]", word)
-        )
-        if file := next((word for word in words if word in code.file_paths), ""):
-            message = f"{name} will not find {file}, because a shell task starts in $JOB_DIR and its files are in in/"
-            hint = f'set `workdir: shared`, or write "$JOB_DIR/in/{file}"'
-            yield advisory(Check.MISSING_WORKDIR, _script_key(code, path, spec), message, hint)
+    return code.bundle.plugins[spec.name].script_key == SHELL.script_key
 
 
 def unseen_artifacts(code: JobCode) -> Iterator[Problem]:
@@ -103,7 +82,7 @@ def unseen_artifacts(code: JobCode) -> Iterator[Problem]:
             if writes_nothing or (literal in others and literal not in _source_of(code, spec)):
                 message = f"{pattern} will match nothing, because a step or hook keeps only the files that it writes"
                 hint = "move the pattern to the job's own `artifacts`, which are also kept after a failure"
-                yield advisory(Check.UNSEEN_ARTIFACTS, f"{path}.artifacts", message, hint)
+                yield warning_of(Check.UNSEEN_ARTIFACTS, f"{path}.artifacts", message, hint)
 
 
 def _follows_others(code: JobCode, spec: TaskSpec | HookSpec) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.mistakes.job_code import JobCode, without_actions
 from agent.jobspec.environment import environment_of, written_config
 from agent.jobspec.errors import Problem
@@ -33,7 +33,7 @@ def literal_shell_syntax(code: JobCode) -> Iterator[Problem]:
             is_path_of_tool = found == "~/" and plugin.origin in ("sql", "dbt")  # DuckDB and dbt expand it
             if found and not is_path_of_tool and not unexpanded(value, IN_JOB):
                 message = f"prime does not expand {found} here, so it is used literally"
-                yield advisory(Check.NOT_EXPANDED, key, message, _advice(job, spec, found))
+                yield warning_of(Check.NOT_EXPANDED, key, message, _advice(job, spec, found))
 
 
 def _plain_config(spec: TaskSpec | HookSpec, plugin: Plugin) -> list[str]:

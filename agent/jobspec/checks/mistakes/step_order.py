@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.errors import Problem
 from agent.jobspec.jobspec import StepSpec
@@ -22,7 +22,7 @@ def unordered_steps(code: JobCode) -> Iterator[Problem]:
     if shares_between_steps and (pair := _unordered_pair(steps)):
         first, second = pair
         message = f"the steps share a folder but run concurrently, so {second} can start before {first} has finished"
-        yield advisory(Check.UNORDERED_STEPS, f"steps.{second}", message, f"add `after: [{first}]`")
+        yield warning_of(Check.UNORDERED_STEPS, f"steps.{second}", message, f"add `after: [{first}]`")
 
 
 def _unordered_pair(steps: Sequence[StepSpec]) -> tuple[str, str] | None:

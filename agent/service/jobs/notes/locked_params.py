@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.jobspec.check_names import Check, advisory
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem
 from agent.jobspec.jobspec import EVENT, HEADERS, JobSpec
@@ -58,4 +58,4 @@ def _warning(job: JobSpec, locked: list[str]) -> Problem:
     effect = f"cannot start this job, because it requires {listed(required)}" if required else "get the defaults"
     message = f"operators cannot enter free text, so they cannot set {listed(locked)}, and {effect}"
     hint = "give each one `choices`, a `pattern`, or a type other than string and json"
-    return advisory(Check.LOCKED_PARAMS, f"params.{locked[0]}", message, hint)
+    return warning_of(Check.LOCKED_PARAMS, f"params.{locked[0]}", message, hint)

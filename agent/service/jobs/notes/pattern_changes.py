@@ -28,7 +28,7 @@ async def reload_warnings(
         old = expanded(applied.trigger.files, variables_in(catalog.project(project), row.namespace))
         if message := _reloaded(old, expanded(files, variables_in(settings, namespace))):
             hint = "to skip the older files, set `since`"
-            warning = Problem("", 1, 1, "trigger.files", message, Severity.WARNING, hint=hint, advisory=True)
+            warning = Problem("", 1, 1, "trigger.files", message, Severity.WARNING, hint=hint)
             warnings.append(relocate(warning, blob.path, blob.positions))
     return tuple(warnings)
 
