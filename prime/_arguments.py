@@ -321,14 +321,14 @@ def _is_literal(node: ast.expr | None, value: object) -> bool:
 
 
 def _is_typed_literal(node: ast.expr | None, value: object) -> bool:
-    """Return whether a default is a literal, an enum member, a `datetime(...)` of constants, or a list of them."""
+    """Return whether a default is a literal, an enum member, or a list of them.
+
+    A `datetime(...)` is none, because as a param it would get another time zone than the function gives it.
+    """
     if isinstance(node, ast.List | ast.Tuple) and isinstance(value, list | tuple):
         return len(node.elts) == len(value) and all(map(_is_typed_literal, node.elts, value))
     if isinstance(value, Enum):
         return isinstance(node, ast.Attribute) and node.attr == value.name
-    if isinstance(node, ast.Call) and type(value) is datetime and ast.unparse(node.func).endswith("datetime"):
-        parts = [*node.args, *(keyword.value for keyword in node.keywords if keyword.arg != "tzinfo")]
-        return all(isinstance(part, ast.Constant) for part in parts)
     return _is_literal(node, value)
 
 

@@ -28,6 +28,7 @@ class Check(StrEnum):
     IGNORED_EVENT = "ignored_event"
     REMOVED_VARIABLE = "removed_variable"
     TIME_COMPARISON = "time_comparison"
+    WRONG_FOLDER = "wrong_folder"
     IGNORED_FAILURE = "ignored_failure"
     UNSEEN_ARTIFACTS = "unseen_artifacts"
     UNORDERED_STEPS = "unordered_steps"
@@ -59,6 +60,7 @@ REJECTING: Final = frozenset(
         Check.COMPARISON,
         Check.IGNORED_EVENT,
         Check.REMOVED_VARIABLE,
+        Check.WRONG_FOLDER,
     }
 )
 """The checks that reject a job instead of warning, unless it lists them in `allow`."""

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.jobspec import HookSpec, JobSpec, SensorSpec, TaskSpec
 
 JOB_VARIABLES: Final = {"PROJECT": "PRIME_PROJECT", "NAMESPACE": "PRIME_NAMESPACE", "JOB_NAME": "PRIME_JOB"}
-"""Optimus' environment variables that shell, container and Python tasks do not get, each with its replacement."""
+"""Optimus' environment variables that the tasks which run a user's code do not get, each with its replacement."""
 WINDOW_DATES: Final = ("START_DATE", "END_DATE")
 """The variables that these tasks get only in a run with a window."""
 

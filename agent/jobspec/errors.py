@@ -60,7 +60,8 @@ class Problem:
     long key or message loses its middle, because both may repeat the user's text, and a text can have many problems.
     `hint` says what to do. It is appended to `message`, and a terminal shows it on its own line.
 
-    `check` is the name that silences a warning in `allow` (`check_names.py`).
+    `check` is the name that silences a warning in `allow` (`check_names.py`). With `only_warns`, that check does not
+    reject the job, because Optimus accepts it or a project's own plugin may make sense of it.
     """
 
     file: str
@@ -73,6 +74,7 @@ class Problem:
     name: str = ""  # of the missing secret or param
     hint: str = ""
     check: str = ""
+    only_warns: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "message", with_hint(self.message, self.hint))
@@ -83,7 +85,9 @@ class Problem:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the fields for a JSON document, which has `check` only if it is set."""
-        return {name: value for name, value in asdict(self).items() if value or name != "check"}
+        fields = asdict(self)
+        del fields["only_warns"]
+        return {name: value for name, value in fields.items() if value or name != "check"}
 
     def __str__(self) -> str:
         key = f"{self.key}: " if self.key else ""

@@ -14,6 +14,7 @@ from agent.errors import Refusal
 from agent.jobspec import state, state_merge
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.python_calls import is_from_airflow
 from agent.jobspec.yaml_document import shorten
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
@@ -154,7 +155,7 @@ class RunStates:
         Raises ValueError if the new values are among the outputs.
         """
         job = self._job(bundle)
-        if is_allowed(job, Check.UNSAVED_STATE):
+        if is_allowed(job, Check.UNSAVED_STATE) or is_from_airflow(job):  # prime's own code keeps a DAG's state
             return ""
         outputs = [self._renderer.blobs.get(digest) for digest in digests]
         keys = state.misplaced_keys(loaded.value, outputs)

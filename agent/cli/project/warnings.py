@@ -17,6 +17,7 @@ from agent.project.requests import APPLY_S
 if TYPE_CHECKING:
     from agent.cli import api
     from agent.cli.project.job_selection import Selection
+    from agent.project.folder import FolderJob
 
 _REJECTIONS: Final = (409, 422)  # the statuses with which an agent rejects the jobs, and not the request
 
@@ -69,11 +70,22 @@ def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
     from agent.project.checks.unsent_files import unsent_file_warnings
 
     for job in selection.jobs:
-        if (spec := job.file.parsed.job) is not None:
+        if _may_lack_files(selection, job) and (spec := job.file.parsed.job) is not None:
             warnings = input_warnings(selection.folder, job, job.file.parsed)
             warnings += unsent_dotenv_warnings(selection.folder, job, job.file.parsed)
             warnings += unsent_file_warnings(selection.folder, job, job.file.parsed)
             yield from map(problem_view, review(spec, warnings, promote=False))
+
+
+def _may_lack_files(selection: Selection, job: FolderJob) -> bool:
+    """Return whether a job can get such a warning. Even an unchanged one can, from a new file in the folder."""
+    from agent.project.checks.task_inputs import has_loose_checks
+    from agent.project.folder import entries_of
+
+    unchanged = selection.unchanged.get(job.file.path)
+    if unchanged is None or unchanged["lacks_inputs"]:
+        return True
+    return bool(entries_of(job.file)) or has_loose_checks(selection.folder, job)
 
 
 def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView:

@@ -12,6 +12,7 @@ from agent.jobspec.check_names import Check
 from agent.jobspec.checks.config_names import miswritten_names
 from agent.jobspec.checks.dbt_checks import dbt2_problems
 from agent.jobspec.checks.environment_checks import environment_problems
+from agent.jobspec.checks.literal_config import literal_config
 from agent.jobspec.checks.memory_checks import memory_problems
 from agent.jobspec.checks.workdir_checks import outdated_plugins
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
@@ -52,7 +53,9 @@ COMMANDS_MAX: Final = 20  # each is an instance of every run, and runs again and
 class _Report(Protocol):
     """Reports a problem at a key."""
 
-    def __call__(self, key: str, message: str, severity: Severity = Severity.ERROR, check: str = "") -> None: ...
+    def __call__(
+        self, key: str, message: str, severity: Severity = Severity.ERROR, check: str = "", *, only_warns: bool = False
+    ) -> None: ...
 
 
 def check_job(
@@ -84,11 +87,14 @@ def check_job(
     problems = Problems()
     known = {**BUILTIN, **plugins}
 
-    def report(key: str, message: str, severity: Severity = Severity.ERROR, check: str = "") -> None:
+    def report(
+        key: str, message: str, severity: Severity = Severity.ERROR, check: str = "", *, only_warns: bool = False
+    ) -> None:
         alias = key.replace("metadata.scheduler.", "metadata.airflow.")  # the key as the author wrote it
         if positions and key not in positions and alias in positions:
             key = alias
-        problems.add(_place(key, file, positions or {}), key, message, severity, check=check)
+        place = _place(key, file, positions or {})
+        problems.extend([Problem(*place, key, message, severity, check=check, only_warns=only_warns)])
 
     _check_for_each(job, report)
     if len(job.hooks) > HOOKS_MAX:
@@ -115,8 +121,8 @@ def check_job(
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
     _check_store(job, report)
-    for key, message, severity in notifications.problems(job):
-        report(key, message, severity, Check.SILENT_ALERT if severity is Severity.WARNING else "")
+    for problem in notifications.problems(job):
+        report(problem.key, problem.message, problem.severity, problem.check, only_warns=problem.only_warns)
     if cycle := _cycle(job, known):
         remedy = "break it in `after` or in a plugin's dependson"
         report("hooks", f"the hooks form a dependency cycle: {' -> '.join(cycle)}; {remedy}")
@@ -223,7 +229,7 @@ def _check_assets(task: str, known: Mapping[str, Plugin], assets: Collection[str
         return
     for asset, right in _misnamed_assets(assets, plugin):
         message = f"the {task} plugin reads {right}, not {asset}; rename the asset"
-        report("assets", message, Severity.WARNING, Check.IGNORED_SETTING)
+        report("assets", message, Severity.WARNING, Check.IGNORED_SETTING, only_warns=not plugin.is_primes)
 
 
 def _misnamed_assets(assets: Collection[str], plugin: Plugin) -> Iterator[tuple[str, str]]:
@@ -308,8 +314,9 @@ def _check_instance(
     assets: Collection[str] | None,
     report: _Report,
 ) -> None:
-    _check_config(instance, path, report)
     plugin = known.get(instance.name)
+    is_foreign = plugin is None or not plugin.is_primes
+    _check_config(instance, path, report, only_warns=is_foreign)
     if plugin is None:
         report(plugin_key(path), f"there is no plugin {instance.name!r}{nearest(instance.name, known)}")
         return
@@ -320,7 +327,7 @@ def _check_instance(
         plugin.version(instance.version)
     except PluginError as error:
         report(f"{path}.version", str(error))
-    _warn_of_unexpanded(f"{path}.config", {**instance.config, plugin.script_key: ""}, report)
+    _warn_of_unexpanded(f"{path}.config", literal_config(instance, plugin), report, only_warns=is_foreign)
     for name, message in miswritten_names(instance.config, plugin):
         report(f"{path}.config.{name}", message, Severity.WARNING, Check.IGNORED_SETTING)
     config = {**plugin.default_config, **instance.config}
@@ -336,10 +343,10 @@ def _check_instance(
         report(f"{path}.config", "the shell plugin requires SCRIPT in its config, or a script.sh asset")
 
 
-def _warn_of_unexpanded(path: str, values: Mapping[str, str], report: _Report) -> None:
+def _warn_of_unexpanded(path: str, values: Mapping[str, str], report: _Report, *, only_warns: bool = False) -> None:
     for key, value in values.items():
         if message := unexpanded(value, IN_JOB):
-            report(f"{path}.{key}", message, Severity.WARNING, Check.NOT_EXPANDED)
+            report(f"{path}.{key}", message, Severity.WARNING, Check.NOT_EXPANDED, only_warns=only_warns)
 
 
 def _check_rule(hook: HookSpec, path: str, plugin: Plugin | None, report: _Report) -> None:
@@ -423,14 +430,14 @@ def without_schedule(name: str) -> str:
     return f"{name} has no schedule, and manual runs do not trigger downstream jobs; {remedy}"
 
 
-def _check_config(instance: TaskSpec | HookSpec, path: str, report: _Report) -> None:
+def _check_config(instance: TaskSpec | HookSpec, path: str, report: _Report, *, only_warns: bool) -> None:
     """Check the config values. Templates are checked when they are rendered."""
     for name, text in instance.config.items():
         key = f"{path}.config.{name}"
         if "{{" not in text and (message := argument_problem(text.strip(), name)) is not None:
             report(key, message)
     for name, message in ignored_variables(instance).items():
-        report(f"{path}.config.{name}", message, Severity.WARNING, Check.IGNORED_SETTING)
+        report(f"{path}.config.{name}", message, Severity.WARNING, Check.IGNORED_SETTING, only_warns=only_warns)
 
 
 def ignored_variables(instance: TaskSpec | HookSpec) -> dict[str, str]:

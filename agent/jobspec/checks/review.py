@@ -25,6 +25,7 @@ def review(job: JobSpec, problems: Iterable[Problem], *, promote: bool = True) -
         if not problem.check:
             reviewed.append(problem)
         elif not is_allowed(job, problem.check):
-            severity = Severity.ERROR if promote and problem.check in REJECTING else problem.severity
+            rejects = promote and problem.check in REJECTING and not problem.only_warns
+            severity = Severity.ERROR if rejects else problem.severity
             reviewed.append(replace(problem, message=f"{problem.message} [allow: {problem.check}]", severity=severity))
     return reviewed

@@ -119,6 +119,11 @@ class Plugin:
             return ""
         return next((name for path, name in _ORIGINS.items() if path in self.programs), "")
 
+    @property
+    def is_primes(self) -> bool:
+        """Whether it is built in, shipped or a copy of a shipped plugin, so that prime knows what it does."""
+        return bool(self.origin) or self.name in BUILTIN
+
     def version(self, name: str = "") -> PluginVersion:
         """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""
         requested = self.default_version if name in ("", DEFAULT) else name

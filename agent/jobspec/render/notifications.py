@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from msgspec import UNSET
 
 from agent.jobspec.bundle import Bundle, instance_name
+from agent.jobspec.check_names import Check
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.channels import CHANNELS, EVENTS, EXPECTED, MAIL, PAGERDUTY, SLACK
 from agent.jobspec.instances import task_path, tasks_of
@@ -221,34 +222,38 @@ def _alerts(job: JobSpec) -> Iterator[tuple[str, str, SlaMissAlert]]:
 # -- problems ----------------------------------------------------------------------------------------------------------
 
 
-def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
-    """Yield (key, message, severity) for notifications that the job asks for and that would never be sent."""
-    warning = Severity.WARNING
+def problems(job: JobSpec) -> Iterator[Problem]:
+    """Yield the notifications that the job asks for and that would never be sent. The problems have no place yet."""
     for number, notify in enumerate(job.behavior.notify):
         key = f"behavior.notify[{number}]"
         yield from _unknown_event(key, notify.on)
         for at, channel in enumerate(notify.channels):
             if problem := _channel_problem(channel):
-                yield f"{key}.channels[{at}]", f"nothing is sent to this channel: {problem}", warning
+                yield _silent(f"{key}.channels[{at}]", f"nothing is sent to this channel: {problem}")
         if not notify.channels:
-            yield key, "has no effect, because `channels` is empty", warning
+            yield _silent(key, "has no effect, because `channels` is empty", is_valid_in_optimus=True)
         timed = "duration" in notify.config or any(_deadlines(notify))
         if notify.on == SLA_MISS and not timed and not any(_alerts(job)):
-            yield key, "has no deadline; set config.duration, or alert.sla_miss on the task or a hook", warning
+            yield _silent(key, "has no deadline; set config.duration, or alert.sla_miss on the task or a hook")
         if job.schedule.text:
             continue
         for name, _deadline in _deadlines(notify):
-            yield f"{key}.config.{name}", "has no effect: the job has no schedule.interval", warning
+            yield _silent(f"{key}.config.{name}", "has no effect: the job has no schedule.interval")
     for number, webhook in enumerate(job.behavior.webhook):
         yield from _unknown_event(f"behavior.webhook[{number}]", webhook.on)
     found = list(targets_of(job))
     if len(found) > TARGETS_MAX:
-        yield "behavior", TOO_MANY, Severity.ERROR
+        yield Problem("", 1, 1, "behavior", TOO_MANY)
         return
     covered = {target.place.partition(" for ")[2] for target in found}
-    for key, _instance, _alert in _alerts(job):
+    for key, _instance, alert in _alerts(job):
         if key not in covered:
-            yield key, "sends nothing; add `on: sla_miss` to behavior.notify or behavior.webhook", warning
+            message = "sends nothing; add `on: sla_miss` to behavior.notify or behavior.webhook"
+            yield _silent(key, message, is_valid_in_optimus=bool(alert.team))
+
+
+def _silent(key: str, message: str, *, is_valid_in_optimus: bool = False) -> Problem:
+    return Problem("", 1, 1, key, message, Severity.WARNING, check=Check.SILENT_ALERT, only_warns=is_valid_in_optimus)
 
 
 def _channel_problem(channel: str) -> str:
@@ -263,9 +268,9 @@ def _channel_problem(channel: str) -> str:
     return ""
 
 
-def _unknown_event(key: str, on: str) -> Iterator[tuple[str, str, Severity]]:
+def _unknown_event(key: str, on: str) -> Iterator[Problem]:
     if on not in EVENTS:
-        yield f"{key}.on", f"unknown event {on!r}, so nothing is sent{nearest(on, EVENTS)}", Severity.WARNING
+        yield _silent(f"{key}.on", f"unknown event {on!r}, so nothing is sent{nearest(on, EVENTS)}")
 
 
 def unresolved(

@@ -7,14 +7,19 @@ from __future__ import annotations
 
 import glob
 import posixpath
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
 
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.job_checks import relocate
+from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.errors import Problem
 from agent.jobspec.file_entries import WHOLE_PROJECT
 from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.files.plugin import BUILTIN
+from agent.jobspec.jobspec import JobSpec
+from agent.plugins import shipped
 from agent.project.checks.job_scripts import code_of
 from agent.project.checks.script_paths.of_job import paths_used_by
 from agent.project.folder import Folder, FolderJob
@@ -37,6 +42,12 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
     message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
     hint = "add its inputs to `files` unless they hold secrets, or use absolute paths"
     return [relocate(warning_of(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
+
+
+def names_other_files(spec: JobSpec, assets: Mapping[str, bytes]) -> bool:
+    """Return whether a job's config and assets use a relative path that is no asset. Its `files` are not read."""
+    bundle = Bundle(job=spec, project="", namespace="", plugins={**BUILTIN, **shipped()})
+    return not set(paths_used_by(JobCode(bundle, assets, ()), ()).inputs()) <= assets.keys()
 
 
 class _Checkout:

@@ -64,7 +64,8 @@ class UnchangedJobView(msgspec.Struct, frozen=True, gc=False):
 
     - `upstreams`: the jobs of its project that its spec names.
     - `lacks_retry`: it has a schedule and no `behavior.retry`.
-    - `lacks_inputs`: a shipped plugin would read a file that is not among its assets.
+    - `lacks_inputs`: a shipped plugin or a script may read a file that is not among its assets, so the files in the
+      project's folder can cause a warning.
     """
 
     digest: str
@@ -106,8 +107,10 @@ def _sqlglot_version() -> str:
 def verdict_of(file: JobFile, job: JobSpec, surroundings: str, warnings: Iterable[Problem]) -> bytes:
     """Return the `Job.verdict` of a job that has passed its checks."""
     from agent.project.checks.task_inputs import lacks_inputs  # slow to import, and this function runs in a thread
+    from agent.project.checks.unsent_files import names_other_files
 
-    verdict = _Verdict(job_digest(file, file.files), surroundings, lacks_inputs(job, file.assets), tuple(warnings))
+    lacks = lacks_inputs(job, file.assets) or names_other_files(job, file.assets)
+    verdict = _Verdict(job_digest(file, file.files), surroundings, lacks, tuple(warnings))
     data = msgspec.msgpack.encode(verdict)
     if len(data) > VERDICT_BYTES_MAX:
         data = _without_warnings(data)

@@ -18,6 +18,7 @@ from agent.jobspec.checks.mistakes.shell_scripts import (
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
 from agent.jobspec.checks.mistakes.step_order import unordered_steps
 from agent.jobspec.checks.mistakes.variables import removed_variables
+from agent.jobspec.checks.mistakes.wrong_folder import wrong_folder
 from agent.jobspec.errors import Problem
 from agent.jobspec.python_calls import is_from_airflow
 
@@ -30,6 +31,7 @@ _CHECKS: Final = (
     ignored_event,
     ignored_failures,
     ignored_failures_in_lists,
+    wrong_folder,
     missing_repository,
     unseen_artifacts,
     unordered_steps,

@@ -49,6 +49,7 @@ class JobCode:
     def __init__(self, bundle: Bundle, assets: Mapping[str, bytes], archives: Iterable[bytes]) -> None:
         self.bundle = bundle
         self.job = bundle.job
+        self.asset_paths = assets.keys()
         self._raw_assets = assets
         self._archives = list(archives)
         self._budget = Budget(STEPS_MAX)

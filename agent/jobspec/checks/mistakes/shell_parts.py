@@ -25,6 +25,8 @@ _FUNCTION: Final = re.compile(  # only the usual layout, with both braces at the
     r"^(?=function |[\w-]+ *\(\))(?:function )?(?P<name>[\w-]+) *(?:\(\))?\s{0,3}\{ *\n(?P<body>.*?)(?:^\}|\Z)",
     re.DOTALL | re.MULTILINE,
 )
+_SUBSTITUTION: Final = re.compile(r"\$\([^()]*\)")
+_SEPARATOR: Final = re.compile(r"[\s;&|()`<>]")
 _MODULE_OPTION: Final = re.compile(r"\s-m\s+([\w.]+)")
 _SOURCED: Final = re.compile(r"(?:^|[;&|({]|\b(?:then|else|do|if)\b)[ \t]*(?:\.|source)[ \t]+([^;&|\n]+)", re.MULTILINE)
 _SETS_ANYTHING: Final = re.compile(
@@ -77,6 +79,22 @@ def shell_code(text: str, *, keep_text: bool = True) -> str:
         return "''" if token["string"] or token["literal"] else ""
 
     return _SHELL_TOKEN.sub(kept, text)
+
+
+def shell_commands(text: str) -> list[list[str]]:
+    """Return the unquoted words of each command in a script, with `>` and `<` as words. Prose becomes the word TEXT."""
+
+    def unquoted(token: re.Match[str]) -> str:
+        if token["end"]:
+            return token["rest"]
+        quoted = (token["string"] or token["literal"] or "")[1:-1]
+        if token["string"] and (substitutions := _SUBSTITUTION.findall(quoted)):
+            return "".join(substitutions)
+        return "TEXT" if _SEPARATOR.search(quoted) else quoted
+
+    code = _SHELL_TOKEN.sub(unquoted, text)
+    commands = (re.findall(r"[<>]+|[^\s<>]+", command) for command in re.split(r"[;&|()`\n]", code))
+    return list(filter(None, commands))
 
 
 def shell_parts(file: str, text: str) -> tuple[Part, ...]:

@@ -36,18 +36,18 @@ _WRITES_NOTHING: Final = re.compile(r"(\s*(true|:|echo|printf|ls|cat|exit)\b[^;\
 
 def ignored_failures(code: JobCode) -> Iterator[Problem]:
     """Yield a warning for each script that goes on after one of its programs fails, and may then succeed."""
-    for path, spec, name, text in _shell_scripts(code):
+    for path, spec, name, text in shell_scripts(code):
         if text.startswith("#!") or _stops_at_failures(code, spec) or _HANDLES_FAILURES.search(text):
             continue
         if work := next(filter(None, map(_WORK.fullmatch, _commands(text)[:-1])), None):
             message = f"if `{work['program']}` fails, {name} continues and the task can still succeed"
             hint = "start the script with `set -e`"
-            yield warning_of(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
+            yield warning_of(Check.IGNORED_FAILURE, script_key_of(code, path, spec), message, hint)
 
 
 def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
     """Yield a warning for each strict script that goes on after `a && b`, because `set -e` ignores a failure of `a`."""
-    for path, spec, name, text in _shell_scripts(code):
+    for path, spec, name, text in shell_scripts(code):
         if text.startswith("#!") or not _stops_at_failures(code, spec) or _DECIDES_ITSELF.search(text):
             continue
         lists = [line for line in _commands(text)[:-1] if not _IS_CONDITIONAL.search(line)]
@@ -56,7 +56,7 @@ def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
         if work := next(filter(None, matches), None):
             message = f"if `{work['program']}` fails before `&&`, {name} continues and the task can still succeed"
             hint = "put each command on its own line"
-            yield warning_of(Check.IGNORED_FAILURE, _script_key(code, path, spec), message, hint)
+            yield warning_of(Check.IGNORED_FAILURE, script_key_of(code, path, spec), message, hint)
 
 
 def _commands(text: str) -> list[str]:
@@ -98,7 +98,7 @@ def _source_of(code: JobCode, spec: TaskSpec | HookSpec) -> str:
     return "\n".join((*spec.config.values(), *(spec.env or {}).values(), *texts))
 
 
-def _shell_scripts(code: JobCode) -> Iterator[tuple[str, TaskSpec | HookSpec, str, str]]:
+def shell_scripts(code: JobCode) -> Iterator[tuple[str, TaskSpec | HookSpec, str, str]]:
     """Yield each instance that has a shell script: its path, its spec, and the script's name and text."""
     for path, spec in written_instances(code.job):
         name, text = code.own_script(spec)
@@ -106,6 +106,7 @@ def _shell_scripts(code: JobCode) -> Iterator[tuple[str, TaskSpec | HookSpec, st
             yield path, spec, name, text
 
 
-def _script_key(code: JobCode, path: str, spec: TaskSpec | HookSpec) -> str:
+def script_key_of(code: JobCode, path: str, spec: TaskSpec | HookSpec) -> str:
+    """Return the key at which a problem in an instance's script is reported."""
     key = code.bundle.plugins[spec.name].script_key
     return f"{path}.config.{key}" if key in spec.config else path

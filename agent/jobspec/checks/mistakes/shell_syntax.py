@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from agent.jobspec.check_names import Check, warning_of
+from agent.jobspec.checks.literal_config import literal_config
 from agent.jobspec.checks.mistakes.job_code import JobCode, without_actions
 from agent.jobspec.environment import environment_of, written_config
 from agent.jobspec.errors import Problem
-from agent.jobspec.files.plugin import BUILTIN, Plugin
+from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.files.unexpanded import IN_JOB, TEMPLATE_VARIABLES, shell_syntax, unexpanded
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
@@ -24,7 +25,7 @@ def literal_shell_syntax(code: JobCode) -> Iterator[Problem]:
     for path, spec in written_instances(job):
         plugin = code.bundle.plugins[spec.name]
         values = {variable.key(path): variable.template for variable in environment_of(job, spec).values()}
-        values |= {f"{path}.config.{name}": spec.config[name] for name in _plain_config(spec, plugin)}
+        values |= {f"{path}.config.{name}": text for name, text in _plain_config(spec, plugin).items()}
         own = written_config(job, spec)
         for key, value in values.items():
             text = without_actions(value)
@@ -36,11 +37,11 @@ def literal_shell_syntax(code: JobCode) -> Iterator[Problem]:
                 yield warning_of(Check.NOT_EXPANDED, key, message, _advice(job, spec, found))
 
 
-def _plain_config(spec: TaskSpec | HookSpec, plugin: Plugin) -> list[str]:
-    """Return the config keys that are used as they are. A project's own plugin may pass any key to a shell."""
-    if not plugin.origin and plugin.name not in BUILTIN:
-        return []
-    return [name for name in spec.config if name != plugin.script_key and name not in _OTHER_LANGUAGES]
+def _plain_config(spec: TaskSpec | HookSpec, plugin: Plugin) -> dict[str, str]:
+    """Return the config values that are used as they are. A project's own plugin may pass any key to a shell."""
+    if not plugin.is_primes:
+        return {}
+    return {name: text for name, text in literal_config(spec, plugin).items() if name not in _OTHER_LANGUAGES}
 
 
 def _advice(job: JobSpec, spec: TaskSpec | HookSpec, found: str) -> str:

@@ -327,13 +327,13 @@ def _is_path(name: str, value: str) -> bool:
 
 
 def _project_of(run: Mapping[str, Any]) -> str:
-    return run.get("project") or os.environ["PROJECT"]
+    return run.get("project") or os.environ["PRIME_PROJECT"]
 
 
 def _shared_folder(run: Mapping[str, Any], own: Path) -> Path:
     """Return the folder into which the links for a run lead. A test has that of the tested project."""
     project = _OF_A_TEST.sub("", _project_of(run))
-    namespace = run.get("namespace") or os.environ["NAMESPACE"]
+    namespace = run.get("namespace") or os.environ["PRIME_NAMESPACE"]
     return Path(os.environ.get(CACHE, own), "mounts", f"{project}@{namespace}")
 
 
