@@ -146,8 +146,7 @@ class DagDescription(Layout):
     loops: Mapping[str, LoopDescription]  # by their groups; this and the later keys are written only if they are set
     deadlines: Sequence[DeadlineTerms]
     hold_future_runs: bool
-    exact_context: bool
-    release: Sequence[int]  # of Airflow, such as (3, 4); written only with `exact_context`
+    release: Sequence[int]  # of Airflow, such as (3, 4); (MAJOR, 0) if the job did not record it
     publishers: Sequence[str]  # the jobs that publish the events that its assets get from outside
     watcher: WatcherDescription | None  # of such a job, if its events come from a trigger
     receives: AssetDescription | None  # of such a job, if its events come from the REST API
@@ -222,16 +221,8 @@ def described(written: dict[str, Any]) -> DagDescription:
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": [], **LAYOUT_DEFAULTS}
     features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "hold_future_runs": False}
     features |= {"partitioned": "", "publishers": [], "watcher": None, "receives": None}
-    features |= {"exact_context": False, "release": []}
+    features |= {"release": [written["major"], 0]}
     return cast(DagDescription, {"consumers": started, **features, **layout, **written, "tasks": tasks})
-
-
-def template_reads_run_type(text: str) -> bool:
-    """Return whether a tag of a Jinja template reads the type of the DAG run. Its comments do not count."""
-    if "run_type" not in text:
-        return False
-    tags = (tag for tag in re.findall(r"(?s)\{#.*?#\}|\{\{.*?\}\}|\{%.*?%\}", text) if not tag.startswith("{#"))
-    return any(re.search(r"""\b(dag_run|get_dagrun\(\))(\.run_type\b|\[["']run_type["']\])""", tag) for tag in tags)
 
 
 def source_of(mounts: Mapping[str, str], path: str) -> str:

@@ -42,10 +42,10 @@ class Identity(NamedTuple):
     partition_key: str | None = None  # if it was passed; only tasks derive one from a tick
 
 
-class Exactness(NamedTuple):
-    """A DAG with `airflow.exact_context`. release: of Airflow. has_partition_ticks: a `CronPartitionTimetable`."""
+class Traits(NamedTuple):
+    """What decides the types and dates of a DAG's runs. has_partition_ticks: it has a `CronPartitionTimetable`."""
 
-    release: tuple[int, ...]
+    release: tuple[int, ...]  # of Airflow
     has_partition_ticks: bool
 
 
@@ -97,12 +97,12 @@ def identity(
     )
 
 
-def exactness_of(dag: DagDescription) -> Exactness | None:
-    """Return what `exact` needs to know of a DAG; None unless it has `airflow.exact_context`."""
-    return Exactness(tuple(dag["release"]), dag["partitioned"] == "cron") if dag["exact_context"] else None
+def traits_of(dag: DagDescription) -> Traits:
+    """Return what `exact` needs to know of a DAG."""
+    return Traits(tuple(dag["release"]), dag["partitioned"] == "cron")
 
 
-def exact(found: Identity, initiator: str | None, dag: Exactness) -> Identity:
+def exact(found: Identity, initiator: str | None, dag: Traits) -> Identity:
     """Return an identity with Airflow's own type and dates. The id stays.
 
     initiator: that of the run. A repair or retry keeps it, just as a clear keeps the type in Airflow.

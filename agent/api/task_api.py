@@ -108,7 +108,7 @@ class StateView(s.View, frozen=True):
     - `major`: the version of Airflow with which it runs; null if it is no run of a DAG.
     - `params`: those that decide its dates in Airflow, and in the own namespace `run_id` and `conf`.
     - `window`: null if it is not available.
-    - `inferred`: the data interval that Airflow gives a manual run. Null without `airflow.exact_context`.
+    - `inferred`: the data interval that Airflow gives a manual run. Null for other runs.
     - `succeeded_ms`: by instance, the time of the run table at which an attempt has given it the state `success`.
     - `read_ms`: that time before the list was read. The list has every success before it.
     """
@@ -558,9 +558,9 @@ def _state(run: Run, inputs: Inputs) -> StateView:
 
 
 def _inferred(run: Run, inputs: Inputs) -> r.RunWindowView | None:
-    if inputs.exactness is None or inputs.bundle is None or run.origin is not Origin.MANUAL:
+    if inputs.major is None or inputs.bundle is None or run.origin is not Origin.MANUAL:
         return None
-    dates = identities.of_run(inputs.bundle, inputs.exactness.release[0], run).dates
+    dates = identities.of_run(inputs.bundle, inputs.major, run).dates
     start, end = dates.data_interval_start, dates.data_interval_end
     return r.RunWindowView(start=start, end=end) if start and end else None
 

@@ -44,7 +44,7 @@ def add_dags(project: DagProject) -> None:
     shutil.copy(Path(__file__).with_name("probes.py"), project.root / "include")
     settings = json.loads((file := project.root / "optimus.yaml").read_text())
     del settings["project"]["config"]
-    settings["namespaces"][0]["airflow"] |= {"deadlines": True, "exact_context": True}
+    settings["namespaces"][0]["airflow"] |= {"deadlines": True}
     file.write_text(json.dumps(settings))
 
 

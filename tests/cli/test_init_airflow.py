@@ -254,7 +254,7 @@ def test_a_project_with_the_official_compose_file(init: Init, tmp_path: Path) ->
         {"/opt/airflow/dags": "pipelines", **same},
         ("data", "models", "src"),
     )
-    assert (made.airflow.workspace, made.airflow.exact_context, made.airflow.upgraded_from) == (True, True, "2.9.3")
+    assert (made.airflow.workspace, made.airflow.upgraded_from) == (True, "2.9.3")
     assert made.airflow.external_assets == ()
     assert made.airflow.env == {
         "AIRFLOW__CORE__EXECUTOR": "CeleryExecutor",

@@ -37,7 +37,6 @@ class AirflowConfig:
         hold_future_runs: a run that a task triggers for the future waits until then.
         external_assets: the names or URIs of assets that accept events from the REST API, in addition to those without
             a producer. None = the project does not have the key, so no asset accepts them.
-        exact_context: runs have Airflow's own types and dates; None = the project does not have the key.
         workspace: the default of `behavior.workspace` for its DAGs; None = the project does not have the key.
         shared_home: the tasks of a run with a workspace have one copy of the home and the mounts.
         secret_files: for each path that tasks see, the name of the secret with its content. BASE64 can precede it.
@@ -58,7 +57,6 @@ class AirflowConfig:
     queues: bool = False
     deadlines: bool = False
     hold_future_runs: bool = False
-    exact_context: bool | None = None
     external_assets: tuple[str, ...] | None = None
     workspace: bool | None = None
     shared_home: bool = False
@@ -138,12 +136,17 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         deadlines=reader.boolean("deadlines", False),
         hold_future_runs=reader.boolean("hold_future_runs", False),
         external_assets=reader.strings("external_assets") if reader.has("external_assets") else None,
-        exact_context=reader.boolean("exact_context", False) if reader.has("exact_context") else None,
         workspace=reader.boolean("workspace", False) if reader.has("workspace") else None,
         shared_home=reader.boolean("shared_home", False),
         secret_files=_secret_files(reader),
         upgraded_from=reader.string("upgraded_from", ""),
     )
+    if not reader.boolean("exact_context", True):
+        hint = (
+            "remove the key, and check code that reads dag_run.run_type, or `ds` in an Airflow 3 run on assets "
+            "(docs/reference/airflow.md#the-task-context)"
+        )
+        reader.problem("exact_context", "cannot be false, because DAGs always get Airflow's context", hint=hint)
     if config.workspace and "WORKSPACE" in config.env:
         reader.problem("workspace", "sets WORKSPACE, which `env` also defines; rename your variable")
     if config.shared_home and not config.workspace:

@@ -12,7 +12,7 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.project.airflow import findings, loops, receivers, run_types, watchers
+from agent.project.airflow import findings, loops, receivers, watchers
 from agent.project.airflow.consumers import Consumer, consumers_of, histories_of, updated_by
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
@@ -160,7 +160,7 @@ def _translated(
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)
             continue
-        above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, links.consumers)))
+        above = (*parents(file), (f"{file}#{dag.job}", defaults_of(source)))
         errors = refusals[dag.dag_id]
         if not errors:
             hosted = (one for one in links.generated if one.host.dag_id == dag.dag_id)
@@ -174,11 +174,6 @@ def _translated(
     for name in receivers.unknown(links.receivers, source.external_assets or ()):
         text = f"airflow.external_assets lists {name}, but no accepted DAG uses an asset with that name or URI"
         result.problems.append(Problem(source.dag_sources[0], 1, 1, "", text, Severity.WARNING))
-    if source.exact_context is None:
-        accepted = {*result.dag_ids.values()}
-        result.problems += run_types.advisories(
-            (dag, _file_of(dag, source)) for dag in facts.dags if dag.dag_id in accepted
-        )
     if imported.has_several_hosts and source.workspace is None:
         result.problems += _unshared_files(order, facts, result)
     return result

@@ -35,7 +35,6 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         inlet_aliases: those among its inlets.
         watched: its inlets and outlets that have watchers.
         reports: it has a callback or a mail address for failures.
-        reads_run_type: one of its templates reads `dag_run.run_type`.
         mails: Airflow sends a mail when it fails.
         assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
         options: its settings that have no effect in prime.
@@ -73,7 +72,6 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     at_once: int = 0
     reports: bool = False
     mails: bool = False
-    reads_run_type: bool = False
     inlets: tuple[str, ...] = ()
     outlets: tuple[str, ...] = ()
     assets: tuple[dict[str, Any], ...] = ()

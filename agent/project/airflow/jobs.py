@@ -26,7 +26,6 @@ from agent.project.airflow.watchers import Publisher
 from agent.util.kept_names import KEEP
 from prime._contract import DAG_INDEX, DAG_ROLE, SKIPPED
 from prime._dag_contract import (
-    ALIAS,
     CALLBACKS,
     CONNECTION,
     DAG_FILE,
@@ -60,15 +59,10 @@ _PENDING: Final = {"note": "resetting this state discards the pending partitions
 _INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
 
 
-def defaults_of(dag: Dag, source: AirflowConfig, consumers: Mapping[str, Consumer]) -> str:
-    """Return the keys of a DAG's job that a this.yaml can change.
-
-    An agent of 0.22.0 would ignore kept folders, and run a task again in place of its step for sets. It must refuse
-    such a job.
-    """
-    has_sets = any(dag_id == dag.dag_id for one in consumers.values() for dag_id, _task_id in one.producers)
+def defaults_of(source: AirflowConfig) -> str:
+    """Return the keys of a DAG's job that a this.yaml can change."""
     behavior = f"{_LIMITS}, workspace: true" if source.workspace else _LIMITS
-    return f"behavior: {{{behavior}}}\n" + ('requires_prime: "0.23"\n' if source.keep or has_sets else "")
+    return f"behavior: {{{behavior}}}\n"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,7 +116,7 @@ class Translation:
             "owner": dag.owner or namespace,
             **_given(description=dag.description, hooks=[hook] if dag.callbacks else None),
             **schedules.keys_of(dag.schedule),
-            **_given(requires_prime=self._required_release),
+            "requires_prime": "0.30",
             "api": True,
             "files": list(self.source.entries),
             "params": {
@@ -197,21 +191,6 @@ class Translation:
             "files": list(self.source.entries),
         }
 
-    @property
-    def _required_release(self) -> str:
-        if self.source.exact_context:
-            return "0.30"
-        if self.dag.loops or self.source.hold_future_runs:
-            return "0.29"
-        if self.dag.schedule.partitioned or any(map(self._is_new_consumer, self._known_consumers)):
-            return "0.29"
-        return required_release(self.source)
-
-    def _is_new_consumer(self, dag_id: str) -> bool:
-        """Return whether a DAG is scheduled on partitions or on an alias."""
-        consumer = self.consumers[dag_id]
-        return consumer.partitioned or any(name.startswith(ALIAS) for name in consumer.assets)
-
     @cached_property
     def _known_consumers(self) -> list[str]:
         """The DAGs that its tasks can start, and the DAG itself if its job for partitions needs the condition."""
@@ -226,8 +205,8 @@ class Translation:
             loops=msgspec.to_builtins(dag.loops),
             deadlines=msgspec.to_builtins(dag.deadlines),
             hold_future_runs=source.hold_future_runs,
-            exact_context=source.exact_context,
-            release=source.exact_context and (self.major, self.minor),
+            exact_context=True,  # only the tasks of 0.30.0 read it, during a rolling upgrade
+            release=(self.major, self.minor),
             partitioned=dag.schedule.partitioned,
             publishers=self.publishers,
             watcher=_watcher_of(dag) if isinstance(dag, Publisher) else None,

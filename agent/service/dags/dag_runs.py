@@ -37,7 +37,7 @@ from agent.util.pacing import in_slices
 from agent.util.recent import Recent
 from agent.util.timestamps import milliseconds, moment
 from prime._dag_contract import PARTITION_KEY
-from prime._dag_runs import DATES, ON_ASSETS, Dates, Exactness, Identity, exact, exactness_of, identity, time_of
+from prime._dag_runs import DATES, ON_ASSETS, Dates, Identity, Traits, exact, identity, time_of, traits_of
 
 LISTED_MAX: Final = 2000  # the newest runs of a DAG that one request looks at (P12)
 CACHED_MAX: Final = 20_000  # identities (P12)
@@ -68,7 +68,7 @@ class Inputs:
     major: int | None = None
     window: Interval | None = None
     has_deadlines: bool = False
-    exactness: Exactness | None = None
+    traits: Traits | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,7 +167,7 @@ class DagRuns:
                     bundle,
                     description["major"],
                     has_deadlines=bool(description["deadlines"]),
-                    exactness=exactness_of(description),
+                    traits=traits_of(description),
                 )
             self._bundles.put(run.bundle, found)
         return found
@@ -213,8 +213,8 @@ class DagRuns:
             return None
         inputs = await (self.inputs(run) if run.bundle else self._of_report(run))
         found = identities.of_run(inputs.bundle or timing, inputs.major or dag.major, run)
-        if inputs.exactness is not None:
-            found = exact(found, run.initiator, inputs.exactness)
+        if inputs.traits is not None:
+            found = exact(found, run.initiator, inputs.traits)
         if inputs.bundle is not None or not run.bundle:  # else it may be available later
             self._cached.put(summary.run_id, found)
         return found

@@ -1,4 +1,4 @@
-"""The types of a DAG's runs with `airflow.exact_context`. `make airflow-contexts` compares them with Airflow's."""
+"""The types of a DAG's runs. `make airflow-contexts` compares them with Airflow's."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import pytest
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.project.airflow.facts import Dag
 from agent.project.airflow.jobs import Translation
+from prime._dag_contract import DAG_FILE
 from tests.api.dags import PAST
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import REPAIRS, REPLAYS
@@ -25,10 +26,10 @@ RUNS = "/airflow/shop/api/v2/dags/orders/dagRuns"
 FAILS = {"MOCK_EXIT_CODE": "98"}
 
 
-def orders(config: dict[str, str], exact_context: bool | None = None, minor: int = 4, **facts: Any) -> dict[str, Any]:
+def orders(config: dict[str, str], minor: int = 4, **facts: Any) -> dict[str, Any]:
     """The request that applies a DAG on Airflow 3.MINOR."""
     dag = {"dag_id": "orders", "job": "orders", "file": "dag.py", "tasks": {"load": {"step": "load"}}, **facts}
-    source = AirflowConfig(dags="dags", requirements="", exact_context=exact_context)
+    source = AirflowConfig(dags="dags", requirements="")
     made = Translation(
         dag=msgspec.convert(dag, Dag), source=source, major=3, minor=minor, executor="mock", config=config, consumers={}
     )
@@ -55,7 +56,7 @@ async def test_repairs_and_retries_keep_the_type_of_the_run_that_they_replace(tm
     daily = {**PAST, "end": "2024-01-03T12:00:00Z", "catchup": True}
     async with prime(tmp_path) as agent:
         agent.start("schedules")
-        await put(agent, FAILS, schedule=daily, exact_context=True)
+        await put(agent, FAILS, schedule=daily)
         assert await types(agent, 3) == ["scheduled"] * 3  # catch-up
         await agent.ok(
             "POST", REPLAYS, {"project": "shop", "job": "orders", "start": "2024-01-03", "end": "2024-01-03"}
@@ -65,7 +66,7 @@ async def test_repairs_and_retries_keep_the_type_of_the_run_that_they_replace(tm
 
         await agent.ok("POST", REPAIRS, {"project": "shop", "older": True})
         assert await types(agent, 7) == expected
-        await put(agent, {}, schedule=daily, exact_context=True)
+        await put(agent, {}, schedule=daily)
         for run in (await agent.ok("GET", RUNS))["dag_runs"]:
             await agent.ok("POST", f"/api/v1/runs/{run['prime_run_id']}/retry", {"latest": True})
         assert await types(agent, 10) == expected
@@ -73,23 +74,27 @@ async def test_repairs_and_retries_keep_the_type_of_the_run_that_they_replace(tm
         assert (found["triggered_by"], found["state"]) == ("backfill", "success")
 
 
-@pytest.mark.parametrize(("is_exact", "run_type"), [(True, "backfill"), (None, "scheduled")])
+@pytest.mark.parametrize("left_out", [(), ("exact_context", "release")], ids=["applied", "stored without the key"])
 @in_loop
-async def test_only_the_key_changes_the_type_of_a_backfill(
-    tmp_path: Path, is_exact: bool | None, run_type: str
-) -> None:
+async def test_a_backfill_has_its_own_type(tmp_path: Path, left_out: tuple[str, ...]) -> None:
+    request = orders({}, schedule=PAST)
+    assets = request["specs"][0]["assets"]
+    written = json.loads(base64.b64decode(assets[DAG_FILE]))
+    assert (written["exact_context"], written["release"]) == (True, [3, 4])  # a worker of 0.30.0 needs both
+    stored = {key: value for key, value in written.items() if key not in left_out}
+    assets[DAG_FILE] = base64.b64encode(json.dumps(stored).encode()).decode()
     async with prime(tmp_path) as agent:
         agent.start("schedules")
-        await put(agent, {}, schedule=PAST, exact_context=is_exact)
+        await agent.ok("POST", JOBS, request)
         await agent.ok("POST", REPAIRS, {"project": "shop", "backfill": {"from": "2024-01-02", "to": "2024-01-02"}})
-        assert await types(agent, 2) == [run_type] * 2
+        assert await types(agent, 2) == ["backfill"] * 2
 
 
 @in_loop
 async def test_the_repair_of_a_tick_that_predates_the_schedule_is_a_backfill(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         agent.start("schedules")
-        await put(agent, {}, schedule=PAST, exact_context=True)
+        await put(agent, {}, schedule=PAST)
         ticks = [{"job": "orders", "scheduled_at": "2024-01-02T02:00:00Z"}]
         await agent.ok("POST", REPAIRS, {"project": "shop", "ticks": ticks})
         assert await types(agent, 1) == ["backfill"]
@@ -101,12 +106,12 @@ async def test_a_run_that_a_task_started_keeps_its_type_when_a_user_retries_it(
     tmp_path: Path, minor: int, run_type: str
 ) -> None:
     async with prime(tmp_path) as agent:
-        await put(agent, FAILS, exact_context=True, minor=minor)
+        await put(agent, FAILS, minor=minor)
         await apply(agent, "asks", "shop", api=True)
         task = await running(agent, "asks", "shop")
         _status, answer = await task.ask("projects/shop/jobs/orders/runs", {"params": {"run_id": "mine"}}, "run-id:1")
         await agent.ended(answer["run"]["id"])
-        await put(agent, {}, exact_context=True, minor=minor)
+        await put(agent, {}, minor=minor)
         await agent.ok("POST", f"/api/v1/runs/{answer['run']['id']}/retry", {"latest": True})
         run = await agent.ok("GET", f"{RUNS}/mine")
         assert run["prime_run_id"] != answer["run"]["id"]

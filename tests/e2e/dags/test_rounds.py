@@ -1,4 +1,4 @@
-"""Loops, deadlines, runs for the future, and the exact context."""
+"""Loops, deadlines, runs for the future, and run types."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def set_keys(project: DagProject, **keys: bool) -> None:
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DagProject]:
     made = DagProject(tmp_path_factory.mktemp("rounds"), None, NEWEST, ["rounds.py"])
-    set_keys(made, deadlines=True, hold_future_runs=True, exact_context=True)
+    set_keys(made, deadlines=True, hold_future_runs=True)
     with systems.with_agent(made):
         said = made.prime("job", "apply")
         assert said.count("has no effect") == said.count("a deadline with another reference") == 1, said
@@ -92,7 +92,7 @@ def test_without_the_keys_dags_only_get_warnings(tmp_path_factory: pytest.TempPa
     project = DagProject(tmp_path_factory.mktemp("plain"), None, NEWEST, ["rounds.py"])
     with systems.with_agent(project):
         said = project.prime("job", "apply")
-        assert ("set airflow.deadlines to true" in said, "set airflow.exact_context to true" in said) == (True, True)
+        assert "set airflow.deadlines to true" in said
         assert "punctual--deadline" not in project.prime("job", "list")
         run = project.start("invoice")
         assert project.result(run)[0] == "success"

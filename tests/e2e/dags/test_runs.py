@@ -429,9 +429,7 @@ def test_a_task_waits_for_itself_in_another_run_and_airflow_2_sees_these_runs(pr
     try:
         if project.version[0] == "2":
             states = project.result(run := project.start("asks"))[1]
-            assert states == {"success": "column no_dag text unknown waits write xcom"}, project.logs(run)
-            instances = project.agent.run(run)["instances"]
-            assert [one["name"] for one in instances if "warning" not in one["attempts"][0]["message"]] == ["waits"]
+            assert states == {"success": "waits", "failed": "column no_dag text unknown write xcom"}, project.logs(run)
             assert project.marked("answers") == [
                 [[["load", "success", 1]], ["next", "held", "done"], 3, "held", True, 3, 1]
             ]
@@ -464,11 +462,10 @@ def test_an_alias_updates_only_the_assets_that_a_task_adds_to_it(project: DagPro
 
 
 @system
-def test_without_mounts_a_task_that_succeeded_on_0_23_only_gets_warnings(project: DagProject) -> None:
-    run = project.start("tolerated")
-    assert project.result(run)[0] == "success", project.logs(run)
-    assert project.marked("tolerated") == [["1", "1", "2", "2", None]]
-    warnings = "".join(line for line in project.log(run, "as_released") if line.startswith("warning"))
-    assert all(text in warnings for text in ("eu_orders", "eu.orders", "inbox", "aliases")), warnings
-    assert ("locked" in warnings) == project.version.startswith("2.")
-    assert "EU_ORDERS" in project.agent.run(run)["instances"][0]["attempts"][0]["message"]
+def test_without_mounts_colliding_variables_and_oversized_events_fail_their_tasks(project: DagProject) -> None:
+    run = project.start("conflicts")
+    states = {"failed": "collides large_event reads_spare", "success": "names_path spare"}
+    assert project.result(run) == ("failed", states), project.logs(run)
+    assert project.marked("collides") == [None]
+    causes = {"collides": "eu/orders", "reads_spare": "us_orders_", "large_event": "bytes", "names_path": "inbox"}
+    assert all(cause in "".join(project.log(run, task)) for task, cause in causes.items()), project.logs(run)

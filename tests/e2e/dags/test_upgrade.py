@@ -35,7 +35,7 @@ with DAG("produces", schedule=None):
     task(lambda ti=None: 1 / (mark("tries", ti.try_number) - 1), task_id="write", **options)()
 
 with DAG("consumes", schedule=[Asset("s3://a/b")]):
-    task(lambda: None, task_id="read")()
+    task(lambda dag_run=None: mark("is_dated", dag_run.logical_date is not None), task_id="read")()
 """
 
 
@@ -60,5 +60,6 @@ def test_a_run_of_the_earlier_release_ends_and_its_stored_jobs_still_start_warm(
         assert project.marked("is_warm") == [True] * 4
         assert project.result(project.start("produces"))[0] == project.runs("consumes", 1)[0]["state"] == "success"
         assert project.marked("tries") == [1, 2]
+        assert project.marked("is_dated") == [project.version.startswith("2.")]  # as in Airflow
     finally:
         agent.leave()

@@ -45,20 +45,8 @@ def update_of(attempt: Attempt, reported: Sequence[Mapping[str, Any]]) -> Update
         return {"events": [], "all": direct + aliased}
     wanted = {name for one in attempt.dag["consumers"].values() for name in one["assets"]}
     events = direct + [event for event in aliased if wanted & names_of(event)]
-    try:
-        _check(attempt, events)
-    except Failure as failure:
-        if attempt.dag["mounts"] or _are_required(attempt, aliased):
-            raise
-        _check(attempt, events := direct)  # as in 0.23.0
-        attempt.warn(f"the events through aliases start no DAG: {failure}")
+    _check(attempt, events)
     return {"events": events, "all": direct + aliased}
-
-
-def _are_required(attempt: Attempt, events: Sequence[Event]) -> bool:
-    """Return whether some events concern a DAG that is scheduled on partitions or on an alias."""
-    strict = (one for one in _consumers(attempt) if one.get("partitioned") or _has_alias(one))
-    return any(names_of(event).intersection(one["assets"]) for one in strict for event in events)
 
 
 def _consumers(attempt: Attempt) -> list[dict[str, Any]]:
@@ -105,7 +93,7 @@ def _event(attempt: Attempt, asset: Mapping[str, Any], extra: object, keys: Sequ
         "source": [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index],
         "at": now().isoformat(),
         **({"partitions": partitions} if partitions else {}),
-        **({"copy_of": attempt.task["copy_of"]} if attempt.task["copy_of"] and attempt.dag["exact_context"] else {}),
+        **({"copy_of": attempt.task["copy_of"]} if attempt.task["copy_of"] else {}),
     }
 
 

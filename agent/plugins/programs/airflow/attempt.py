@@ -12,7 +12,7 @@ from typing import Final
 
 from prime._contract import DAG_INDEX, DAG_ROLE, LEFT_FILE, WARNING_KEY
 from prime._dag_contract import ASKS, DAG_FILE, VALUES_FILE, TaskQuestion, described
-from prime._dag_runs import exactness_of
+from prime._dag_runs import traits_of
 
 from ..reporting import Failure, job_folder, warn
 from . import human_input, record
@@ -54,7 +54,7 @@ class Attempt:
         self.is_stopped = False
         self.warning = ""
         self._warned: set[str] = set()
-        self.runs = Runs(self.dag["dag_id"], self.dag["major"], self.hidden, exactness_of(self.dag))
+        self.runs = Runs(self.dag["dag_id"], traits_of(self.dag), self.hidden)
         left = inputs / LEFT_FILE
         self.record = record.decode(json.loads(left.read_bytes()), self.hidden) if left.exists() else Record()
         if self.record.state == RETRY:
@@ -127,7 +127,6 @@ class Attempt:
             self.task_id = last["task_id"]
             self.index = last["map_index"]
             self.task = self.dag["tasks"][self.task_id]
-            if self.dag["exact_context"]:
-                self.record.failures = max(0, last["try_number"] - 1)
+            self.record.failures = max(0, last["try_number"] - 1)
         cause = "timed_out" if run.detail["run"].get("reason") == "timeout" else "task_failure"
         return {"result": result, "reason": "success" if result == "success" else cause}

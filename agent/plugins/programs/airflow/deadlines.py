@@ -37,7 +37,7 @@ def order_of(attempt: Attempt) -> dict[str, Any]:
     """Return what `call` needs: the deadline's position, and the callback's context. Raises Failure."""
     missed = attempt.runs.own.param(MISSED)
     run = _late_run(attempt)  # None if retention has deleted it
-    fields = _fields(run, is_exact=attempt.dag["exact_context"]) if run else {}
+    fields = _fields(run) if run else {}
     return {
         "position": missed["position"],
         "dag_run": {**fields, "dag_id": attempt.dag["dag_id"], "dag_run_id": missed["run_id"]},
@@ -47,11 +47,10 @@ def order_of(attempt: Attempt) -> dict[str, Any]:
     }
 
 
-def _fields(run: Run, *, is_exact: bool) -> dict[str, Any]:
+def _fields(run: Run) -> dict[str, Any]:
     """Return a run as Airflow's REST API has it, apart from the fields that only its DAG knows."""
     fields = {name: value for name, value in run.row.items() if name != "run_id"}
-    if is_exact:
-        fields |= {name: _as_json(fields[name]) for name in Dates._fields}
+    fields |= {name: _as_json(fields[name]) for name in Dates._fields}
     start, end = fields["start_date"], fields["end_date"]
     notes = (entry["argument"] for entry in run.detail["run"]["audit"][:1] if entry["action"] == "run")
     return {

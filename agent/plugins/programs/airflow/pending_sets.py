@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from prime._dag_assets import EMPTY_SET, PENDING, PendingSet, holds, names_in, with_events
 from prime._dag_contract import PARTITION_KEY, partitions_job
+from prime._dag_runs import Traits
 
 from ..reporting import Failure, say, warn
 from .attempt import Attempt
@@ -53,7 +54,7 @@ class Matcher:
         self._timetable = timetable
         self._order = order
         self._names = AssetNames(order["paths"])
-        self._runs = Runs(order["job"], 3, {})
+        self._runs = Runs(order["job"], Traits((3, 3), has_partition_ticks=False), {})  # partitions need 3.3
         self._shelf = Shelf(self._runs, "job")
         self._errors: list[str] = []
         self._reset = f"discard the pending partitions with `prime job state {order['job']} --reset --reason TEXT`"

@@ -35,7 +35,6 @@ from prime._dag_contract import (
     secret_name,
     secret_of_file,
     step_name,
-    template_reads_run_type,
 )
 
 from ..reporting import Failure, job_folder
@@ -51,7 +50,6 @@ _USES: Final = {
     CONNECTION: r"""(?:get_connection\(|conn_id\s*=)\s*["']([^"'{}]+)["']|{{[^{}]*?\bconn\.(?!get\b)(\w+)"""
     r"""|{{[^{}]*?\bconn(?:\.get\(|\[)["']([^"']+)""",
 }
-_TEMPLATE_DEPTH_MAX: Final = 8  # of the lists and dictionaries in a templated field
 _OR_TIME: Final = ("AssetOrTimeSchedule", "DatasetOrTimeSchedule")
 _PARTITIONED: Final = {
     "CronPartitionTimetable": "cron",
@@ -297,20 +295,11 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
         "at_once": _option(task, "max_active_tis_per_dagrun") or _option(task, "max_active_tis_per_dag") or 0,
         "reports": any(_option(task, name) for name in ("on_failure_callback", "on_retry_callback", "email")),
         "mails": bool(_option(task, "email")) and _option(task, "email_on_failure") is not False,
-        "reads_run_type": any(_reads_run_type(_option(task, name)) for name in task.template_fields),
         "options": options,
         "loop": getattr(_loop_of(task), "group_id", ""),
         "aliases": [one.name for one in task.outlets or () if _kind(one).endswith("Alias")],
         "inlet_aliases": [one.name for one in task.inlets or () if _kind(one).endswith("Alias")],
     }
-
-
-def _reads_run_type(value: object, depth: int = _TEMPLATE_DEPTH_MAX) -> bool:
-    """Return whether the value of a templated field reads `dag_run.run_type`."""
-    if isinstance(value, str):
-        return template_reads_run_type(value)
-    parts = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
-    return depth > 0 and any(_reads_run_type(part, depth - 1) for part in parts)
 
 
 def _factor(backoff: Any) -> float:

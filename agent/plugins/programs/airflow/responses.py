@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from datetime import timedelta
 from itertools import chain
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 from urllib.parse import urlencode
 
 from prime._dag_contract import PARTITION_KEY, TaskQuestion, iteration_id, step_name
@@ -284,7 +284,7 @@ class Responder:
         return {"type": "XComSequenceIndexResult", "root": values[message["offset"]]}
 
     def xcom_slice(self, message: Message) -> Message:
-        if message.get("include_prior_dates") and self._attempt.dag["exact_context"]:
+        if message.get("include_prior_dates"):
             values = self._xcom_of_prior_runs(message)
         else:
             values = list(self._xcom(message, None)[1].values())
@@ -406,7 +406,7 @@ class Responder:
         is_held = self._attempt.dag["hold_future_runs"]
         if is_held and run_after.replace(microsecond=0) > max(at, now()):  # the logical date alone would not hold it
             params[DATES] = {"run_after": run_after.isoformat()}
-        if self._attempt.dag["exact_context"] and not message.get("logical_date"):
+        if not message.get("logical_date"):
             params[DATES] = {**dict.fromkeys(Dates._fields), "run_after": run_after.isoformat()}
         body = {"params": params, "scheduled_at": at.isoformat(), "reason": f"started by {sender}"}
         resets = bool(message.get("reset_dag_run"))
@@ -503,14 +503,11 @@ class Responder:
             return {"runs": [{**run.row, "run_id": name, "instances": instances(run)} for name, run in runs.items()]}
         except Failure as failure:
             self.refuse({"why": f"prime cannot answer a query of the runs of {message['dag_id']}: {failure}"})
-            return {"runs": []}
 
-    def refuse(self, message: Message) -> None:
-        """Fail the task for a statement. A job without mounts only gets a warning, because 0.23.0 has run it."""
-        if self._attempt.dag["mounts"]:
-            self.refusal = message["why"]
-            raise Failure(self.refusal)
-        self._attempt.warn(message["why"])
+    def refuse(self, message: Message) -> NoReturn:
+        """Fail the task for a statement that prime cannot answer."""
+        self.refusal = message["why"]
+        raise Failure(self.refusal)
 
     def note_warning(self, message: Message) -> None:
         self._attempt.warn(message["why"])

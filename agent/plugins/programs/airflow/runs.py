@@ -41,7 +41,6 @@ class Run:
         self._runs = runs
         self.dag_id = dag_id
         self._summary = summary
-        self._exactness = runs.exactness(dag_id)
         self.outputs: dict[str, dict[str, Any]] = {}  # by instance, as far as they have been read
         self.id: str | None = summary["id"]
         self.scheduled_at = time_of(summary["scheduled_at"])
@@ -96,12 +95,10 @@ class Run:
             )
         except ValueError as error:
             raise Failure(f"the run {self.id} has invalid dates: {error}") from error
-        if self._exactness is None:
-            return found
         if inferred := self._summary.get("inferred"):  # for the own run, the task's process asks the timetable
             interval = {f"data_interval_{end}": time_of(at) for end, at in inferred.items()}
             found = found._replace(dates=found.dates._replace(**interval))
-        return view.exact(found, self._summary.get("initiator"), self._exactness)
+        return view.exact(found, self._summary.get("initiator"), self._runs.traits(self.dag_id))
 
     @property
     def triggered_by(self) -> str:
@@ -117,7 +114,7 @@ class Run:
     @property
     def is_undated(self) -> bool:
         """Whether it has no logical date, and comparisons of such dates must leave it out as in Airflow."""
-        return self._exactness is not None and self._identity.dates.logical_date is None
+        return self._identity.dates.logical_date is None
 
     @property
     def run_id(self) -> str:
@@ -161,7 +158,7 @@ class Run:
             "end_date": ended,
             "consumed_asset_events": [*map(_consumed, self.param(EVENTS).get("events", ()))],
             **self._partition(),
-            **(self._history() if self._exactness is not None else {}),
+            **self._history(),
         }
 
     def _history(self) -> dict[str, Any]:
@@ -290,23 +287,19 @@ def _state_of(instance: Mapping[str, Any]) -> str | None:
 
 
 class Runs:
-    """The runs that one attempt can reach. exactness: of its own DAG, and decides how it sees all runs."""
+    """The runs that one attempt can reach. dag_id, traits: of its own DAG."""
 
-    def __init__(
-        self, dag_id: str, major: int, secrets: Mapping[str, str], exactness: view.Exactness | None = None
-    ) -> None:
+    def __init__(self, dag_id: str, traits: view.Traits, secrets: Mapping[str, str]) -> None:
         self._dag_id = dag_id
-        self.major = major
-        self._exactness = exactness
+        self.major = traits.release[0]
+        self._traits = traits
         self.secrets = secrets
         self._warned: set[str] = set()
         self.has_agent = "PRIME_API" in os.environ
 
-    def exactness(self, dag_id: str) -> view.Exactness | None:
-        """Return the exactness for the runs of a DAG. An attempt knows only its own DAG's timetable."""
-        if self._exactness is None or dag_id == self._dag_id:
-            return self._exactness
-        return self._exactness._replace(has_partition_ticks=False)
+    def traits(self, dag_id: str) -> view.Traits:
+        """Return the traits for the runs of a DAG. An attempt knows only its own DAG's timetable."""
+        return self._traits if dag_id == self._dag_id else self._traits._replace(has_partition_ticks=False)
 
     def is_own_continuous(self, dag_id: str) -> bool:
         """Return whether this attempt belongs to a run of a DAG's `@continuous` schedule."""

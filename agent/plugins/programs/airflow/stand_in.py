@@ -166,7 +166,10 @@ class StandIn:
             event = human_input.event_without_agent(responder.question)
 
     def _fatal(self, lack: str) -> str:
-        """Return the message about a missing path if it fails the task. A job without mounts only gets a warning."""
+        """Return the message about a missing path if it fails the task.
+
+        Without mounts it is only a warning: the path may be on another host, or in `template_searchpath`.
+        """
         if lack and not self._attempt.dag["mounts"]:
             self._attempt.warn(lack)
             self._view.missing.clear()
@@ -192,7 +195,7 @@ class StandIn:
             warn(f"warning: {changes.sentence_of_shared_home(created)}")
         changed, added = self._files.changes()
         is_followed = self._is_followed
-        if added and is_followed and attempt.dag["mounts"]:  # the run shows why the next task may miss a file
+        if added and is_followed:  # the run shows why the next task may miss a file
             attempt.warn(changes.sentence("added", added))
         elif added:
             warn(f"warning: {changes.sentence('added', added)}")

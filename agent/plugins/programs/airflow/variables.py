@@ -25,13 +25,11 @@ Write = Callable[[str, str | None], object]
 class Variables:
     """The Variables as one process of a task sees them. Each read asks the agent, because other tasks can write.
 
-    Keys such as `a-b` and `a.b` have one secret. With mounts only the first gets it. Without, the run has a warning
-    and no task fails: a later key reads that secret as in 0.23.0, until it is written and so gets a spare one.
+    Keys such as `a-b` and `a.b` have one secret. Only the first gets it, and a task that writes the other fails.
     """
 
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
-        self._shares = not attempt.dag["mounts"]
         self._local: dict[str, str | None] = {}
         named = {secret_name(VARIABLE, key): value for key, value in attempt.variables.items()}
         self._applied = {**named, **os.environ}  # from the project file; a secret takes precedence
@@ -39,15 +37,15 @@ class Variables:
     def get(self, key: str) -> str | None:
         """Return the value of a Variable; None = it has none. Raises Failure."""
         name = secret_name(VARIABLE, key)
-        if (own := self._local_name(key)) in self._local:
-            return self._local[own]
+        if key in self._local:
+            return self._local[key]
         value = self._stored(name, key)
         return self._applied.get(VARIABLE + key.upper(), self._applied.get(name)) if value is None else value
 
     def listing(self, *, is_current: bool) -> Listing:
         """Return what the task can read. is_current: False = at its start, without a request. Raises Failure."""
         attempt = self._attempt
-        found = self._names() if is_current and attempt.runs.has_agent else None
+        found = attempt.runs.request("airflow-names") if is_current and attempt.runs.has_agent else None
         if found is None:
             stored = dict.fromkeys(attempt.secrets, "")
             pools = configured_pools(attempt.variables)
@@ -57,47 +55,32 @@ class Variables:
             stored = current | {name: found["keys"].get(name, "") for name in connections}
             pools = found["pools"]
         keys = keys_of(os.environ, attempt.variables, stored)
-        for own, value in self._local.items():
-            name = own if self._shares else secret_name(VARIABLE, own)
+        for key, value in self._local.items():
+            name = secret_name(VARIABLE, key)
             if value is None:
                 keys.pop(name, None)
             else:
-                keys.setdefault(name, "" if self._shares else own)
+                keys.setdefault(name, key)
         return {"keys": keys, "pools": pools}
-
-    def _names(self) -> Any:
-        """Return the agent's list of secrets and pools; None from an agent before 0.26. Raises Failure."""
-        try:
-            return self._attempt.runs.request("airflow-names")
-        except Failure as failure:
-            if getattr(failure.__cause__, "status", 0) != 404:
-                raise
-            return None
-
-    def _local_name(self, key: str) -> str:
-        return secret_name(VARIABLE, key) if self._shares else key
 
     def _stored(self, name: str, key: str) -> str | None:
         runs = self._attempt.runs
-        at_start = self._attempt.secrets.get(name)
-        try:
-            found = runs.request(_path(name)) if runs.has_agent else {"value": at_start}
-        except Failure as failure:
-            if getattr(failure.__cause__, "status", 0) != 404:  # from an agent of an earlier release
-                raise
-            return at_start
-        is_taken = (other := found.get("key")) not in (None, key)
-        if is_taken and not self._shares:
-            return None
-        if is_taken:
-            cure = "use keys that differ in a digit or a letter from A to Z"
-            self._attempt.warn(f"the Variables {other} and {key} both have the name {name}; {cure}")
-        may_have_spare = self._shares and runs.has_agent and (is_taken or found["value"] is None)
-        if may_have_spare and (spare := runs.request(_path(_spare(name, key))))["value"] is not None:
-            found = spare
-        value: str | None = found["value"]
+        found = runs.request(_path(name)) if runs.has_agent else {"value": self._attempt.secrets.get(name)}
+        is_of_other_key = found.get("key") not in (None, key)
+        value: str | None = None if is_of_other_key else found["value"]
+        if value is None:
+            self._check_spare(name, key)
         self._hide(name, value)
         return value
+
+    def _check_spare(self, name: str, key: str) -> None:
+        """Raise Failure if a Variable only seems unset, because a release before 0.31 gave it a spare secret."""
+        suffix = f"_{zlib.crc32(key.encode(errors='replace')):08X}"
+        if name + suffix in self._attempt.secrets:
+            raise Failure(
+                f"the Variable {key} is stored in the secret {name}{suffix}, because another key has the name {name}; "
+                f"use the key {key}{suffix} in your code"
+            )
 
     def put(self, key: str, value: str | None, *, lasts: bool) -> None:
         """Set a Variable, or delete it if the value is None. lasts: False = only for this process. Raises Failure."""
@@ -106,36 +89,16 @@ class Variables:
         if lasts and not runs.has_agent:
             warn(f"the change to the Variable {key} is not saved, because `prime job exec` has no agent")
         if not (lasts and runs.has_agent):
-            self._local[self._local_name(key)] = value
+            self._local[key] = value
             return
         if value is None and name in self._applied:
             raise Failure(f"the Variable {key} is in the project file, so a task cannot delete it; remove it there")
         try:
-            self._send(name, key, value)
+            runs.request(_path(name), {"value": value, "key": key}, key=name)
         except Failure as failure:
             raise Failure(f"the Variable {key} cannot be changed: {failure}") from failure
-        self._local.pop(self._local_name(key), None)
+        self._local.pop(key, None)
         self._hide(name, value)
-
-    def _send(self, name: str, key: str, value: str | None) -> None:
-        """Write the secret of a key. The agent leaves that of another key alone."""
-        request = self._attempt.runs.request
-        sent = {"value": value, "key": key}
-        spare = _spare(name, key)
-        try:
-            request(_path(name), sent, key=name)
-        except Failure as failure:
-            code = getattr(failure.__cause__, "code", "")
-            if code == "invalid":  # an agent of 0.23.0 takes no key
-                request(_path(name), {"value": value}, key=name)
-                return
-            if code != "exists" or not self._shares:
-                raise
-        else:
-            if value is not None or not self._shares:
-                return
-        self._stored(name, key)  # warns of another key
-        request(_path(spare), {"value": value}, key=spare)
 
     def _hide(self, name: str, value: str | None) -> None:
         """Keep a new sensitive value out of the XCom values, as well as the one that it replaces."""
@@ -145,10 +108,6 @@ class Variables:
         if re.search(self._attempt.dag["sensitive"], f"{name}={value}"):
             hidden.setdefault(f"{name} (its earlier value)", hidden.get(name, ""))
             hidden[name] = value
-
-
-def _spare(name: str, key: str) -> str:
-    return f"{name}_{zlib.crc32(key.encode(errors='replace')):08X}"
 
 
 def _path(name: str) -> str:

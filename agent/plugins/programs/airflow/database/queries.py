@@ -59,7 +59,7 @@ class Queries:
         own: `id`, `dag_id`, `run_id` and `execution_date` of the task's run.
         numbers: the `id` of each run in the file, by DAG and run_id.
         copy: takes the connection, a DAG, a scope, and the tasks that it names; None = it needs no task instances.
-        refuse: fails the task with a reason, or warns of it and returns.
+        refuse: fails the task with a reason.
         warn: reports a text.
     """
 

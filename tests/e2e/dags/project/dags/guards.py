@@ -35,30 +35,35 @@ with DAG("by_alias", schedule=None):
 
     writes()
 
-with DAG("tolerated", schedule=None):
+with DAG("conflicts", schedule=None):
 
-    @task(outlets=[Alias("parts")])
-    def as_released(outlet_events=None):
-        """With mounts, each part would fail."""
+    @task
+    def collides():
         Variable.set("eu/orders", "1")
-        read = Variable.get("EU_ORDERS")
+        mark("collides", Variable.get("eu_orders", None))
         Variable.set("eu_orders", "2")
-        Variable.delete("eu.orders")
-        written = [Variable.get(key) for key in ("eu/orders", "eu_orders")]
-        Variable.delete("eu/orders")
-        left = Variable.get("eu_orders")
-        Variable.delete("eu_orders")
-        mark("tolerated", [read, *written, left, Variable.get("eu_orders", None)])
+
+    @task
+    def spare():
+        Variable.set("us_orders_FF92C154", "2")  # where 0.30.0 stored us_orders if us/orders existed
+
+    @task
+    def reads_spare():
+        Variable.get("us_orders", None)
+
+    @task
+    def names_path():
         Variable.set("inbox", "/usr/local/" + "airflow/data")
         Variable.get("inbox")
-        Variable.delete("inbox")
-        outlet_events[Alias("parts")].add(Asset("s3://parts/a"), extra={"rows": "x" * 100_000})
-        if IS_2:
-            with airflow.settings.engine.begin() as writer:  # it has the lock of the scratch file
-                writer.exec_driver_sql("DELETE FROM connection")
-                airflow.models.DagRun.find(dag_id="guarded")
 
-    as_released()
+    @task(outlets=[Alias("parts")])
+    def large_event(outlet_events=None):
+        outlet_events[Alias("parts")].add(Asset("s3://parts/a"), extra={"rows": "x" * 100_000})
+
+    collides()
+    spare() >> reads_spare()
+    names_path()
+    large_event()
 
 for name, schedule in {
     "on_a": [Asset("s3://parts/a")],

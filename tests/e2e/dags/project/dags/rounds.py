@@ -1,4 +1,4 @@
-"""Loops, deadlines, runs for the future and the exact context, which need Airflow 3.4."""
+"""Loops, deadlines, runs for the future and run types, which need Airflow 3.4."""
 
 from datetime import UTC, datetime, timedelta, timezone
 
