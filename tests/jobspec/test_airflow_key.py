@@ -27,6 +27,11 @@ def test_the_innermost_mount_has_a_path_and_kept_sources_are_not_sent() -> None:
     assert [*map(config.source_of, paths)] == ["stock/a.py", "flows/stocks.py", ""]
 
 
+@pytest.mark.parametrize(("value", "keys"), [(True, []), (False, ["exact_context"])])
+def test_the_exact_context_cannot_be_turned_off(value: bool, keys: list[str]) -> None:
+    assert read(exact_context=value)[1] == keys
+
+
 def test_an_image_needs_no_requirements() -> None:
     config, _ = read(mounts={"/app": "."}, home="/app/airflow", image="shop:1", requirements="", keep=["data"])
     assert config is not None

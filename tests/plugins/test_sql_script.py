@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 import sqlglot
 
@@ -9,7 +11,7 @@ from agent.jobspec.template import render
 from agent.plugins.programs.reporting import Failure, masked
 from agent.plugins.programs.sql import script as sql_script
 from agent.plugins.programs.sql.dialects import DIALECTS, OTHER, dialect_of
-from agent.plugins.programs.sql.percent import for_driver
+from agent.plugins.programs.sql.percent import DoubledPercent
 from agent.plugins.programs.sql.start import packages
 from agent.plugins.programs.sql.transaction import (
     Changes,
@@ -311,22 +313,21 @@ def test_a_package_of_the_config_replaces_the_default_of_its_name() -> None:
     assert packages("duckdb", ["DuckDB==1.0.0"]) == ["pytz", "DuckDB==1.0.0"]
 
 
-@pytest.mark.parametrize("backend", ["bigquery", "clickhousedb"])
-@pytest.mark.parametrize(
-    ("text", "keeps", "received"),
-    [
-        ("format_date('%%Y', day) like '2%'", None, "format_date('%Y', day) like '2%'"),
-        ("format('%d%%%%', 1), '%a%%'", None, "format('%d%%', 1), '%a%'"),
-        ("format('%d%%', 1)", None, "format('%d%%', 1)"),
-        ("format('%d%%', 1)", False, "format('%d%', 1)"),
-        ("'a%%b'", True, "'a%%b'"),
-        ('7 %% 2, {{ sqlQuote "%%" }}', None, r"7 % 2, '\x25\x25'"),
-    ],
-)
-def test_a_percent_that_was_doubled_for_the_driver_arrives_once(
-    backend: str, text: str, keeps: bool | None, received: str
-) -> None:
-    (statement,) = split(render(text, {}), "q", backend)
-    assert (
-        for_driver(statement, parse_url(f"{backend}://host").dialect, keeps=keeps).text.replace("%%", "%") == received
-    )
+def check_percent(text: str) -> None:
+    database = DoubledPercent(parse_url("bigquery://shop"), threading.Event(), transaction=False)
+    database.check_statements(split(render(text, {}), "q", "bigquery"))
+
+
+@pytest.mark.parametrize("text", ["format_date('%%Y', day)", "format('%d%%', 1)", "7 %% 2"])
+def test_a_doubled_percent_needs_the_config(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    query = f"SELECT 1;\nSELECT\n{text}"
+    with pytest.raises(Failure, match=r"q:3: .*KEEP_PERCENT") as raised:
+        check_percent(query)
+    assert raised.value.code == WRONG_CONFIG
+    for value in ("true", "false"):
+        monkeypatch.setenv("KEEP_PERCENT", value)
+        check_percent(query)
+
+
+def test_a_single_percent_and_quoted_values_need_no_config() -> None:
+    check_percent("""SELECT 7 % 2, 'a%', {{ sqlQuote "%%" }}""")

@@ -96,11 +96,17 @@ def on_bigquery(sql, server, query, checks=None, tunnel=None, **config):
 ONE_COLUMN = {"schema": {"fields": [{"name": "a", "type": "STRING"}]}, "totalRows": "0"}
 
 
-@pytest.mark.parametrize(("keeps", "more"), [("true", {}), ("", ONE_COLUMN)])
+@pytest.mark.parametrize(("keeps", "more"), [("true", {}), ("false", ONE_COLUMN)])
 def test_bigquery_gets_a_doubled_percent_once_unless_the_job_keeps_it(sql, keeps, more):
     query, server = "INSERT INTO d.t SELECT '%', '%%name%%', '%%%', '%s %(a)s'", BigQuery(result=more)
     assert on_bigquery(sql, server, query, KEEP_PERCENT=keeps) == 500
-    assert server.applied == [query if keeps else query.replace("%%", "%")]
+    assert server.applied == [query if keeps == "true" else query.replace("%%", "%")]
+
+
+def test_bigquery_gets_no_statement_if_a_doubled_percent_in_a_check_is_ambiguous(sql):
+    server = BigQuery()
+    log = on_bigquery(sql, server, "INSERT INTO d.t SELECT 1", checks={"checks/a.sql": "SELECT '%%'"})
+    assert ("checks/a.sql:1" in log, "KEEP_PERCENT" in log, server.applied) == (True, True, [])
 
 
 LIMIT = "rateLimitExceeded"
@@ -175,7 +181,10 @@ def test_clickhouse_gets_texts_unchanged_and_a_failed_update_fails_its_task(sql,
     with serving(clickhouse) as port:
         config = {"URL": f"{scheme}://default:@127.0.0.1:{port}/default?compress=false", "PACKAGES": package}
         seven = "17 %% 10" if scheme == "clickhousedb" else "7"
-        assert sql(f"{query}; ALTER TABLE notes UPDATE cents = {seven} WHERE 1", port, **config) == rows
+        query += f"; ALTER TABLE notes UPDATE cents = {seven} WHERE 1"
+        if "%%" in query:
+            assert "KEEP_PERCENT" in sql(query, port, **config)
+        assert sql(query, port, **config, KEEP_PERCENT="false") == rows
         assert json.loads(clickhouse.ask("SELECT * FROM notes"))["data"] == [[one, 7] for one in sorted(HARD_TEXTS)]
         assert "Cannot parse" in sql("ALTER TABLE notes UPDATE cents = toInt32(note) WHERE 1", port, **config)
 

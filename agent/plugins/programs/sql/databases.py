@@ -79,6 +79,9 @@ class Database(ABC):
     def connect(self) -> None:
         """Open the connection. Raises Failure, and the errors of the driver, as all other methods do."""
 
+    def check_statements(self, statements: Iterable[Statement]) -> None:  # noqa: B027 - most drivers change no text
+        """Raise Failure if the driver could change the meaning of a statement. None of them has run yet."""
+
     def begin(self) -> None:
         """Begin the transaction."""
         self._connection.execute("BEGIN")

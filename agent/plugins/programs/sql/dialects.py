@@ -24,7 +24,6 @@ _EXECUTED_COMMENT: Final = r"/\*M?!.*?\*/"
 _LOCATION: Final = r"(?:\w+://|@)[^\s;,()'\"]+"  # `PUT file:///d/*.csv @stage/a//b` has no comment
 _WITH_BACKSLASHES: Final = (_ESCAPED_STRING, _ESCAPED_NAME, _BACKTICKS)
 _HASH_COMMENT: Final = r"(?:--|\#)[^\n]*"
-PERCENT: Final = r"\x25"
 _BACKSLASHES: Final = str.maketrans({"\\": r"\\", "'": r"\'", "\n": r"\n", "\r": r"\r"})
 
 
@@ -53,7 +52,7 @@ def _sql_server(text: str) -> str:
 
 def _without_percent(text: str) -> str:
     """The driver turns `%%` into `%`."""
-    return _backslashes(text).replace("%", PERCENT)
+    return _backslashes(text).replace("%", r"\x25")
 
 
 def _unknown(text: str) -> str:

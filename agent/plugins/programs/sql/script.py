@@ -104,11 +104,6 @@ def queries(text: str, file: str, dialect: Dialect) -> list[Statement]:
     return checks
 
 
-def quoted_texts(text: str, dialect: Dialect) -> list[str]:
-    """Return the strings and the quoted names of a text, with their quotes."""
-    return [text[start:end] for start, end, token in _tokens(text, dialect) if token == _QUOTED]
-
-
 _Span = tuple[int, int, list[str]]  # the start, the end and the words of a statement
 
 

@@ -216,6 +216,7 @@ class Load:
     def _work(self) -> int:
         """Return the rows of the last statement that writes, else those of the last query."""
         self._database.connect()
+        self._database.check_statements([*self._query, *self._checks, *filter(None, [self._compare])])
         counts = [self._execute(statement) for statement in self._early]
         counts += self._in_transaction() if self._transaction else self._one_by_one()
         self._database.end_query()
@@ -301,6 +302,7 @@ class Load:
         from .compared_rows import summary_of
 
         self._database.connect()
+        self._database.check_statements([query])
         self._next("", query)
         count, digest, first_rows = summary_of(self._database.result(query), ROWS_SHOWN)
         sample = masked("\n  ".join([_counted(count), *first_rows]), self._secrets)

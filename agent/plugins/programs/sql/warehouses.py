@@ -109,9 +109,10 @@ class ClickHouse(DoubledPercent):
     def _run(self, statement: Statement) -> Any:
         if statement.words.removeprefix(f"{WHOLE} ").startswith("ALTER"):
             self._wait_for_mutations()
-        if "%%" in statement.text and self._number("length('%%')") == 1:  # it depends on the driver's version
-            statement = self._for_driver(statement)
-        return super()._run(statement)
+        return super()._run(self._for_driver(statement))
+
+    def _converts_percent(self) -> bool:
+        return self._number("length('%%')") == 1
 
     def _number(self, expression: str) -> int:
         return int(self._send(f"SELECT {expression}").fetchall()[0][0])
