@@ -465,7 +465,10 @@ def test_an_alias_updates_only_the_assets_that_a_task_adds_to_it(project: DagPro
 def test_without_mounts_colliding_variables_and_oversized_events_fail_their_tasks(project: DagProject) -> None:
     run = project.start("conflicts")
     states = {"failed": "collides large_event reads_spare", "success": "names_path spare"}
-    assert project.result(run) == ("failed", states), project.logs(run)
+    result = project.result(run)
+    for name in ("EU_ORDERS", "US_ORDERS_FF92C154", "INBOX"):  # another test lists the secrets
+        project.prime("secret", "delete", f"AIRFLOW_VAR_{name}", "--namespace", "sales")
+    assert result == ("failed", states | {"skipped": "large_event--sets"}), project.logs(run)
     assert project.marked("collides") == [None]
     causes = {"collides": "eu/orders", "reads_spare": "us_orders_", "large_event": "bytes", "names_path": "inbox"}
     assert all(cause in "".join(project.log(run, task)) for task, cause in causes.items()), project.logs(run)
