@@ -63,7 +63,7 @@ async def test_an_attempt_finds_its_environment_files_and_secrets(
         assert found["files"]["query.sql"].startswith("select 2022-")
         assert found["files_base64"] == {"blob.bin": "/w=="}
         envs = found["envs"]
-        assert (envs["C"], envs["JOB_NAME"], envs["JOB_DIR"], envs["INSTANCE_TYPE"]) == (
+        assert (envs["C"], envs["PRIME_JOB"], envs["JOB_DIR"], envs["INSTANCE_TYPE"]) == (
             "red",
             "hello",
             "/data",

@@ -221,11 +221,11 @@ async def test_a_watcher_learns_when_an_earlier_events_run_ended_and_shows_its_w
 
 
 async def apply_files(agent: Prime, **files: object) -> list[str]:
-    """Apply a job with `trigger.files`, and return the keys of its advisories."""
+    """Apply a job with `trigger.files`, and return the keys of its warnings."""
     config = {**CONFIG, "PRIME_VALUES": "{}", "INPUT": "{{ .params.event.path }}"}
     task = {"name": "container", "executor": "mock", "config": config}
     applied = await apply(agent, "ship", task=task, trigger={"files": files})
-    return [warning["key"] for warning in applied["advisories"]]
+    return [warning["key"] for warning in applied["warnings"]]
 
 
 @in_loop

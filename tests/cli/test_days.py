@@ -127,7 +127,7 @@ def test_a_job_is_compiled_for_a_day_without_an_agent(job: str, tick: str, root:
     compiled = prime("job", "compile", job, "--day", DAY, "-o", "json", folder=root).json()
     assert compiled["scheduled_at"] == tick
     shown = prime("job", "compile", job, "--at", tick, folder=root).out
-    assert shown.startswith("window" if job == "plain" else f"data for {DAY},")
+    assert shown.startswith("NAME" if job == "plain" else f"data for {DAY},")
 
 
 def test_the_next_ticks_have_their_days_on_a_terminal(root: Path) -> None:

@@ -247,7 +247,7 @@ def test_a_renamed_function_begins_anew_once_the_old_job_is_deleted(loop: Loop, 
 
 def test_a_prime_yaml_is_applied_job_by_job(agent: AgentProcess, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     loop = Loop(agent, tmp_path)
-    text = f"edition: 2027\nproject: {tmp_path.name}\njobs:\n  one: {{run: echo 1}}\n  two: {{run: echo 2}}\n"
+    text = f"# Two jobs\nproject: {tmp_path.name}\njobs:\n  one: {{run: echo 1}}\n  two: {{run: echo 2}}\n"
     assert loop.save("prime.yaml", text) == []
     before = loop.jobs()
     assert loop.replace("prime.yaml", "echo 1", "echo new") == []
@@ -255,7 +255,7 @@ def test_a_prime_yaml_is_applied_job_by_job(agent: AgentProcess, tmp_path: Path,
 
     assert loop.save("prime.yaml", text.replace("echo 2", "echo 2, retries: many")) == ["prime.yaml#two"]
     assert (loop.script("one"), "prime.yaml:5:22: error" in capsys.readouterr().err) == ("echo 1", True)
-    for old, new in (("run: echo 2", "command: echo 2"), ("edition: 2027", "")):
+    for old, new in (("run: echo 2", "command: echo 2"), ("project:", "name:")):
         assert loop.save("prime.yaml", text.replace(old, new)) == [WHOLE]
         assert set(loop.jobs()) == {"one", "two"}
     assert "optimus.yaml" not in capsys.readouterr().err

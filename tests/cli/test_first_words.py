@@ -56,7 +56,7 @@ def test_each_command_prints_the_days_of_data_that_the_same_two_dates_select(ask
         ("this.yaml", "cron: '@daily'", "schedule.interval"),
         ("this.yaml", "schedule: {timezone: UTC}", "schedule.location"),
         ("jobs.py", FUNCTION.format('schedule="@daily"'), 'cron="@daily"'),
-        ("jobs.py", FUNCTION.format('cron="@daily"'), 'start="'),
+        ("jobs.py", FUNCTION.format('cron="@daily", window="1d"'), "start: YYYY-MM-DD"),
         ("pipeline.py", FUNCTION.format(""), "pipeline_jobs.py"),
     ],
 )

@@ -146,8 +146,7 @@ def test_a_folder_with_jobs_gets_no_example(tmp_path: Path) -> None:
 
 
 def test_the_last_note_is_the_next_command_and_the_ci_file_explains_its_package(tmp_path: Path) -> None:
-    _editors, edition, note = prime("init", "shop", folder=tmp_path).err.splitlines()
-    assert "`edition: 2027`" in edition
+    _editors, note = prime("init", "shop", folder=tmp_path).err.splitlines()
     assert note.endswith("cd shop && prime test")
     assert "pip wheel" in (tmp_path / "shop/.github/workflows/prime.yaml").read_text().replace("\n  #", "")
 

@@ -1,4 +1,4 @@
-"""How the commands report named checks: new warnings stay off stdout, and an edition's errors stop an apply."""
+"""How the commands report named checks: warnings are counted and listed, and errors stop an apply."""
 
 import json
 
@@ -17,39 +17,37 @@ def write_job(folder, **keys):
     return "jobs/export"
 
 
-def test_without_an_edition_a_new_warning_changes_nothing_that_a_script_reads(ask, folder):
-    path = write_job(folder, **HOME_IN_ENV)
+def test_a_named_warning_is_counted_and_listed_like_any_other(ask, folder):
+    path = write_job(folder, task={"name": "shell", "config": {"SCRIPT": "git log"}})
     text = ask("job", "validate", path)
-    assert (text.code, text.out) == (0, "1 job, 0 errors, 0 warnings\n")
-    assert "[allow: not_expanded]" in text.err
+    assert (text.code, text.out) == (0, "1 job, 0 errors, 1 warning\n")
+    assert "[allow: missing_repository]" in text.err
     for command in ("validate", "plan"):
         done = ask("job", command, path, "-o", "json")
-        assert done.json()["warnings"] == []
-        assert [warning["check"] for warning in done.json()["advisories"]] == ["not_expanded"]
-        assert "[allow: not_expanded]" in done.err
+        assert [warning["check"] for warning in done.json()["warnings"]] == ["missing_repository"]
     for _changed_then_unchanged in range(2):
         applied = ask("job", "apply", path)
-        assert (applied.code, "[allow: not_expanded]" in applied.err) == (0, True)
+        assert (applied.code, "[allow: missing_repository]" in applied.err) == (0, True)
 
 
 @pytest.mark.parametrize(("keys", "check"), [(HOME_IN_ENV, "not_expanded"), (IDLE_CHECK, "ignored_setting")])
-def test_an_edition_rejects_a_job_until_it_allows_the_check(ask, folder, keys, check):
+def test_a_serious_check_rejects_a_job_until_it_is_allowed(ask, folder, keys, check):
     (folder / "sql" / "checks").mkdir(parents=True)
     for name in ("query.sql", "checks/rows.sql"):
         (folder / "sql" / name).write_text("select 1")
-    path = write_job(folder, edition=2027, **keys)
+    path = write_job(folder, **keys)
     for command in ("validate", "plan", "apply"):
         done = ask("job", command, path)
         assert done.code not in (0, 5)
         assert any("error: " in line and f"[allow: {check}]" in line for line in done.err.splitlines()), done.err
 
-    write_job(folder, edition=2027, allow=[check], **keys)
+    write_job(folder, allow=[check], **keys)
     applied = ask("job", "apply", path)
     assert (applied.code, "warning" in applied.err) == (0, False), applied.err
 
 
 def test_plan_and_apply_report_a_script_that_is_not_sent(ask, folder):
     (folder / "export.py").write_text("print(1)\n")
-    path = write_job(folder, edition=2027, task={"name": "shell", "config": {"SCRIPT": "python3 export.py"}})
+    path = write_job(folder, task={"name": "shell", "config": {"SCRIPT": "python3 export.py"}})
     for command in ("plan", "apply"):
         assert "[allow: unsent_file]" in ask("job", command, path).err

@@ -17,7 +17,7 @@ REPORT = "  report: {after: export, run: echo reporting}\n"
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     (root := tmp_path / "project").mkdir()
-    (root / "prime.yaml").write_text(f"edition: 2027\nproject: {tmp_path.name}\njobs:\n{EXPORT}{REPORT}")
+    (root / "prime.yaml").write_text(f"project: {tmp_path.name}\njobs:\n{EXPORT}{REPORT}")
     return root
 
 

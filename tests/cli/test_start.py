@@ -71,7 +71,7 @@ def test_a_command_does_not_load_what_it_does_not_use(words: list[str], unwanted
 
 
 def test_reading_the_project_name_from_a_prime_yaml_loads_no_specs(tmp_path: Path) -> None:
-    (tmp_path / "prime.yaml").write_text("edition: 2027\nproject: shop\njobs: {export: {run: x}}")
+    (tmp_path / "prime.yaml").write_text("project: shop\njobs: {export: {run: x}}")
     command = [sys.executable, "-c", PROGRAM, "--host", UNUSED_URL, "job", "list"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     loaded = set(json.loads(done.stdout.splitlines()[-1]))

@@ -110,7 +110,7 @@ def test_each_annotation_declares_a_param_and_receives_its_type(ask, folder, cli
     assert client.result(usual) == [
         "(None, [<Mode.FAST: 'fast'>])",
         [1, 2],
-        "2026-01-01T00:00:00+09:00",
+        "2026-01-01T00:00:00",
         "FULL",
         None,
         "None",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -31,6 +32,7 @@ from tests.framework.blobs import damage, lose
 from tests.project.trees import write
 
 pytestmark = pytest.mark.system
+LOAD = "version: 3\nname: load\ntask: {{name: shell, config: {{SCRIPT: {}}}}}\n"
 
 
 P = "/api/v1/projects/p"
@@ -317,20 +319,19 @@ async def test_a_large_request_is_one_command_with_bounded_verdicts(
 
 @pytest.mark.parametrize("limit", ["", "VERDICT_BYTES_MAX", "VERDICTS_BYTES_MAX"])
 @in_loop
-async def test_advisories_do_not_make_a_job_count_as_updated(
+async def test_many_warnings_do_not_make_a_job_count_as_updated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str
 ) -> None:
     if limit:
         monkeypatch.setattr(unchanged_jobs, limit, 2048)
-    env = ", ".join(f"FOLDER_{number}: $HOME/{number}" for number in range(10))
-    script = "python a.py ${START_DATE:-x} ${END_DATE:-x} ${PROJECT:-x} ${NAMESPACE:-x}\\ngit log"
-    job = f'version: 3\nname: old\nenv: {{{env}}}\ntask: {{name: shell, config: {{SCRIPT: "{script}"}}}}\n'
+    steps = {f"step{number}": {"task": "shell", "config": {"SCRIPT": "psql && psql\ngit log"}} for number in range(10)}
+    job = json.dumps({"version": 3, "name": "old", "steps": steps})
     async with shop(tmp_path, monkeypatch) as made:
         write(made.root, {"m/old/job.yaml": job})
         await made.apply()
         done, stored = await made.apply()
         assert (done.code, stored) == (0, set())
-        assert (done.err.count("[allow: ") > 10, "`prime job validate`" in done.err) == (not limit, bool(limit))
+        assert (done.err.count("[allow: ") >= 10, "`prime job validate`" in done.err) == (not limit, bool(limit))
 
 
 @in_loop
@@ -348,16 +349,21 @@ async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch
         assert not made.table.is_behind
 
 
-@pytest.mark.parametrize("sets_edition", ["optimus.yaml", "m/load/this.yaml", "m/load/job.yaml"])
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"m/load/job.yaml": LOAD.format("ls data")},
+        {"m/load/job.yaml": LOAD.format("./load.sh"), "m/load/assets/load.sh": "ls data"},
+        {"m/load/job.yaml": LOAD.format("./load.sh") + "files: [load.sh]", "load.sh": "ls data"},
+    ],
+    ids=["script", "asset", "files"],
+)
 @in_loop
 async def test_an_unchanged_job_is_warned_about_data_that_was_added_to_its_project(
-    sets_edition: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    files: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with shop(tmp_path, monkeypatch) as made:
-        job = "version: 3\nname: load\ntask: {name: shell, config: {SCRIPT: ls data}}\n"
-        write(made.root, {"m/load/job.yaml": job, "m/load/this.yaml": "owner: ada\n"})
-        file = made.root / sets_edition
-        file.write_text(f"edition: 2027\n{file.read_text()}")
+        write(made.root, files)
         before, _stored = await made.apply()
         write(made.root, {"data/a.csv": "1\n"})
         after, stored = await made.apply()

@@ -114,7 +114,7 @@ SAMPLES = {
         "partition": "berlin",
         "feeds": spec.FeedSpec(job="orders", source="/drop"),
         "run_name": "orders",
-        "edition": spec.Edition.E2027,
+        "edition": "2030",
         "allow": ("unquoted",),
     },
 }

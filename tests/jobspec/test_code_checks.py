@@ -130,7 +130,7 @@ WINDOW_IN_ENV = BATCHED | {"env": {"FROM": "{{ .START_DATE }}", "TO": "{{ .END_D
 )
 def test_the_env_of_a_batched_job_counts_only_for_code_that_names_its_variables(script, files, warns):
     found = warnings_about({"name": "shell", "config": {"SCRIPT": script}}, files, WINDOW_IN_ENV)
-    assert [(problem.check, problem.advisory) for problem in found] == [("batch_window", True)] * warns
+    assert [problem.check for problem in found] == ["batch_window"] * warns
 
 
 @pytest.mark.parametrize(("source", "warns"), [("replace(run.start)", True), ("get('FROM'), get('TO')", False)])

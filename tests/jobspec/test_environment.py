@@ -11,6 +11,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.dry_run import Trial, try_bundle
 from agent.jobspec.checks.job_checks import check_job
+from agent.jobspec.environment import WINDOW_DATES
 from agent.jobspec.errors import Code, SecretsNeeded, Severity
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
@@ -129,11 +130,9 @@ def test_other_dollar_signs_are_literal() -> None:
     assert (variables(made), tried(made).warnings) == ({"PRICE": "$2022-07-05", "A": "$AB"}, ())
 
 
-def test_an_omitted_param_is_empty_in_env_and_config_keeps_its_rule() -> None:
-    since = {"SINCE": '{{ index .params "since" }}'}
-    steps = {"a": shell("task", config=since), "b": shell("task", env=since)}
+def test_an_omitted_param_is_empty_in_the_env_of_a_step() -> None:
+    steps = {"b": shell("task", env={"SINCE": '{{ index .params "since" }}'})}
     made = bundle(params={"since": {"required": False}}, steps=steps)
-    assert [task.environment["SINCE"] for task in tried(made).tasks] == ["<no value>", ""]
     assert variables(made, "b") == {"SINCE": ""}
 
 
@@ -143,7 +142,7 @@ def test_a_password_written_in_place_of_a_name_is_not_repeated() -> None:
 
 
 def test_all_variables_that_prime_sets_are_rejected() -> None:
-    names = {*COMPUTED, *instance_environment(bundle(), "shell", AT)}
+    names = {*COMPUTED, *instance_environment(bundle(), "shell", AT)} - set(WINDOW_DATES)  # the job has no window
     assert {problem.key for problem in parsed(env=dict.fromkeys(names, "1")).problems} == {f"env.{n}" for n in names}
 
 

@@ -84,11 +84,11 @@ def test_what_comes_before_an_instance() -> None:
 
 
 def test_config_values_find_the_outputs_of_what_came_before() -> None:
-    of = bundle(task="{{ .tasks.check.outputs.k }}", tell="{{ .tasks.load.outputs.k }} {{ .TASK__LOAD }}")
+    of = bundle(task="{{ .tasks.check.outputs.k }}", tell="{{ toJson .tasks.load.outputs.k }} {{ .TASK__LOAD }}")
     assert problems(of) == ()
     outputs = run(check="2022-07-05", load=[1, 1e7])
     assert found(of, "load", outputs).environment["LOAD"] == "2022-07-05"
-    assert found(of, "tell", outputs).environment["TELL"] == "[1 10000000] 2022-07-05"
+    assert found(of, "tell", outputs).environment["TELL"] == "[1,10000000] 2022-07-05"
 
 
 def test_a_missing_output_is_an_error_that_names_what_there_is() -> None:

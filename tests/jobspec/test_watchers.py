@@ -177,17 +177,16 @@ def test_the_watcher_of_an_asset_runs_the_trigger_and_waits_for_its_dags() -> No
 
 
 @pytest.mark.parametrize(
-    ("keys", "job_keys", "more"),
+    ("keys", "more"),
     [
-        ({}, {}, {}),
-        ({}, {"edition": 2027}, {"ignores_temporary": True}),
-        ({"exclude": "done", "host_key": FINGERPRINT}, {}, {"exclude": ["done"], "host_keys": [FINGERPRINT]}),
+        ({}, {}),
+        ({"exclude": "done", "host_key": FINGERPRINT}, {"exclude": ["done"], "host_keys": [FINGERPRINT]}),
     ],
 )
-def test_a_files_watcher_gets_only_the_settings_that_its_job_uses(keys: dict, job_keys: dict, more: dict) -> None:
-    call = watcher_of({"files": {"pattern": "sftp://host/**", **keys}}, **job_keys).task.config[CALL]
+def test_a_files_watcher_gets_only_the_settings_that_its_job_uses(keys: dict, more: dict) -> None:
+    call = watcher_of({"files": {"pattern": "sftp://host/**", **keys}}).task.config[CALL]
     values = json.loads(call)["sources"]["prime_watch"]["value"]["values"]
-    assert values == {"pattern": "sftp://host/**", "settle_s": None, "since": "", **more}
+    assert values == {"pattern": "sftp://host/**", "settle_s": None, "since": "", "ignores_temporary": True, **more}
 
 
 def test_a_files_watcher_reads_the_variables_of_all_its_keys() -> None:

@@ -187,13 +187,10 @@ def test_the_status_counts_the_files_that_have_no_run_yet() -> None:
     "name",
     ["_temporary/0/a.csv", "__magic_job-1/a.csv", "a.csv.9f3c.partial", "a.CRDOWNLOAD", "~$a.xlsx", "a._COPYING_"],
 )
-def test_a_temporary_name_gets_a_warning_and_with_an_edition_no_run(name: str) -> None:
-    path = f"s3://drop/{name}"
-    usual, strict = Inbox("s3://drop/**"), Inbox("s3://drop/**", ignores_temporary=True)
-    for inbox in (usual, strict):
-        inbox.put(path)
-    assert (usual.check(), usual.warned(), len(usual.shelf.lines)) == ([path], {"temporary": path}, 1)
-    assert (strict.check(), strict.warned()) == ([], {})
+def test_a_temporary_name_gets_no_run(name: str) -> None:
+    inbox = Inbox("s3://drop/**")
+    inbox.put(f"s3://drop/{name}")
+    assert (inbox.check(), inbox.warned()) == ([], {})
 
 
 @pytest.mark.parametrize(
@@ -208,7 +205,7 @@ def test_a_temporary_name_gets_a_warning_and_with_an_edition_no_run(name: str) -
     ],
 )
 def test_other_names_and_those_that_the_pattern_spells_out_are_not_temporary(pattern: str, name: str) -> None:
-    inbox = Inbox(f"s3://drop/{pattern}", ignores_temporary=True)
+    inbox = Inbox(f"s3://drop/{pattern}")
     inbox.put(f"s3://drop/{name}")
     assert (len(inbox.check()), inbox.warned()) == (1, {})
 
@@ -236,12 +233,12 @@ def test_an_agent_of_the_previous_release_costs_only_that_warning() -> None:
         assert (inbox.check(), inbox.warned()) == (["a"], {})
 
 
-def test_the_rename_of_a_temporary_file_is_not_also_reported_as_a_move() -> None:
+def test_the_rename_of_a_temporary_file_is_not_reported_as_a_move() -> None:
     inbox = Inbox()
     inbox.put("s3://drop/a.partial")
     inbox.check()
     inbox.files = {"a": inbox.files["s3://drop/a.partial"]._replace(path="s3://drop/a")}
-    assert (inbox.check(), [*inbox.warned()]) == (["s3://drop/a"], ["temporary"])
+    assert (inbox.check(), [*inbox.warned()]) == (["s3://drop/a"], [])
 
 
 def test_a_change_of_only_a_local_files_metadata_is_reported() -> None:
@@ -284,12 +281,14 @@ def test_an_arrival_is_reported_if_since_hides_it_and_has_passed(since: str, war
 
 def test_a_warning_survives_restarts_until_a_day_has_passed_or_the_keys_change() -> None:
     inbox = Inbox()
-    inbox.put("s3://drop/a.partial")
+    inbox.put("s3://drop/a")
+    inbox.check()
+    inbox.files = {"b": inbox.files["s3://drop/a"]._replace(path="s3://drop/b")}
     inbox.check()
     inbox.restart()
-    assert [*inbox.warned()] == ["temporary"]
+    assert [*inbox.warned()] == ["moved"]
     changed = watcher_with(inbox.shelf)
-    FileEvents(changed, "s3://drop/*", exclude=["*.partial"])
+    FileEvents(changed, "s3://drop/*", exclude=["b"])
     assert not changed.warnings
     inbox.check(24 * HOUR_S)
     assert (inbox.warned(), "notes" in inbox.shelf.rows) == ({}, False)

@@ -56,13 +56,12 @@ def test_a_restart_during_the_pause_does_not_hide_a_stall(tmp_path: Path) -> Non
     assert [*folder.warned()] == ["stalled"]
 
 
-@pytest.mark.parametrize(("suffix", "kind"), [("uploading", "stalled"), ("partial", "temporary")])
-def test_an_upload_that_continues_and_is_renamed_gets_one_warning(tmp_path: Path, suffix: str, kind: str) -> None:
-    folder, draft = Folder(tmp_path), tmp_path / f"a.csv.{suffix}"
+def test_an_upload_that_continues_and_is_renamed_gets_one_warning(tmp_path: Path) -> None:
+    folder, draft = Folder(tmp_path), tmp_path / "a.csv.uploading"
     folder.load("1\n", draft)
     draft.rename(folder.path)
     folder.load("1\n2\n")
-    assert [*folder.warned()] == [kind]
+    assert [*folder.warned()] == ["stalled"]
 
 
 @pytest.mark.parametrize("text", ["1\n", "1", "2\n3\n"], ids=["same", "shorter", "longer"])

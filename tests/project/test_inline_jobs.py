@@ -16,7 +16,7 @@ from agent.project.requests import digest_of
 from tests.cli.terminal import prime
 from tests.project.trees import write
 
-HEAD = "edition: 2027\nproject: shop\njobs:\n"
+HEAD = "# The shop\nproject: shop\njobs:\n"
 TWINS: dict[str, dict[str, Any]] = {
     "export": {"cron": "30 2 * * *", "run": "echo exporting", "notify": "mail://data@example.com"},
     "daily": {
@@ -45,7 +45,7 @@ TWINS: dict[str, dict[str, Any]] = {
         "approval": {"text": "Sure?"},
         "params": {"day": {"type": "integer", "default": 3}},
         "allow": ["not_expanded"],
-        "edition": "none",
+        "edition": 2027,
         "run": "echo {{ .item }}",
     },
 }
@@ -86,7 +86,7 @@ def test_the_short_keywords_mean_their_long_forms(tmp_path: Path) -> None:
     export, report = jobs["export"], jobs["report"]
     assert (export.task.name, export.task.config) == ("shell", {"SCRIPT": "echo exporting"})
     assert [(one.on, one.channels) for one in export.behavior.notify] == [("problem", ("mail://data@example.com",))]
-    assert (export.owner, export.edition, bool(jobs["manual"].edition)) == ("main", "2027", False)
+    assert export.owner == "main"
     build, send = report.steps
     assert (build.name, build.retry.count, build.retry.delay_s, send.after) == ("shell", 3, 5, ("build",))
     assert (report.hooks[0].name, report.hooks[0].config) == ("shell", {"SCRIPT": "make clean"})
@@ -255,7 +255,7 @@ def test_a_function_takes_the_new_keywords_except_run(tmp_path: Path) -> None:
     files = {"optimus.yaml": "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]"}
     write(tmp_path, {**files, "jobs/jobs.py": f"{header}, edition=2027, allow=['unquoted'])\ndef load(): ..."})
     load = specs(tmp_path)["load"]
-    assert (load.edition, load.allow, load.hooks[0].name) == ("2027", ("unquoted",), "shell")
+    assert (load.allow, load.hooks[0].name) == (("unquoted",), "shell")
     assert load.behavior.notify[0].on == "problem"
     write(tmp_path, {"jobs/jobs.py": f"{header}, run='x')\ndef load(): ..."})
     [error] = prime("job", "validate", "-o", "json", folder=tmp_path).json()["errors"]

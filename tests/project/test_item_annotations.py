@@ -40,5 +40,5 @@ def with_lists(item: list[str]): ...
 def test_only_items_that_arrive_as_another_type_get_a_warning(tmp_path):
     write(tmp_path, {"optimus.yaml": PROJECT, "jobs/jobs.py": JOBS})
     problems = validate(load_folder(tmp_path)).problems
-    assert [(problem.check, problem.advisory) for problem in problems] == [(Check.UNCONVERTED_ITEM, True)] * 2
+    assert [problem.check for problem in problems] == [Check.UNCONVERTED_ITEM] * 2
     assert [problem.message.partition(":")[0] for problem in problems] == ["by_region", "by_day"]

@@ -1,4 +1,4 @@
-"""Which file makes a folder a project, and how its jobs get their edition."""
+"""Which file makes a folder a project."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.jobspec.errors import Problem
 from agent.project.folder import load_folder
 from agent.project.layout import find_folder
 from tests.cli.terminal import UNUSED_URL, prime
@@ -15,13 +14,9 @@ from tests.e2e.dags.dag_project import VERSIONS
 from tests.plugins.real_packages import CACHE
 from tests.project.trees import write
 
-FIRST = 'edition: 2027\nproject: shop\njobs:\n  export:\n    cron: "30 2 * * *"\n    run: |\n      echo é\n      true\n'
+FIRST = '# The shop\nproject: shop\njobs:\n  export:\n    cron: "30 2 * * *"\n    run: |\n      echo é\n      true\n'
 OPTIMUS = "project: {name: old}\nnamespaces: [{name: main, job: {path: jobs}}]\n"
 JOB = "version: 3\nname: {}\nowner: me\ntask: {{name: shell, config: {{SCRIPT: x}}}}\n"
-
-
-def editions(root: Path) -> dict[str, str]:
-    return {job.file.parsed.job.name: job.file.parsed.job.edition or "" for job in load_folder(root).jobs()}
 
 
 @pytest.mark.parametrize(
@@ -30,11 +25,9 @@ def editions(root: Path) -> dict[str, str]:
         "\ufeff" + FIRST,
         FIRST.replace("\n", "\r\n"),
         f"---\n# the shop\n{FIRST}",
-        FIRST.replace("2027", "'2027'  # the newest"),
+        f"edition: '2027'  # optional\n{FIRST}",
         "".join(f"  {line}" for line in FIRST.splitlines(keepends=True)),
-        json.dumps(
-            {"edition": 2027, "project": "shop", "jobs": {"export": {"cron": "30 2 * * *", "run": "echo é\ntrue\n"}}}
-        ),
+        json.dumps({"project": "shop", "jobs": {"export": {"cron": "30 2 * * *", "run": "echo é\ntrue\n"}}}),
     ],
 )
 def test_a_file_as_people_save_it_gives_the_same_job(tmp_path: Path, text: str) -> None:
@@ -47,11 +40,8 @@ def test_a_file_as_people_save_it_gives_the_same_job(tmp_path: Path, text: str) 
     "content",
     [
         "name: CI\njobs: {}",
-        "project: shop",
         "edition: 2027",
-        "edition: none\nproject: shop",
-        "edition: 2021\nproject: shop",
-        "{edition: 2021, project: shop}",
+        "tool:\n  project: shop",
         "[",
         "",
         FIRST.encode("utf-16"),
@@ -82,14 +72,16 @@ def test_both_project_files_in_one_folder_are_an_error(tmp_path: Path, command: 
     assert (refused.code, "prime.yaml:1:1: error" in refused.err) == (2, True)
 
 
-@pytest.mark.parametrize("file", ["optimus.yaml", "prime.yaml"])
-def test_the_nearest_edition_applies(tmp_path: Path, file: str) -> None:
-    files = {f"jobs/{path}/job.yaml": JOB.format(Path(path).name) for path in ("new", "old/kept", "old/moved", "own")}
-    files["jobs/old/this.yaml"] = "edition: none"
-    files["jobs/old/moved/job.yaml"] += "edition: 2027"
-    files["jobs/own/job.yaml"] += "edition: none"
-    write(tmp_path, {**files, file: OPTIMUS + "edition: 2027"})
-    assert editions(tmp_path) == {"new": "2027", "kept": "", "moved": "2027", "own": ""}
+@pytest.mark.parametrize(
+    ("file", "text", "is_passed_on"),
+    [("optimus.yaml", "", False), ("optimus.yaml", "edition: 2027", True), ("prime.yaml", "", True)],
+)
+def test_the_edition_of_a_project_reaches_an_agent_of_0_30_0(
+    tmp_path: Path, file: str, text: str, is_passed_on: bool
+) -> None:
+    write(tmp_path, {file: OPTIMUS + text, "jobs/load/job.yaml": JOB.format("load")})
+    [job] = load_folder(tmp_path).jobs()
+    assert job.file.parents == ((file, "edition: 2027\n"),) * is_passed_on
 
 
 def test_inline_jobs_inherit_only_from_the_this_yaml_beside_them(tmp_path: Path) -> None:
@@ -118,7 +110,7 @@ def test_init_adds_to_a_prime_yaml_project_but_does_not_start_another(tmp_path: 
     assert prime("init", "--with", "sql", folder=tmp_path).code == 0
     assert not (tmp_path / "optimus.yaml").exists()
     assert prime("job", "validate", "-o", "json", folder=tmp_path).json()["errors"] == []
-    assert len(editions(tmp_path)) == 2
+    assert len([*load_folder(tmp_path).jobs()]) == 2
 
 
 @pytest.mark.parametrize(("file", "text"), [("prime.yaml", FIRST), ("optimus.yaml", OPTIMUS)])
@@ -129,12 +121,12 @@ def test_only_a_prime_yaml_project_gets_its_schema(tmp_path: Path, file: str, te
     assert (".schemas/prime.json" in schemas) is (tmp_path / ".schemas/prime.json").exists() is (file == "prime.yaml")
 
 
-def test_a_test_needs_a_time_only_if_its_job_has_a_window_or_no_edition(tmp_path: Path) -> None:
-    jobs = "  daily: {run: x, window: 1d}\n  older: {run: x, edition: none}\n"
-    tests = "".join(f"- {{name: {job}, job: {job}, expect: success}}\n" for job in ("export", "daily", "older"))
+def test_a_test_needs_a_time_only_if_its_job_has_a_window(tmp_path: Path) -> None:
+    jobs = "  daily: {run: x, window: 1d}\n"
+    tests = "".join(f"- {{name: {job}, job: {job}, expect: success}}\n" for job in ("export", "daily"))
     write(tmp_path, {"prime.yaml": FIRST + jobs, "shop.test.yaml": f"version: 1\ntests:\n{tests}"})
     errors = prime("job", "validate", "-o", "json", folder=tmp_path).json()["errors"]
-    assert [error["key"] for error in errors] == ["tests[1].at", "tests[2].at"]
+    assert [error["key"] for error in errors] == ["tests[1].at"]
 
 
 def test_a_test_reports_a_template_error_at_its_line_in_prime_yaml(tmp_path: Path) -> None:
@@ -147,27 +139,20 @@ def test_a_test_reports_a_template_error_at_its_line_in_prime_yaml(tmp_path: Pat
 
 @pytest.mark.system
 @pytest.mark.timeout(900)  # the first import installs Airflow
-def test_a_dag_is_the_same_job_in_a_project_with_an_edition(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_dag_is_the_same_job_in_a_prime_yaml_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PRIME_PYTHON_CACHE", str(CACHE))
     dag = "from airflow.sdk import DAG, task\nwith DAG('sales'):\n    task(lambda: 1, task_id='load')()\n"
     files = {"dags/sales.py": dag, "requirements.txt": f"apache-airflow=={max(VERSIONS)}\n"}
     namespaces = "namespaces: [{name: main, airflow: {dags: dags, requirements: requirements.txt}}]\n"
     write(tmp_path / "old", {**files, "optimus.yaml": f"project: {{name: shop}}\n{namespaces}"})
     write(tmp_path / "new", {**files, "prime.yaml": FIRST + namespaces})
-    [before], [export, after] = (load_folder(tmp_path / name).jobs() for name in ("old", "new"))
-    assert (after.file, export.file.parsed.job.edition) == (before.file, "2027")
+    [before], [_export, after] = (load_folder(tmp_path / name).jobs() for name in ("old", "new"))
+    assert after.file == before.file
 
 
-def test_a_problem_with_the_inherited_edition_is_at_its_line(tmp_path: Path) -> None:
-    write(tmp_path, {"optimus.yaml": OPTIMUS + "edition: 2027", "jobs/load/job.yaml": JOB.format("load")})
-    folder = load_folder(tmp_path)
-    [job] = folder.jobs()
-    problem = folder.at_origin(Problem(*job.file.parsed.positions["edition"], "edition", "an agent is too old"))
-    assert (problem.file, problem.line, problem.column) == ("optimus.yaml", 3, 10)
-
-
-@pytest.mark.parametrize(("file", "accepts_none"), [("prime.yaml", False), ("optimus.yaml", True)])
-def test_an_unknown_edition_suggests_none_only_where_it_works(tmp_path: Path, file: str, accepts_none: bool) -> None:
-    write(tmp_path, {file: OPTIMUS + "edition: 2099"})
+@pytest.mark.parametrize("file", ["prime.yaml", "optimus.yaml"])
+@pytest.mark.parametrize("edition", ["none", "2099"])
+def test_any_edition_but_2027_is_rejected_at_its_line(tmp_path: Path, file: str, edition: str) -> None:
+    write(tmp_path, {file: f"{OPTIMUS}edition: {edition}"})
     [problem] = load_folder(tmp_path).problems
-    assert (problem.key, "none" in problem.message) == ("edition", accepts_none)
+    assert (problem.file, problem.line, problem.key) == (file, 3, "edition")

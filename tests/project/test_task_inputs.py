@@ -35,7 +35,6 @@ def problems_of(root: Path, job: str, paths: str) -> list[Problem]:
         ("files: [./], task: {name: python, config: {FILE: laod.py}}", "jobs/a/load.py", FILE, "'load.py'"),
         ("task: {name: python, config: {REQUIREMENTS: r}}", "jobs/a/assets/main.py", "task.config.REQUIREMENTS", ""),
         ("task: {name: sql}", "jobs/a/query.sql", FILE, "assets/"),
-        ("task: {name: sql, config: {QUERY: select 1}}", "jobs/a/checks/a.sql", "task.name", "assets/"),
         ("task: {name: dbt, config: {DIR: models}}", "models/dbt_project.yml", "task.config.DIR", "add models "),
         ("task: {name: dbt}", "", "task.config.DIR", "`files`"),
         ("task: {name: shell, config: {SCRIPT: x}}, hooks: [{name: python}]", "", "hooks[0].config.FILE", "main.py"),
@@ -58,6 +57,11 @@ def test_a_file_that_does_not_arrive_is_a_warning(tmp_path: Path, job: str, path
     (problem,) = problems_of(tmp_path, job, paths)
     assert (problem.key, problem.severity) == (key, Severity.WARNING)
     assert hint in problem.message
+
+
+def test_checks_outside_the_assets_reject_the_job(tmp_path: Path) -> None:
+    (problem,) = problems_of(tmp_path, "task: {name: sql, config: {QUERY: select 1}}", "jobs/a/checks/a.sql")
+    assert (problem.key, problem.severity, problem.check) == ("task.name", Severity.ERROR, "ignored_setting")
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,6 @@ SOURCING = 'test -f .env && . ./.env\necho "${ZONE:-test}"\n'
     [
         pytest.param(".env", SOURCING, {}, True, id="in the project"),
         pytest.param("scripts/.env", SOURCING, {}, True, id="beside the script"),
-        pytest.param(".env", SOURCING, {"edition": 2027}, True, id="an edition only warns"),
         pytest.param(".env", SOURCING, {"env": {"ZONE": "live"}}, False, id="in env"),
         pytest.param(".env", SOURCING, {"secrets": ["ZONE"]}, False, id="a secret"),
         pytest.param(".env", SOURCING, {"allow": ["unsent_dotenv"]}, False, id="allowed"),

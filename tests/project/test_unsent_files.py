@@ -28,11 +28,10 @@ RUN = "python3 scripts/export.py --full"
         pytest.param({"run": "echo scripts/export.py"}, False, id="only mentioned"),
         pytest.param({"run": "python3 generated.py"}, False, id="not in the checkout"),
         pytest.param({"run": RUN, "allow": ["unsent_file"]}, False, id="allowed"),
-        pytest.param({"run": RUN, "edition": "none"}, False, id="no edition"),
     ],
 )
 def test_a_script_that_is_not_sent_is_reported(tmp_path, job, is_warned):
-    project = f"edition: 2027\nproject: shop\njobs:\n  export: {json.dumps(job)}\n"
+    project = f"project: shop\njobs:\n  export: {json.dumps(job)}\n"
     write(tmp_path, {"prime.yaml": project, "scripts/export.py": "print(1)\n", "notes.txt": "x"})
     problems = validate(load_folder(tmp_path)).problems
     assert [(problem.check, problem.severity) for problem in problems] == [("unsent_file", "warning")] * is_warned
@@ -57,7 +56,7 @@ INBOX = {"params": {"inbox": {"default": "data"}}}
 def unsent(folder, keys, script=""):
     """Return the paths that the warning names, for a job that runs etl/load.py unless `keys` say otherwise."""
     job = ({} if "task" in keys else {"run": "python3 etl/load.py"}) | {"files": ["etl/load.py"]} | keys
-    project = f"edition: 2027\nproject: shop\njobs:\n  load: {json.dumps(job)}\n"
+    project = f"project: shop\njobs:\n  load: {json.dumps(job)}\n"
     write(folder, {"prime.yaml": project, "etl/load.py": script, **PROJECT})
     return named_in(validate(load_folder(folder)).problems)
 
@@ -168,7 +167,6 @@ def test_the_inputs_of_a_shell_script_are_reported(tmp_path, script, missing):
         pytest.param("", INBOX | {"run": "ls $INBOX", "env": {"INBOX": "{{ .params.inbox }}"}}, "data", id="passed on"),
         pytest.param("", INBOX | {"run": "ls /srv/{{ .params.inbox }}"}, "", id="part of a path"),
         pytest.param(GLOB, {"run": "echo done"}, "", id="not run"),
-        pytest.param(GLOB, {"edition": "none", "run": "python3 $JOB_DIR/in/etl/load.py"}, "", id="no edition"),
     ],
 )
 def test_the_job_decides_which_inputs_are_missing(tmp_path, script, keys, missing):
@@ -203,7 +201,7 @@ def test_a_folder_that_a_sourced_file_names_is_reported(tmp_path, config, missin
 
 def test_a_function_is_judged_by_its_own_code(tmp_path):
     jobs = f"import glob\nimport prime\n\n@prime.job\ndef load():\n    {GLOB}\n\n@prime.job\ndef other():\n    pass\n"
-    write(tmp_path, {"prime.yaml": "edition: 2027\nproject: shop\n", "jobs/jobs.py": jobs, **PROJECT})
+    write(tmp_path, {"prime.yaml": "project: shop\n", "jobs/jobs.py": jobs, **PROJECT})
     assert named_in(validate(load_folder(tmp_path)).problems) == "data"
 
 

@@ -68,10 +68,10 @@ def test_a_key_changes_the_steps_that_it_applies_to(
         ("python3 -m scripts.export", "shared", True),
         ("for one in scripts/*.py; do python3 $one; done", "shared", True),
         ("python3 scripts/reexport.py > scripts/out.csv", "shared", False),
-        ("python3 scripts/export.py --full", "", False),
+        ("python3 scripts/export.py --full", "", True),
     ],
 )
-def test_with_workdir_a_step_changes_with_a_script_in_its_command(script: str, workdir: str, is_changed: bool) -> None:
+def test_a_step_changes_with_a_script_in_its_command(script: str, workdir: str, is_changed: bool) -> None:
     made = bundle({"workdir": workdir}, {"config": {"SCRIPT": script}})
     without_failed_steps = cast("Run", SimpleNamespace(instances=()))
     changed = changed_steps(without_failed_steps, made, made, Edits({"scripts", "scripts/export.py"}))

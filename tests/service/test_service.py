@@ -292,8 +292,11 @@ async def test_p9_a_run_and_its_rendered_files_get_damaged_blobs_from_another_ag
 @in_loop
 async def test_values_for_primes_own_variables_are_told_and_not_shown_as_if_they_were_used(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        applied = await agent.service.applier.put_jobs("p", "n", [file(PRIME_ATTEMPT="7")])
-        assert [(one.key, one.severity) for one in applied.warnings] == [("task.config.PRIME_ATTEMPT", "warning")]
+        reserved = file(PRIME_ATTEMPT="7")
+        with pytest.raises(Refusal, match="ignored_setting"):
+            await agent.service.applier.put_jobs("p", "n", [reserved])
+        allowed = replace(reserved, text=f"{reserved.text}\nallow: [ignored_setting]")
+        await agent.service.applier.put_jobs("p", "n", [allowed])
         asked = RunRequest(config={"JOB_DIR": "/etc", "PRIME_RUN_ID": "x", "MINE": "y"})
         accepted = await agent.service.runs.submit("p", "hello", asked, CALLER)
         assert [note.split()[2] for note in accepted.notes] == ["JOB_DIR", "PRIME_ATTEMPT", "PRIME_RUN_ID"]

@@ -15,7 +15,6 @@ import msgspec
 import pytest
 
 from agent.jobspec.file_archive import Member, pack
-from agent.jobspec.jobspec import Edition
 from agent.plugins.programs import python_folder
 from agent.worker.folder_changes import Folder, records_reads
 from agent.worker.lost_files import CheckNote, FileCheck
@@ -61,10 +60,10 @@ def shared(tmp_path: Path) -> Attempt:
 
 
 def reported(check: FileCheck) -> list[str]:
-    """Return the paths in each warning."""
-    return [
-        re.sub(r"^changes to | (is deleted|are deleted|will be back) .*", "", line) for line in check.result().warnings
-    ]
+    """Return the changed and the deleted paths in the error, and then the paths in each warning."""
+    lost = check.result()
+    edited = re.findall(r"(?:changed|deleted) (.*?)(?= and deleted | in its copy)", lost.error)
+    return edited + [re.sub(r" (is|are) deleted .*", "", line) for line in lost.warnings]
 
 
 @pytest.mark.parametrize(("is_last", "created"), [(False, []), (True, ["data/new.db, site/"])])
@@ -197,30 +196,17 @@ def test_a_copy_without_hard_links_changes_no_file(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("keys", "fails", "warned"),
+    ("allow", "fails", "paths"),
     [
-        ({"edition": Edition.E2027}, True, ["new.db"]),
-        ({"edition": Edition.E2027, "allow": ("edited_files",)}, False, ["new.db"]),
-        ({"allow": ("new_files",)}, False, ["data/seen.txt"]),
+        ((), True, ["data/seen.txt", "new.db"]),
+        (("edited_files",), False, ["new.db"]),
+        (("new_files",), True, ["data/seen.txt"]),
     ],
 )
-def test_an_edition_fails_the_attempt_for_an_edit_unless_the_job_allows_it(attempt, keys, fails, warned):
-    check = attempt.start(**keys)
+def test_an_edit_fails_the_attempt_unless_the_job_allows_it(attempt, allow, fails, paths):
+    check = attempt.start(allow=allow)
     write(attempt.folder, {"data/seen.txt": "longer", "new.db": "new"})
-    assert ("data/seen.txt" in check.result().error, reported(check)) == (fails, warned)
-
-
-@pytest.mark.parametrize("is_python", [False, True])
-def test_the_log_gets_only_the_warnings_that_earlier_releases_logged(attempt, is_python):
-    check = attempt.start(is_python=is_python)
-    check.artifacts = {"run.sh"}
-    write(attempt.folder, dict.fromkeys(["data/seen.txt", "run.sh", "../outside.csv"], "longer"))
-    (attempt.folder / "inbox/a.csv").unlink()
-    lost = check.result()
-    names = ("data/seen.txt", "run.sh", "outside.csv", "inbox/a.csv")
-    assert all(name in "".join(lost.warnings) for name in names)
-    logged = [name for name in names if name in "".join(lost.logged)]
-    assert logged == (["data/seen.txt"] if is_python or attempt.workdir else [])
+    assert (bool(check.result().error), reported(check)) == (fails, paths)
 
 
 def test_caches_and_what_a_sqlite_reader_leaves_are_not_reported(attempt):

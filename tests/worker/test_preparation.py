@@ -45,7 +45,7 @@ async def test_p8_a_value_that_holds_a_secret_is_found_among_the_secrets_whateve
     tmp_path: Path,
 ) -> None:
     async with prime(tmp_path) as agent:
-        attempt, run = await running_attempt(agent, ALL="{{ . }}", ASKS="{{ if .secret.TOKEN }}yes{{ end }}")
+        attempt, run = await running_attempt(agent, ALL="{{ toJson . }}", ASKS="{{ if .secret.TOKEN }}yes{{ end }}")
         sealed = encrypted_secrets(agent.replica.table, "p", "n")
         spec, kept = await preparer(agent, tmp_path).prepare_attempt(attempt, run, sealed, outputs_of_run(run))
         assert attempt.rendered_blobs[-1] == attempt.compiled == kept
@@ -60,7 +60,7 @@ async def test_p8_a_value_that_holds_a_secret_is_found_among_the_secrets_whateve
 @in_loop
 async def test_p8_an_output_that_tells_what_was_made_of_all_secrets_is_not_taken(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        attempt, run = await running_attempt(agent, ALL="{{ . | js | urlquery }}")
+        attempt, run = await running_attempt(agent, ALL="{{ toJson . | js | urlquery }}")
         made = preparer(agent, tmp_path)
         sealed = encrypted_secrets(agent.replica.table, "p", "n")
         spec, _kept = await made.prepare_attempt(attempt, run, sealed, outputs_of_run(run))

@@ -16,8 +16,7 @@ async def warnings(agent: Prime, **keys: object) -> list[Any]:
     job = {"version": 3, "name": "load", "owner": "me", "task": task, "params": PARAMS, **keys}
     spec = {"path": "load/job.yaml", "yaml": json.dumps(job)}
     applied = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
-    assert not any(warning.get("advisory") for warning in applied["warnings"])
-    return applied["advisories"]
+    return applied["warnings"]
 
 
 @in_loop
@@ -30,7 +29,7 @@ async def test_free_text_gets_a_warning_only_if_the_namespace_has_operators(tmp_
 
         await agent.ok("POST", "/api/v1/tokens", {"name": "omar", "grants": ["operator@p"]})
         (warning,) = await warnings(agent, description="changed")
-        assert (warning["key"], warning["advisory"]) == ("params.title", True)
+        assert warning["key"] == "params.title"
         assert warning["message"].endswith("[allow: locked_params]")
         assert await warnings(agent, allow=["locked_params"]) == []
         assert await warnings(agent, params={"title": {"pattern": "[a-z]+"}}) == []

@@ -100,9 +100,8 @@ async def test_users_set_a_version_and_runs_with_other_code_only_read(tmp_path: 
 async def test_state_that_is_written_as_a_plain_output_is_reported(tmp_path: Path) -> None:
     async with with_outputs(tmp_path) as house:
         for keys, expected in (
-            ({}, ("success", True)),
-            ({"edition": 2027}, ("failed", False)),
-            ({"edition": 2027, "allow": ["unsaved_state"]}, ("success", False)),
+            ({}, ("failed", False)),
+            ({"allow": ["unsaved_state"]}, ("success", False)),
         ):
             await house.apply(poll(outputs='{"seen": "x"}', **keys))
             ended = await run(house.agent)
@@ -112,16 +111,15 @@ async def test_state_that_is_written_as_a_plain_output_is_reported(tmp_path: Pat
 
 
 @in_loop
-async def test_runs_of_an_edition_job_warn_until_it_first_saves_its_state(tmp_path: Path) -> None:
+async def test_runs_warn_until_their_job_first_saves_its_state(tmp_path: Path) -> None:
     async with with_outputs(tmp_path) as house:
         for outputs, keys, is_warned in (
-            ('{"n": 5}', {}, False),
-            ('{"n": 5}', {"edition": 2027}, True),
-            ('{"_state": {}, "seen": "x"}', {"edition": 2027}, True),
-            ('{"n": 5}', {"edition": 2027, "allow": ["unsaved_state"]}, False),
-            ('{"_state": {"seen": ""} }', {"edition": 2027}, False),
-            ('{"_state": {"seen": "x"} }', {"edition": 2027}, False),
-            ('{"n": 0}', {"edition": 2027}, False),
+            ('{"n": 5}', {}, True),
+            ('{"_state": {}, "seen": "x"}', {}, True),
+            ('{"n": 5}', {"allow": ["unsaved_state"]}, False),
+            ('{"_state": {"seen": ""} }', {}, False),
+            ('{"_state": {"seen": "x"} }', {}, False),
+            ('{"n": 0}', {}, False),
         ):
             await house.apply(poll(outputs=outputs, **keys))
             ended = await run(house.agent)

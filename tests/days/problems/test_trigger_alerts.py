@@ -131,21 +131,20 @@ async def test_a_failure_after_a_success_repeats_the_open_alert_once(tmp_path: P
 
 
 @pytest.mark.parametrize(
-    ("edition", "events", "expected"),
+    ("events", "expected"),
     [
-        ("none", ["problem", "stale"], "stale"),
-        (2027, ["problem", "stale"], "problem"),
-        (2027, ["stale"], "stale"),
+        (["problem", "stale"], "problem"),
+        (["stale"], "stale"),
     ],
 )
 @in_loop
 async def test_a_burst_of_failed_webhooks_sends_one_alert_until_they_are_retried(
-    tmp_path: Path, edition: object, events: list[str], expected: str
+    tmp_path: Path, events: list[str], expected: str
 ) -> None:
     async with alerted(tmp_path) as told:
         agent = told.house.agent
         told.house.down = {"order"}
-        order = tickless(told, "order", edition=edition, trigger={"webhook": {"secret": "HOOK"}})
+        order = tickless(told, "order", trigger={"webhook": {"secret": "HOOK"}})
         order["behavior"] = {"webhook": [order["behavior"]["webhook"][0] | {"on": on} for on in events]}
         await secret(agent, "HOOK", SECRET)
         await told.house.apply(order)
@@ -160,27 +159,25 @@ async def test_a_burst_of_failed_webhooks_sends_one_alert_until_they_are_retried
         assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(expected, "gone")]
 
 
-@pytest.mark.parametrize("editions", [("none", 2027), (2027, "none")])
 @in_loop
-async def test_a_webhook_job_keeps_its_open_alert_when_its_edition_changes(tmp_path: Path, editions) -> None:
-    first, second = ("stale" if edition == "none" else "problem" for edition in editions)
+async def test_a_webhook_job_keeps_its_open_alert_when_it_subscribes_to_problem(tmp_path: Path) -> None:
     async with alerted(tmp_path) as told:
         agent = told.house.agent
         told.house.down = {"order"}
         order = tickless(told, "order", trigger={"webhook": {"secret": "HOOK"}})
-        order["behavior"] = {"webhook": [order["behavior"]["webhook"][0] | {"on": on} for on in ("problem", "stale")]}
+        stale, problem = (order["behavior"]["webhook"][0] | {"on": on} for on in ("stale", "problem"))
         await secret(agent, "HOOK", SECRET)
-        await told.house.apply(order | {"edition": editions[0]})
+        await told.house.apply(order | {"behavior": {"webhook": [stale]}})
         await send(agent, b"1")
         await finished(agent, "order", RunState.FAILED, 1)
-        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(first, "open")]
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("stale", "open")]
 
-        await told.house.apply(order | {"edition": editions[1]})
+        await told.house.apply(order | {"behavior": {"webhook": [stale, problem]}})
         assert await told.news() == []
         await asyncio.sleep(1)  # alerts tell events apart by the second in which they were received
         await send(agent, b"2")
         await finished(agent, "order", RunState.FAILED, 2)
-        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [(second, "open")]
+        assert [(alert["event"], alert["state"]) for alert in await told.news()] == [("problem", "open")]
 
         dismissed = await typed(agent, "problems", "dismiss", "p/order", "--events", "--reason", "sent again")
         assert dismissed.code == 0
@@ -189,11 +186,10 @@ async def test_a_webhook_job_keeps_its_open_alert_when_its_edition_changes(tmp_p
 
 
 @in_loop
-async def test_an_edition_reports_the_failure_of_an_on_demand_job_to_its_problem_endpoints(tmp_path: Path) -> None:
+async def test_the_failure_of_an_on_demand_job_goes_to_its_problem_endpoints(tmp_path: Path) -> None:
     async with alerted(tmp_path) as told:
         agent = told.house.agent
         told.house.down = {"export"}
-        await told.house.apply(tickless(told, "export_old"), tickless(told, "export_new", edition=2027))
-        for name in ("export_old", "export_new"):
-            await agent.ended((await agent.submit(name))["id"])
-        assert [(alert["event"], alert["job"]) for alert in await told.news()] == [("failure", "export_new")]
+        await told.house.apply(tickless(told, "export"))
+        await agent.ended((await agent.submit("export"))["id"])
+        assert [(alert["event"], alert["job"]) for alert in await told.news()] == [("failure", "export")]

@@ -38,7 +38,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
         for key in ("env", "secrets")
     },
     "workdir": "it is a workspace that starts with the job's files, and the tasks here read no files",
-    "edition": "its rules concern scripts, templates, triggers and manual runs, which this search does not have",
+    "edition": "it has no effect",
     "allow": "it only silences checks",
     "volumes": _ENGINE,
     "run_name": "no task or rule reads it",

@@ -1,4 +1,4 @@
-"""With an edition, a schedule needs no start date unless the job's past matters."""
+"""A schedule needs no start date unless the job's past matters."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from agent.jobspec.timing.schedules import NO_START
 from agent.util.timestamps import milliseconds
 from tests.jobspec.specs import job
 
-HEAD = "version: 3\nname: load\nowner: me\nedition: 2027\n"
+HEAD = "version: 3\nname: load\nowner: me\n"
 DAILY = "schedule: {interval: 0 2 * * *}\n"
 TASK = "task: {name: shell}\n"
 WITHOUT_START = ScheduleSpec(interval="0 2 * * *", start_date=NO_START)
@@ -46,7 +46,6 @@ def test_an_inherited_start_is_used_and_a_job_without_a_schedule_gets_none() -> 
 @pytest.mark.parametrize(
     "text",
     [
-        HEAD.replace("2027", "none") + DAILY + TASK,
         HEAD + DAILY + "task: {name: shell, window: {size: 1d}}",
         HEAD + DAILY + "task: {name: shell, window: {preset: incremental}}",
         HEAD + TASK + "schedule: {times: [2026-03-01]}",
@@ -58,7 +57,7 @@ def test_an_inherited_start_is_used_and_a_job_without_a_schedule_gets_none() -> 
         HEAD + DAILY + TASK + "behavior: {batch_size: 5}",
     ],
 )
-def test_a_start_is_required_without_an_edition_or_if_the_past_matters(text: str) -> None:
+def test_a_start_is_required_if_the_past_matters(text: str) -> None:
     assert [problem.key for problem in parse_job(text, "job.yaml").problems] == ["schedule.start_date"]
 
 

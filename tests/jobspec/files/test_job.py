@@ -80,9 +80,9 @@ def test_an_empty_text_where_a_value_may_be_left_out_is_none_as_in_optimus() -> 
 
 
 def test_an_empty_start_of_a_schedule_is_missing() -> None:
-    parsed = parse_job(MINIMAL + 'schedule: {start_date: "", interval: "@daily"}\n', "job.yaml")
+    parsed = parse_job(MINIMAL + 'schedule: {start_date: "", interval: "@once"}\n', "job.yaml")
     (problem,) = parsed.problems
-    assert "start_date is missing" in problem.message
+    assert "requires a start date" in problem.message
 
 
 # --- whole jobs ------------------------------------------------------------------------------------------------------
@@ -242,7 +242,6 @@ def test_all_mistakes_of_a_job_are_told_at_once() -> None:
         ["job.yaml:1:1", "owner"],
         ["job.yaml:1:10", "version"],
         ["job.yaml:2:7", "name"],
-        ["job.yaml:4:3", "schedule.start_date"],
         ["job.yaml:4:13", "schedule.interval"],
         ["job.yaml:5:3", "schedule.catchup"],
         ["job.yaml:7:9", "task.name"],
@@ -293,7 +292,7 @@ def test_a_name_that_keeps_the_rule_is_taken(name: str) -> None:
 @pytest.mark.parametrize(
     ("added", "message"),
     [
-        ("schedule: {interval: 0 2 * * *}", "6:11: schedule.start_date"),
+        ("schedule: {interval: '@once'}", "6:11: schedule.start_date"),
         ("schedule: {start_date: 2022-13-01}", "6:24: schedule.start_date '2022-13-01'"),
         ("schedule: {start_date: 01/02/2022}", "6:24: schedule.start_date '01/02/2022'"),
         (

@@ -7,14 +7,14 @@ import pytest
 from agent.jobspec.files.project import parse_project, project_positions
 from agent.jobspec.project_files import asset_path, inline_path
 
-HEAD = "edition: 2027\nproject: shop\n"
+HEAD = "project: shop\n"
 
 
 def test_the_short_form_means_a_project_with_one_namespace() -> None:
     project, problems = parse_project(HEAD + "jobs: {export: {run: x}}", "prime.yaml")
-    assert (project.name, project.edition, list(project.inline_jobs), problems) == ("shop", "2027", ["export"], ())
-    assert project == parse_project("edition: 2027\nproject: {name: shop}", "prime.yaml")[0]
-    assert project_positions(HEAD, "prime.yaml")["project"] == ("prime.yaml", 2, 10)
+    assert (project.name, list(project.inline_jobs), problems) == ("shop", ["export"], ())
+    assert project == parse_project("project: {name: shop}", "prime.yaml")[0]
+    assert project_positions(HEAD, "prime.yaml")["project"] == ("prime.yaml", 1, 10)
 
 
 @pytest.mark.parametrize(
@@ -32,10 +32,10 @@ def test_the_first_namespace_has_the_inline_jobs_and_the_default_folder(namespac
     assert [(space.name, space.job_path, space.has_inline_jobs) for space in project.namespaces] == expected
 
 
-@pytest.mark.parametrize(("text", "edition"), [("edition: 2027", "2027"), ("edition: none", ""), ("", "")])
-def test_an_optimus_yaml_can_set_an_edition(text: str, edition: str) -> None:
-    project, _problems = parse_project(f"project: {{name: shop}}\n{text}", "optimus.yaml")
-    assert (project.edition, project.namespaces) == (edition, ())
+@pytest.mark.parametrize("text", ["edition: 2027", ""])
+def test_an_optimus_yaml_can_set_the_edition_and_has_no_default_namespace(text: str) -> None:
+    project, problems = parse_project(f"project: {{name: shop}}\n{text}", "optimus.yaml")
+    assert (project.has_edition, project.namespaces, problems) == (bool(text), (), ())
 
 
 @pytest.mark.parametrize(
@@ -46,9 +46,10 @@ def test_an_optimus_yaml_can_set_an_edition(text: str, edition: str) -> None:
         ("prime.yaml", HEAD + "services: {}", "services", True),
         ("prime.yaml", HEAD + "job: {}", "job", False),
         ("prime.yaml", HEAD + "namespaces: [{name: a}, {name: b}]", "namespaces[1].job.path", False),
-        ("prime.yaml", "edition: 2027\nproject: my shop", "project", False),
+        ("prime.yaml", "project: my shop", "project", False),
         ("prime.yaml", "edition: 9999\nproject: shop", "edition", True),
         ("optimus.yaml", "project: {name: shop}\njobs: {}", "jobs", True),
+        ("optimus.yaml", "edition: none\nproject: {name: shop}", "edition", True),
         ("optimus.yaml", "project: shop", "project", False),
     ],
 )

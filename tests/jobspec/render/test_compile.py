@@ -646,11 +646,12 @@ def script(name: str, key: str, value: str) -> Bundle:
     return bundle(text, plugins=dict(BUILTIN))
 
 
-EVERYTHING = "{{ range $name, $value := . }}{{ $name }}={{ $value }} {{ end }}"
+EVERYTHING = "{{ range $name, $value := . }}{{ $name }}={{ toJson $value }} {{ end }}"
 
 
 @pytest.mark.parametrize(
-    "value", ["login {{ .secret.KEY }}", "echo '{{ . }}'", EVERYTHING, "{{ with $ }}{{ .secret }}{{ end }}"]
+    "value",
+    ["login {{ .secret.KEY }}", "echo '{{ toJson . }}'", EVERYTHING, "{{ with $ }}{{ toJson .secret }}{{ end }}"],
 )
 @pytest.mark.parametrize(
     ("name", "key", "executor"),
@@ -668,7 +669,8 @@ def test_p8_a_script_made_with_a_secret_is_no_argument_of_a_shell(
         of = replace(of, plugins={"shell": replace(BUILTIN["shell"], versions=BUILTIN_WITH_IMAGE)})
     config = {**found.environment, **found.secrets, "IMAGE": "i"}
     made = launch(of, name, config, executor, found.secrets)
-    assert (made.argv or made.entrypoint) == ("/bin/sh", "-c", f'eval "${key}"')
+    assert (made.argv or made.entrypoint)[-1] == f'eval "${key}"'
+    assert "s3cr3t" not in str(made)
 
 
 def test_p8_a_script_made_with_a_destination_that_holds_a_secret_is_no_argument_either() -> None:
@@ -689,15 +691,10 @@ def test_a_script_that_asks_for_a_secret_and_does_not_hold_it_runs_as_ever() -> 
 
 
 @pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}"])
-def test_a_script_without_a_secret_starts_only_one_shell(value: str) -> None:
+def test_a_script_without_a_secret_is_an_argument_of_its_shell(value: str) -> None:
     of = script("shell", "SCRIPT", value)
     config = compiled(of, "shell").environment
-    assert launch(of, "shell", config, "process").argv == ("/bin/sh", "-c", config["SCRIPT"])
-
-
-def test_an_empty_script_runs_the_command_of_the_plugin() -> None:
-    of = script("shell", "SCRIPT", "{{/* .secret.KEY */}} ")
-    assert launch(of, "shell", compiled(of, "shell").environment, "process").argv == BUILTIN["shell"].command
+    assert launch(of, "shell", config, "process").argv[-1] == config["SCRIPT"]
 
 
 @pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}", "{{/* .secret.KEY */}} "])
@@ -722,14 +719,21 @@ SCRIPTS = {
 
 
 @pytest.mark.parametrize("text", SCRIPTS)
-def test_a_script_made_with_a_secret_ends_and_says_the_same_as_any_other(text: str) -> None:
+def test_a_script_made_with_a_secret_ends_and_says_the_same_as_any_other(tmp_path: Path, text: str) -> None:
+    (tmp_path / "in").mkdir()
     results = []
     for value in (text, f"{text}{{{{ .secret.KEY }}}}"):
         of = script("shell", "SCRIPT", value)
         found = apart(of, "shell", {"KEY": ""})
         assert bool(found.secrets) is ("KEY" in value)
         made = launch(of, "shell", {**found.environment, **found.secrets}, "process", found.secrets)
-        environment = {"PATH": os.environ["PATH"], "A": "x y", **found.environment, **found.secrets}
+        environment = {
+            "PATH": os.environ["PATH"],
+            "JOB_DIR": str(tmp_path),
+            "A": "x y",
+            **found.environment,
+            **found.secrets,
+        }
         done = subprocess.run(
             made.argv, env=environment, input=SCRIPTS[text].encode(), capture_output=True, check=False
         )
@@ -737,11 +741,12 @@ def test_a_script_made_with_a_secret_ends_and_says_the_same_as_any_other(text: s
     assert results[0] == results[1]
 
 
-def test_p8_the_arguments_of_a_running_script_do_not_show_its_secret() -> None:
+def test_p8_the_arguments_of_a_running_script_do_not_show_its_secret(tmp_path: Path) -> None:
+    (tmp_path / "in").mkdir()
     of = script("shell", "SCRIPT", "echo begun; read line; echo {{ .secret.KEY }} $line")
     found = apart(of, "shell")
     made = launch(of, "shell", {**found.environment, **found.secrets}, "process", found.secrets)
-    environment = {"PATH": os.environ["PATH"], **found.environment, **found.secrets}
+    environment = {"PATH": os.environ["PATH"], "JOB_DIR": str(tmp_path), **found.environment, **found.secrets}
     with subprocess.Popen(made.argv, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as task:
         assert task.stdout is not None
         assert task.stdout.readline() == "begun\n"
@@ -758,6 +763,9 @@ def test_what_a_task_is_told_of_itself() -> None:
         "JOB_NAME": "sample.replace",
         "PROJECT": "p",
         "NAMESPACE": "n",
+        "PRIME_JOB": "sample.replace",
+        "PRIME_PROJECT": "p",
+        "PRIME_NAMESPACE": "n",
         "INSTANCE_TYPE": "hook",
         "INSTANCE_NAME": "transporter",
         "SCHEDULED_AT": "2022-07-05T02:10:10Z",

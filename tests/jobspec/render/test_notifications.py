@@ -41,7 +41,7 @@ def wishes(text: str = "", task: str = "") -> list[NotificationTarget]:
 
 
 def problems(text: str = "", task: str = "") -> list[tuple[str, str]]:
-    return [(key, message) for key, message, _severity in notifications.problems(job(text, task))]
+    return [(problem.key, problem.message) for problem in notifications.problems(job(text, task))]
 
 
 # -- wishes ------------------------------------------------------------------------------------------------------------
@@ -142,9 +142,9 @@ def test_a_draft_whose_time_is_none_is_judged_all_the_same() -> None:
     ],
 )
 def test_what_nobody_would_be_told_of_is_a_warning_p11(text: str, task: str, key: str, part: str) -> None:
-    ((found_key, message, severity),) = notifications.problems(job(text, task))
-    assert (found_key, severity) == (key, Severity.WARNING)
-    assert part in message
+    (problem,) = notifications.problems(job(text, task))
+    assert (problem.key, problem.severity) == (key, Severity.WARNING)
+    assert part in problem.message
 
 
 def test_checking_a_job_places_them() -> None:
@@ -161,9 +161,9 @@ def test_an_alert_for_a_team_that_nobody_belongs_to_is_a_warning() -> None:
 
 def test_more_wishes_than_a_run_may_have_are_an_error_p12() -> None:
     channels = ", ".join(f"'slack://#c{n}'" for n in range(notifications.TARGETS_MAX + 1))
-    ((key, message, severity),) = notifications.problems(job(notify(f"{{on: failure, channels: [{channels}]}}")))
-    assert (key, severity) == ("behavior", Severity.ERROR)
-    assert "100" in message
+    (problem,) = notifications.problems(job(notify(f"{{on: failure, channels: [{channels}]}}")))
+    assert (problem.key, problem.severity) == ("behavior", Severity.ERROR)
+    assert "100" in problem.message
 
 
 def test_what_a_job_asks_for_is_not_counted_to_its_end_where_it_is_too_much_p12() -> None:

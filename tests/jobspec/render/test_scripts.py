@@ -102,12 +102,15 @@ def test_python_reads_a_value_as_json(tmp_path: Path) -> None:
         ("#! /bin/sh \t-u -e ", 1),
         ("#!/usr/bin/env -S 'A=b c' sh -e", 1),
         ("#!/bin/sh", 0),
-        ("#!", 0),
-        ("# no interpreter", 0),
     ],
 )
 def test_the_first_line_gives_the_interpreter_its_arguments(tmp_path: Path, line: str, code: int) -> None:
     assert run(tmp_path, "script.sh", f"{line}\nfalse\ntrue") == (code, "", "")
+
+
+@pytest.mark.parametrize("line", ["#!", "# no interpreter"])
+def test_an_asset_without_an_interpreter_stops_at_a_failed_command(tmp_path: Path, line: str) -> None:
+    assert run(tmp_path, "script.sh", f"{line}\nfalse\necho never")[:2] == (1, "")
 
 
 @pytest.mark.parametrize("place", ["task", "script.sh"])

@@ -22,7 +22,9 @@ def behavior(body: str, on: str = "failure") -> str:
 
 
 def bundle_of(body: object, on: str = "failure") -> Bundle:
-    job = parse_job(HEAD + behavior(json.dumps(body), on), "job.yaml").job
+    job = parse_job(
+        HEAD + "schedule: {interval: '@daily', start_date: 2026-01-01}\n" + behavior(json.dumps(body), on), "job.yaml"
+    ).job
     assert job is not None
     assert parse_job(dump_job(job), "job.yaml").job == job
     return bundles.decode(bundles.encode(Bundle(job=job, project="p", namespace="n", plugins={})))

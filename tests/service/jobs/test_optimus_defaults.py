@@ -20,7 +20,7 @@ version: 3
 name: load
 owner: me
 schedule: {{start_date: "2026-01-01", interval: "@daily"}}
-task: {{name: shell, config: {{SCRIPT: "true"}}, window: {{{window}}}}}
+task: {{name: shell, config: {{SCRIPT: "echo $DSTART"}}, window: {{{window}}}}}
 behavior: {{{behavior}}}
 """
 

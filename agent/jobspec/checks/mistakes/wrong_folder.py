@@ -57,7 +57,7 @@ class _Script:
         for path in self._paths:
             is_relative_input = lacks_in and path.startswith("in/")
             inside = path.removeprefix("in/") if is_relative_input else "".join(_IN_JOB_DIR.split(path)[1:])
-            if inside in _OF_PLUGINS and inside not in self._names:
+            if inside in _OF_PLUGINS:
                 if not self._tests_or_writes(path):
                     yield f"reads {path}, which a shell task does not get", "remove it, and read the variables directly"
             elif is_relative_input and self._is_beside(inside):

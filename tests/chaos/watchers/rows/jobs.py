@@ -40,7 +40,7 @@ def _spec(plan: Plan, name: str, trigger: object, config: dict[str, str], *, is_
     behavior = {"retry": {"count": 0}} | ({"max_active_runs": 1} if is_serial else {})
     task = {"name": "shell", "executor": "process", "config": config | {"SCRIPT": "true"}}
     spec = {"version": 3, "name": name, "owner": "me", "env": {"WORK": name}, "behavior": behavior}
-    return spec | {"trigger": trigger, "task": task} | ({"edition": 2027} if plan.has_edition else {})
+    return spec | {"trigger": trigger, "task": task}
 
 
 class Loads(Workload):

@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
-from agent.jobspec.check_names import Check, advisory
-from agent.jobspec.checks.mistakes import events
-from agent.jobspec.errors import Problem
-from agent.jobspec.files import edition
+from agent.jobspec.files import implied
 from agent.worker.event_files import EventFiles
-from prime._file_events import FileEvents
 from prime._file_listing import File
 from prime._file_patterns import Pattern
 from prime._file_stalls import Departures, Stalls
@@ -25,7 +20,6 @@ from tests.chaos.watchers.sources import Version
 
 SEEDS_MAX: Final = 300  # in which each must be found
 _WARN: Final = FileWarnings._warn
-_INIT: Final = FileEvents.__init__
 _FILE_OF: Final = functions.file_of
 
 
@@ -45,33 +39,22 @@ def _without_generation(version: Version) -> File:
     return _FILE_OF(version)._replace(generation="", unchanged_since_s=max(version.modified_s, version.changed_s))
 
 
-def _without_the_edition(files: FileEvents, *arguments: Any, **settings: Any) -> None:
-    _INIT(files, *arguments, **settings | {"ignores_temporary": False})
-
-
-def _unnamed_if_overlapping(check: Check, *texts: str) -> Problem:
-    """Hide the warning about overlapping runs from the oracle, which knows a warning by its name."""
-    return replace(advisory(check, *texts), check="" if check is Check.OVERLAPPING_RUNS else check)
-
-
 def _mutant(check: str, seed: int, *patches: Patch) -> Mutant:
     return Mutant(patches, check, seed, outcome_of, SEEDS_MAX)
 
 
 _UNCHECKED_START: Final = (EventFiles, "warnings", _no_warnings)
-_NO_LIMIT: Final = (edition, "_with_serial_runs", lambda job: job)
-_NO_OVERLAP_WARNING: Final = (events, "advisory", _unnamed_if_overlapping)
+_NO_LIMIT: Final = (implied, "_with_serial_runs", lambda job: job)
 _NO_EXCLUDE: Final = (Pattern, "exclusions", lambda *_arguments: PathPatterns([("nothing",)]))
 _ANY_GROWTH: Final = (Stalls, "_continues", lambda _stalls, recent, file, _now_s: file.size > recent.file.size)
 
 MUTANTS: Final = {
-    "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT, _NO_OVERLAP_WARNING),
+    "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT),
     "changes-unreported": _mutant(WRONG_ROWS, 27, _UNCHECKED_START, _without_warning("changed")),
     "start-unchecked": _mutant(WRONG_ROWS, 77, _UNCHECKED_START),
     "archive-loaded-again": _mutant(WRONG_ROWS, 2, _NO_EXCLUDE, _without_warning("moved")),
     "exclude-ignored": _mutant(NEEDLESS_WARNING, 27, _NO_EXCLUDE),
-    "temporary-name-unreported": _mutant(WRONG_ROWS, 6, _without_warning("temporary")),
-    "edition-ignored": _mutant(NEEDLESS_WARNING, 4, (FileEvents, "__init__", _without_the_edition)),
+    "temporary-name-loaded": _mutant(NEEDLESS_WARNING, 4, (Pattern, "temporary_name", lambda *_arguments: "")),
     "old-arrival-unreported": _mutant(WRONG_ROWS, 9, _without_warning("before_since")),
     "chmod-unreported": _mutant(WRONG_ROWS, 16, _without_warning("metadata")),
     "stall-unreported": _mutant(WRONG_ROWS, 9, _without_warning("stalled")),

@@ -11,11 +11,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from tests.chaos.watchers.oracle import Broken
-from tests.chaos.watchers.rows.stories import WITH_TEMPORARY_NAMES, Delivery, Job, Plan, Writer
+from tests.chaos.watchers.rows.stories import Delivery, Job, Plan, Writer
 
 WRONG_ROWS: Final = "wrong rows"
 NEEDLESS_WARNING: Final = "needless warning"
-OVERLAP_CHECKS: Final = frozenset({"ignored_event", "overlapping_runs"})
 _NAME: Final = re.compile(r"d\d{3}")
 
 
@@ -38,7 +37,6 @@ class Ledger:
         called_stalled: the deliveries for which a warning has blamed `settle`.
         moved_while_open: the deliveries that the job archived before their stalled uploads were complete, with the
             times at which each pause began and ended.
-        checks: the named checks that an apply has warned about.
     """
 
     delivered: dict[str, list[str]] = field(default_factory=dict)
@@ -50,7 +48,6 @@ class Ledger:
     failed: set[str] = field(default_factory=set)
     called_stalled: set[str] = field(default_factory=set)
     moved_while_open: dict[str, tuple[float, float]] = field(default_factory=dict)
-    checks: set[str] = field(default_factory=set)
 
     def loaded(self, name: str) -> list[str]:
         """Return a delivery's rows in the table."""
@@ -67,7 +64,7 @@ def verdict(plan: Plan, ledger: Ledger, delivery: Delivery) -> str:
         raise Broken(NEEDLESS_WARNING, f"{name} was replaced, and did not stall")
     if ledger.loaded(name) == ledger.delivered[name]:
         return "right"
-    if ledger.checks & OVERLAP_CHECKS or name in ledger.warned:
+    if name in ledger.warned:
         return "warned"
     if is_risky and name in ledger.failed:
         return "failed"
@@ -81,7 +78,6 @@ def _is_risky(plan: Plan, delivery: Delivery) -> bool:
     risks = (
         delivery.resent_s is not None,
         delivery.stall_s > 0,
-        delivery.writer in WITH_TEMPORARY_NAMES and not plan.has_edition,
         delivery.edited_s is not None and not plan.in_bucket,
         delivery.is_old and plan.has_since,
         plan.job is Job.ARCHIVE and plan.archives_below and not plan.excludes,

@@ -113,8 +113,7 @@ class Player(play.Player):
         specs = jobs.specs(self.plan, self._source, next(self._numbers))
         files = [{"path": f"{spec['name']}/job.yaml", "yaml": json.dumps(spec)} for spec in specs]
         self._call("putProject", {"namespaces": {"n": {}}})
-        applied = self._call("applyJobs", {"specs": files}, namespace="n")
-        self._ledger.checks |= {warning.get("check", "") for warning in (*applied["warnings"], *applied["advisories"])}
+        self._call("applyJobs", {"specs": files}, namespace="n")
 
     def _look(self) -> None:
         """Retry the failed events once the job is mended, except those whose file is gone."""

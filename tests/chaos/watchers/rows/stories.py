@@ -27,9 +27,6 @@ class Writer(StrEnum):
     SPARK = "spark"
 
 
-WITH_TEMPORARY_NAMES: Final = frozenset({Writer.RCLONE, Writer.BROWSER, Writer.EXCEL, Writer.SPARK})
-
-
 class Job(StrEnum):
     """What the watched job does."""
 
@@ -74,7 +71,6 @@ class Plan:
     job: Job
     in_bucket: bool
     pattern: str
-    has_edition: bool
     has_since: bool
     archives_below: bool
     excludes: bool
@@ -87,7 +83,6 @@ def plan_of(seed: int) -> Plan:
     rng = random.Random(f"{seed} rows")
     job = list(Job)[seed % len(Job)]
     in_bucket = rng.random() < 0.25
-    has_edition = rng.random() < 0.5
     can_resend = job not in (Job.APPEND, Job.FOLLOWED)
     deliveries = tuple(_delivery(rng, number, in_bucket, can_resend) for number in range(rng.randint(3, 7)))
     deliveries = tuple(_with_stall(random.Random(f"{seed} {one.name} stall"), one) for one in deliveries)
@@ -101,7 +96,7 @@ def plan_of(seed: int) -> Plan:
         every_s=rng.choice((10.0, 30.0)),
         backlog=rng.choice((2, 100)),
         ordered=False,
-        serial=rng.random() < 0.5 or (job is Job.FOLDER and has_edition),  # an edition rejects it otherwise
+        serial=rng.random() < 0.5 or job is Job.FOLDER,  # `ignored_event` rejects it otherwise
         patience_s=None,
         lifetime_s=None,
         arrivals=tuple(max(one.at_s + one.stall_s, one.resent_s or 0, one.edited_s or 0) for one in deliveries),
@@ -112,7 +107,6 @@ def plan_of(seed: int) -> Plan:
         job=job,
         in_bucket=in_bucket,
         pattern=rng.choice(("**", "**/*.csv")),
-        has_edition=has_edition,
         has_since=rng.random() < 0.3,
         archives_below=job is Job.ARCHIVE and rng.random() < 0.6,
         excludes=rng.random() < 0.5,

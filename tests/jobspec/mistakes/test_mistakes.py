@@ -9,13 +9,14 @@ import pytest
 
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.check_names import Check
+from agent.jobspec.checks.literal_config import literal_config
 from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
-from agent.jobspec.errors import SpecError
 from agent.jobspec.file_archive import pack
 from agent.jobspec.render.compile import compile_instance
 from agent.jobspec.render.conditions import is_met
 from agent.plugins import shipped
 from prime._contract import CALL, DAG_ROLE, VALUES, call_text
+from tests.jobspec.json_jobs import run
 from tests.jobspec.specs import AT, job, plugin
 
 JOBS_FILE = """
@@ -59,12 +60,12 @@ def checks_of_function(name, arguments=(), **keys):
 
 
 def test_a_function_is_not_blamed_for_the_other_jobs_in_its_file():
-    assert checks_of_function("export", edition=2027) == [Check.REMOVED_VARIABLE]
-    assert checks_of_function("report", edition=2027) == []
+    assert checks_of_function("export") == [Check.REMOVED_VARIABLE]
+    assert checks_of_function("report") == []
 
 
 def test_a_function_reads_its_event_through_an_argument():
-    assert checks_of_function("export", trigger={"files": "/in/*.csv"}) == [Check.IGNORED_EVENT]
+    assert checks_of_function("report", trigger={"files": "/in/*.csv"}) == [Check.IGNORED_EVENT]
     assert checks_of_function("report", ["event"], trigger={"files": "/in/*.csv"}) == []
 
 
@@ -143,8 +144,16 @@ def test_the_advice_for_a_comparison_gives_the_intended_result(condition, values
     assert not likely_mistakes(advised, {}, [])
 
 
-def test_the_error_for_an_omitted_param_shows_how_to_read_it():
-    with pytest.raises(SpecError) as raised:
-        script_of(bundle(task=shell("load {{ if .params.who }}--who{{ end }}"), params=OPTIONAL))
-    advised = re.search(r"\{\{ with index .*?end \}\}", str(raised.value))[0]
-    assert script_of(bundle(task=shell(f"load {advised}"), params=OPTIONAL)) == "load"
+@pytest.mark.parametrize("wrong", ["in/a.txt", "out/outputs.json"])
+def test_the_advice_for_a_path_names_a_file_that_the_script_finds(tmp_path, wrong):
+    (problem,) = likely_mistakes(bundle(task=shell(f"echo 1 >> {wrong}")), {"a.txt": b""}, [])
+    advised = bundle(task=shell(f"echo 1 >> {problem.hint.removeprefix('write ')}"))
+    assert run(tmp_path, advised).returncode == 0
+    assert (tmp_path / wrong).read_text() == "1\n"
+    assert not likely_mistakes(advised, {"a.txt": b""}, [])
+
+
+def test_airflow_expands_the_variables_in_its_own_options():
+    config = {"AIRFLOW__CORE__PLUGINS_FOLDER": "${HOME}/plugins", "OTHER": "${HOME}"}
+    literal = literal_config(bundle(task={"name": "airflow", "config": config}).job.task, shipped()["airflow"])
+    assert [name for name, text in literal.items() if "$" in text] == ["OTHER"]

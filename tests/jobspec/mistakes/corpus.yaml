@@ -1,10 +1,7 @@
-# Jobs that the named checks accept and reject. An edition is frozen when it is released, so add entries freely, but
-# never change what edition 2027 rejects.
+# Jobs that the named checks accept and reject.
 #
 # job: its keys, or `run` alone for a shell script. files: the project's other files, which it deploys.
-# errors: the checks that reject it in edition 2027. "rule 3" is an error without a name.
-# warnings: the checks that warn without an edition. By default, they are the same as `errors`.
-# edition_warnings: the checks that only warn in the edition.
+# errors, warnings: the checks that reject it, and those that warn. "unnamed" is an error that `allow` cannot silence.
 
 # not_expanded
 braces in env: {job: {env: {A: "${HOME}/a"}}, errors: [not_expanded]}
@@ -23,6 +20,24 @@ a variable of a template: {job: {env: {A: '{{ $HOME := "a" }}{{ $HOME }}'}}}
 shell syntax in a script: {run: "echo $HOME $(date) ~/a"}
 shell syntax in a query:
   job: {env: {day: "1"}, task: {name: sql, config: {QUERY: "select $day", DATABASE: ~/shop.duckdb}}}
+braces in the config of a shipped plugin: {job: {task: {name: sql, config: {QUERY: select 1, TABLE: "${SET}.a"}}}, errors: [not_expanded]}
+braces in the config of the project's plugin: {job: {task: {name: own, config: {TABLE: "${SET}.a"}}}, warnings: [not_expanded]}
+a variable in a SQLite path: {job: {task: {name: sql, config: {QUERY: select 1, URL: "sqlite:///$WORKSPACE/a.db"}}}}
+braces in a DuckDB path: {job: {task: {name: sql, config: {QUERY: select 1, URL: "duckdb:///${HOME}/$PRIME_JOB.db"}}}}
+a default in a database path:
+  job: {task: {name: sql, config: {QUERY: select 1, URL: "duckdb:///${DATA:-/data}/a.db"}}}
+  errors: [not_expanded]
+a variable in the options of a database:
+  job: {task: {name: sql, config: {QUERY: select 1, URL: "duckdb:////a.db?temp_directory=$TMPDIR"}}}
+  errors: [not_expanded]
+a variable in the URL of a server:
+  job: {task: {name: sql, config: {QUERY: select 1, URL: "postgresql://$USER@db/shop"}}}
+  errors: [not_expanded]
+braces in the URL of a package:
+  job: {task: {name: sql, config: {QUERY: select 1, PACKAGES: "driver@https://${TOKEN}@example.com/driver.zip"}}}
+braces in the version of a package:
+  job: {task: {name: sql, config: {QUERY: select 1, PACKAGES: "driver==${VERSION}"}}}
+  errors: [not_expanded]
 
 # unquoted, ignored_setting, silent_alert, dropped_events, lost_ticks, shared_items
 an unquoted event:
@@ -32,8 +47,8 @@ an unquoted event:
 an unquoted param in a query:
   job: {params: {who: {default: a}}, task: {name: sql, config: {QUERY: "select '{{ .params.who }}'"}}}
   errors: [unquoted]
-a tab in env: {job: {env: {SEPARATOR: "\t"}}, warnings: [ignored_setting]}
-a trailing space in env: {job: {env: {PREFIX: "Re: "}}, warnings: [ignored_setting]}
+a tab in env: {job: {env: {SEPARATOR: "\t"}}}
+a trailing space in env: {job: {env: {PREFIX: "Re: "}}}
 whitespace as layout in env: {job: {env: {A: "a b", B: "a\nb\n", C: " {{ .DSTART }} "}}}
 a config name in lower case:
   job: {task: {name: sql, config: {QUERY: select 1, table: a}}}
@@ -47,26 +62,14 @@ a check in files that never runs:
   job: {task: {name: sql, config: {FILE: sql/query.sql}}}
   files: {sql/query.sql: select 1, sql/checks/rows.sql: select 1}
   errors: [ignored_setting]
-an alert without channels: {job: {behavior: {notify: [{"on": failure}]}}, errors: [silent_alert]}
+a reserved config name of the project's plugin: {job: {task: {name: own, config: {JOB_DIR: a}}}, warnings: [ignored_setting]}
+a misnamed asset of the project's plugin: {job: {task: {name: own}}, assets: {Query.sql: select 2}, warnings: [ignored_setting]}
+an unknown event: {job: {behavior: {notify: [{"on": faliure, channels: ["mail://a@example.com"]}]}}, errors: [silent_alert]}
+an alert without channels: {job: {behavior: {notify: [{"on": failure}]}}, warnings: [silent_alert]}
+an alert for a team: {job: {task: {name: own, alert: {team: sales, sla_miss: [{duration_threshold: 1h}]}}}, warnings: [silent_alert]}
+an alert for nobody: {job: {task: {name: own, alert: {sla_miss: [{duration_threshold: 1h}]}}}, errors: [silent_alert]}
 problem alerts on demand:
   job: {behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}]}}
-  warnings: [silent_alert]
-problem alerts for a webhook:
-  job:
-    trigger: {webhook: {secret: HOOK}}
-    behavior: {webhook: [{"on": problem, endpoints: [{url: "https://example.com"}]}]}
-  warnings: [silent_alert]
-problem and stale alerts for a webhook:
-  job:
-    trigger: {webhook: {secret: HOOK}}
-    behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}, {"on": stale, channels: ["mail://a@example.com"]}]}
-problem and failure alerts on demand:
-  job:
-    behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}, {"on": failure, channels: ["mail://a@example.com"]}]}
-problem alerts on a schedule:
-  job:
-    schedule: {start_date: "2026-01-01", interval: "@daily"}
-    behavior: {notify: [{"on": problem, channels: ["mail://a@example.com"]}]}
 a webhook that skips events: {job: {trigger: {webhook: {secret: HOOK}}, behavior: {overlap: skip}}, errors: [dropped_events]}
 only the latest incremental tick:
   job:
@@ -112,33 +115,28 @@ two times:
   job: {params: &times {since: {type: datetime}, until: {type: datetime}}}
   when: "{{ lt .params.since .params.until }}"
   warnings: [time_comparison]
-  edition_warnings: [time_comparison]
 a time and a constant time:
   job: {params: *times}
   when: '{{ ge .params.since "2026-03-01T00:00:00Z" }}'
   warnings: [time_comparison]
-  edition_warnings: [time_comparison]
 a time and a day: {job: {params: *times}, when: '{{ ge .params.since "2026-03-01" }}'}
 two instants:
   job: {params: *times}
   when: '{{ lt (toDate "2006-01-02T15:04:05Z07:00" .params.since).Unix (toDate "2006-01-02T15:04:05Z07:00" .params.until).Unix }}'
 
-# printed_list, missing_value
-a list in env: {job: {params: *regions, env: {A: "{{ .params.regions }}"}}, errors: [rule 3], warnings: [printed_list]}
-a list in a script: {job: {params: *regions}, run: 'echo {{ printf "%s" $.params.regions }}', errors: [rule 3], warnings: [printed_list]}
+# lists, maps and omitted params in templates
+a list in env: {job: {params: *regions, env: {A: "{{ .params.regions }}"}}, errors: [unnamed]}
+a list in a script: {job: {params: *regions}, run: 'echo {{ printf "%s" $.params.regions }}', errors: [unnamed]}
 a list in an included query:
   job: {params: *regions, task: {name: sql}}
   assets: {query.sql: '{{ template "filter.tpl" .params }}', filter.tpl: "select {{ $all := .regions }}{{ $all }}"}
-  errors: [rule 3]
-  warnings: [printed_list]
+  errors: [unnamed]
 a JSON object:
   job: {params: {who: {pattern: a}, options: {type: json, default: {a: 1}}}, env: {A: "{{ .params.who }}{{ .params.options }}"}}
-  errors: [rule 3]
-  warnings: [printed_list]
+  errors: [unnamed]
 the whole event of a file:
   job: {trigger: {files: /in/*.csv}, env: {EVENT: "{{ .params.event }}"}}
-  errors: [rule 3]
-  warnings: [printed_list]
+  errors: [unnamed]
 a list that is joined, quoted or iterated:
   job: {params: *regions, env: {A: '{{ join " " .params.regions }}', B: "{{ .params.regions | toJson }}"}}
   run: |
@@ -149,20 +147,16 @@ a list as items:
 an optional param in a script:
   job: {params: &mixed {day: {type: date}, who: {required: false, pattern: '\w+'}, limit: {type: integer, required: false}}}
   run: 'export {{ .params.day }} {{ index .params "who" }}'
-  errors: [rule 3]
-  warnings: [missing_value]
+  errors: [unnamed]
 an optional number through print in env:
   job: {params: *mixed, env: {A: '{{ .params.day }}{{ print (index .params "limit") }}'}}
-  errors: [rule 3]
-  warnings: [missing_value]
+  errors: [unnamed]
 an optional param in a filter:
   job: {params: *mixed, task: {name: sql, config: {QUERY: 'select {{ sqlQuote .params.day }} where who = {{ sqlQuote (index .params "who") }}'}}}
-  errors: [rule 3]
-  warnings: [missing_value]
+  errors: [unnamed]
 an optional param as NULL:
   job: {params: *mixed, task: {name: sql, config: {QUERY: 'select {{ sqlQuote .params.day }}, {{ sqlQuote (index .params "who") }}'}}}
-  errors: [rule 3]
-  warnings: []
+  errors: [unnamed]
 an optional param in env: {job: {params: *mixed, env: {WHO: '{{ index .params "who" }}'}}}
 an optional param with a fallback:
   job: {params: *mixed}
@@ -182,31 +176,28 @@ the event in a script: {job: {trigger: *inbox}, run: "wc -l {{ shellQuote .param
 the event through index: {job: {trigger: *inbox, env: {FILE_PATH: '{{ index .params "event" "path" }}'}}}
 all params as JSON: {job: {trigger: *inbox, env: {PARAMS: "{{ toJson .params }}"}}}
 
-# removed_variable, replaced_default
-a path with the project: {run: "rm -r /data/$PROJECT/", errors: [removed_variable], warnings: []}
-a required variable: {run: 'echo "${NAMESPACE:?}"', errors: [removed_variable], warnings: []}
-a variable that is compared: {run: '[ "$PROJECT" = shop ]', errors: [removed_variable], warnings: []}
-a variable in a here-document: {run: "cat <<END\nit's $JOB_NAME\nEND", errors: [removed_variable], warnings: []}
-both dates without a window: {run: "load $START_DATE $END_DATE", errors: [removed_variable], warnings: [replaced_default]}
+# removed_variable
+a path with the project: {run: "rm -r /data/$PROJECT/", errors: [removed_variable]}
+a required variable: {run: 'echo "${NAMESPACE:?}"', errors: [removed_variable]}
+a variable that is compared: {run: '[ "$PROJECT" = shop ]', errors: [removed_variable]}
+a variable in a here-document: {run: "cat <<END\nit's $JOB_NAME\nEND", errors: [removed_variable]}
+both dates without a window: {run: "load $START_DATE $END_DATE", errors: [removed_variable]}
 both dates with a window:
   job: {task: {name: shell, config: {SCRIPT: "load ${START_DATE:-2020-01-01} $END_DATE"}, window: {size: 1d}}}
 a script that a script runs:
   run: cd bin && ./all.sh
   files: {bin/all.sh: '. venv/bin/activate; . "$(dirname "$0")/lib.sh"', bin/lib.sh: "echo ${PROJECT}", old/lib.sh: PROJECT=a}
   errors: [removed_variable]
-  warnings: []
 a script that two steps run:
   job: {steps: {one: &reader {task: shell, config: {SCRIPT: echo $PROJECT}}, two: *reader}}
   errors: [removed_variable]
-  warnings: []
-a script asset: {job: {task: {name: shell}}, assets: {run.sh: "\ufeffecho $PROJECT\r\n"}, errors: [removed_variable], warnings: []}
+a script asset: {job: {task: {name: shell}}, assets: {run.sh: "\ufeffecho $PROJECT\r\n"}, errors: [removed_variable]}
 a script that is not run: {job: {workdir: shared}, run: "bin/a.sh  # not bin/b.sh", files: {bin/a.sh: "true", bin/b.sh: echo $PROJECT}}
 a function of a library:
   job: {workdir: shared}
   run: ". bin/lib.sh; clean"
   files: {bin/lib.sh: &library "function clean {\n  rm -r /data/$PROJECT/\n}\nlog() {\n  echo $1\n}\n"}
   errors: [removed_variable]
-  warnings: []
 another function of that library: {job: {workdir: shared}, run: ". bin/lib.sh; log a", files: {bin/lib.sh: *library}}
 a script with the same name elsewhere: {run: /opt/tools/load.sh, files: {bin/load.sh: echo $PROJECT}}
 text that is not expanded: {run: "echo '$PROJECT' \\$PROJECT \"\\$PROJECT\" $PROJECT_ID $MY_PROJECT # $PROJECT\ncat <<'END'\n$PROJECT\nEND"}
@@ -233,7 +224,6 @@ a variable from a file that is never uploaded:
   job: {task: {name: python, config: {FILE: a.py}}}
   files: {a.py: "load_dotenv(override=True)\nos.environ['TZ'] = 'UTC'\nprint(os.environ['PROJECT'])"}
   errors: [removed_variable]
-  warnings: []
 variables from a mapping:
   job: {task: {name: python, config: {FILE: a.py}}}
   files: {a.py: "os.environ.update(settings())\nprint(os.environ['PROJECT'])"}
@@ -243,51 +233,43 @@ variables from a loop:
 a missing variable that Python catches:
   job: {task: {name: python, config: {FILE: a.py}}}
   files: {a.py: "try: name = os.environ['PROJECT']\nexcept (KeyError, OSError): name = 'shop'"}
-  warnings: [replaced_default]
 another error that Python catches:
   job: {task: {name: python, config: {FILE: a.py}}}
   files: {a.py: "try: open(os.environ['PROJECT'])\nexcept OSError: pass"}
   errors: [removed_variable]
-  warnings: []
 a variable of another language:
   job: {workdir: shared}
   run: perl bin/a.pl; docker build -f bin/Dockerfile .
   files: {bin/a.pl: "print $PROJECT", bin/Dockerfile: "RUN echo $PROJECT"}
 a variable in a query: {job: {task: {name: sql, config: {QUERY: "select '$PROJECT'"}}}}
-a default in a shell: {run: "PROJECT=${PROJECT:-shop}; echo $PROJECT", warnings: [replaced_default]}
-a test in a shell: {run: 'if [ -z "$START_DATE" ]; then START_DATE=2020-01-01; fi', warnings: [replaced_default]}
-a comparison with an empty string: {run: '[ "$END_DATE" == "" ] && END_DATE=today', warnings: [replaced_default]}
-a default in a Makefile: {job: {workdir: shared}, run: make, files: {Makefile: "NAMESPACE ?= prod\nall:\n\techo $(NAMESPACE)"}, warnings: [replaced_default]}
-a default in JavaScript: {job: {workdir: shared}, run: node a.js, files: {a.js: "process.env.PROJECT ?? 'a'"}, warnings: [replaced_default]}
+a default in a shell: {run: "PROJECT=${PROJECT:-shop}; echo $PROJECT"}
+a test in a shell: {run: 'if [ -z "$START_DATE" ]; then START_DATE=2020-01-01; fi'}
+a comparison with an empty string: {run: '[ "$END_DATE" == "" ] && END_DATE=today'}
+a default in a Makefile: {job: {workdir: shared}, run: make, files: {Makefile: "NAMESPACE ?= prod\nall:\n\techo $(NAMESPACE)"}}
+a default in JavaScript: {job: {workdir: shared}, run: node a.js, files: {a.js: "process.env.PROJECT ?? 'a'"}}
 a default in Python:
   job: &python {task: {name: python, config: {FILE: a.py}}}
   files: {a.py: 'import os; print(os.getenv("START_DATE", "2020-01-01"))'}
-  warnings: [replaced_default]
 an optional variable in Python:
   job: *python
   files: {a.py: "import os\nstart = os.environ.get('START_DATE')\nquery = f'since {start}' if start else ''"}
-  warnings: [replaced_default]
 a tested variable in Python:
   job: *python
   files: {a.py: "import os\nif 'PROJECT' in os.environ: print(os.environ['PROJECT'])"}
-  warnings: [replaced_default]
 an option of a command in Python:
   job: *python
   files: {a.py: "@app.command()\ndef main(project=Option('a', envvar='PROJECT')): ...\napp()"}
-  warnings: [replaced_default]
 a required variable in a module:
   job: {task: {name: python, config: {FILE: -m etl}}}
   files:
     etl/__main__.py: "from . import paths\nfrom .paths import Store as Target\nTarget()"
     etl/paths.py: "import os\nclass Store:\n    root = os.environ['PROJECT']"
   errors: [removed_variable]
-  warnings: []
 a formatted variable in Python:
   job: {workdir: shared}
   run: bin/clean
   files: {bin/clean: "#!/usr/bin/env python3\nimport os\nname = os.getenv('PROJECT')\nprint(f'/data/{name}', '/' + os.getenv('JOB_NAME'))"}
   errors: [removed_variable]
-  warnings: []
 a function that is never called:
   job: *python
   files: {a.py: "import os\ndef other(): return os.environ['PROJECT']\nprint('PROJECT', row['PROJECT'])"}
@@ -296,19 +278,18 @@ a variable that Python passes on:
   files: {a.py: "run(['sh', 'b.sh'], env=dict(PROJECT='a', **{'NAMESPACE': 'b'}))", b.sh: echo $PROJECT $NAMESPACE}
 
 # ignored_failure
-a failure in the middle: {run: "curl -fo a.csv https://example.com\nwc -l a.csv", warnings: [ignored_failure]}
+a failure in the middle: {run: "curl -fo a.csv https://example.com\nwc -l a.csv"}
 a failure in a container:
   job: {task: {name: container, config: {IMAGE: python, COMMAND: "python load.py \\\n  --full 2>&1\necho done"}}}
   warnings: [ignored_failure]
-  edition_warnings: [ignored_failure]
 a script that stops: {run: "set -eu\npsql -f a.sql\necho done"}
 a script that reads the exit code: {run: "psql -f a.sql\nstatus=$?\nexit $status"}
 a script that chains its commands:
   run: "psql -f a.sql &&\npsql -f b.sql\ncurl example.com || true\necho done"
-  edition_warnings: [ignored_failure]
-a chain in the middle: {run: "cd /srv && python a.py && python b.py\necho done", edition_warnings: [ignored_failure]}
-a chain that unpacks: {run: "tar -xf a.tar && python a.py\necho done", edition_warnings: [ignored_failure]}
-a chain that pulls: {run: "git -C \"$REPO\" pull && python a.py\necho done", edition_warnings: [ignored_failure]}
+  warnings: [ignored_failure]
+a chain in the middle: {run: "cd /srv && python a.py && python b.py\necho done", warnings: [ignored_failure]}
+a chain that unpacks: {run: "tar -xf a.tar && python a.py\necho done", warnings: [ignored_failure]}
+a chain that pulls: {run: "git -C \"$REPO\" pull && python a.py\necho done", warnings: [ignored_failure]}
 a chain that pushes only if it commits: {run: "git -C /srv commit -m pull && git -C /srv push\necho done"}
 a chain at the end: {run: "echo starting\npython a.py && python b.py"}
 a chain that ends with the work: {run: "cd /srv && python a.py\necho done"}
@@ -324,11 +305,9 @@ steps that share a folder without an order:
     workdir: shared
     steps: &unordered {fetch: &step {task: shell, config: {SCRIPT: "true"}}, load: *step}
   warnings: [unordered_steps]
-  edition_warnings: [unordered_steps]
 a last step that lacks its order:
   job: {workdir: shared, steps: {login: *step, fetch: &second {task: shell, after: [login], config: {SCRIPT: "true"}}, load: *step}}
   warnings: [unordered_steps]
-  edition_warnings: [unordered_steps]
 a first step that is written last: {job: {workdir: shared, steps: {fetch: *second, login: *step}}}
 concurrent steps in their own folders: {job: {steps: *unordered}}
 concurrent steps that share a folder with a hook:
@@ -338,18 +317,46 @@ concurrent steps before a last one:
     workdir: shared
     steps: {fetch: *step, load: *step, send: {task: shell, after: [fetch, load], config: {SCRIPT: "true"}}}
 
-# missing_workdir
-a deployed script without a workdir: {run: ./bin/backup.sh, files: {bin/backup.sh: "true"}, warnings: [missing_workdir]}
-a deployed script by its full path: {run: '"$JOB_DIR/in/bin/backup.sh"', files: {bin/backup.sh: "true"}}
-a deployed file that is only mentioned: {run: "echo see a.txt > a.txt", files: {a.txt: ""}}
+# wrong_folder
+relative outputs: {run: "echo '{}' > out/outputs.json", errors: [wrong_folder]}
+relative outputs in a new folder: {run: 'mkdir -p out; report --json=./out/outputs.json', errors: [wrong_folder]}
+relative outputs in a hook:
+  job: {hooks: [{name: shell, instance: last, hooktype: post, config: {SCRIPT: 'cp a.json "out/outputs.json"'}}]}
+  errors: [wrong_folder]
+outputs by their full path: {run: "echo '{}' > \"$JOB_DIR/out/outputs.json\""}
+outputs that are copied afterwards: {run: 'build out/outputs.json; cp out/outputs.json "$JOB_DIR/out/"'}
+outputs after changing the folder: {run: "cd .. && echo '{}' > out/outputs.json"}
+outputs in the job's own folder: {run: "report > out/outputs.json", files: {out/template.json: "{}"}}
+outputs in a workdir: {job: {workdir: shared}, run: "report > out/outputs.json"}
+outputs of a container: {job: {task: {name: container, config: {IMAGE: a, COMMAND: "report > out/outputs.json"}}}}
+a file below in: {run: 'psql -f in/sql/a.sql', files: &queries {sql/a.sql: select 1}, errors: [wrong_folder]}
+a script below in: {run: 'if DAY=1 ./in/a.sh; then true; fi', files: {a.sh: "true"}, errors: [wrong_folder]}
+an asset below in: {run: 'echo "rows: $(wc -l < in/a.csv)"', assets: {a.csv: ""}, errors: [wrong_folder]}
+a pattern below in: {run: 'for file in in/*.csv; do wc "$file"; done', assets: {a.csv: ""}, errors: [wrong_folder]}
+the state below in: {job: {state: {id: 0}}, run: "jq .id 'in/.state.json'", errors: [wrong_folder]}
+the variables below in: {run: ". in/.env", errors: [wrong_folder]}
+the secrets by their full path: {run: 'cd /tmp; source "${JOB_DIR}/in/.secret"', errors: [wrong_folder]}
+variables that are read only if they exist: {run: 'if [ -f "$JOB_DIR/in/.env" ]; then . "$JOB_DIR/in/.env"; fi'}
+variables that the script writes: {run: 'printenv > $JOB_DIR/in/.env; load $JOB_DIR/in/.env'}
+variables in a workdir: {job: {workdir: shared}, run: '. "$JOB_DIR/in/.env"'}
+a file by its own path: {run: 'psql -f sql/a.sql -f "$JOB_DIR/in/sql/a.sql"', files: *queries}
+a file in the job's own in: {run: cat in/a.csv, files: {in/a.csv: "", a.csv: ""}}
+a file in a folder that the script makes: {run: "mkdir -p in/sql; fetch in/sql/a.sql", files: *queries}
+a file in a folder that a command fills: {run: "unzip /tmp/a.zip -d in; cat in/sql/a.sql", files: *queries}
+a file after changing the folder: {run: 'cd "$JOB_DIR"; psql -f in/sql/a.sql', files: *queries}
+a file that the job lacks: {run: "cat in/other.csv", files: *queries}
+a file on another host: {run: "ssh db cat in/sql/a.sql; upload s3://bucket/in/sql/a.sql", files: *queries}
+a file and its destination: {run: "upload sql/a.sql in/sql/a.sql", files: *queries}
+paths that are only mentioned:
+  run: "echo see in/sql/a.sql  # in/.env\nnotify 'wrote out/outputs.json'\ncat <<END\nin/sql/a.sql\nEND"
+  files: *queries
 
 # missing_repository
-Git in a shell: {run: 'echo "built $(git rev-parse HEAD)"', warnings: [missing_repository], edition_warnings: [missing_repository]}
+Git in a shell: {run: 'echo "built $(git rev-parse HEAD)"', warnings: [missing_repository]}
 Git in Python:
   job: *python
   files: {a.py: "subprocess.run(['git', 'describe'])"}
   warnings: [missing_repository]
-  edition_warnings: [missing_repository]
 Git in another folder from Python: {job: *python, files: {a.py: "subprocess.run(['git', 'describe'], cwd=checkout)"}}
 Git with a checkout on the host: {run: "git -C /srv/shop log -1; echo run git pull first"}
 Git after changing to a checkout: {run: cd /srv/shop && git pull}
@@ -364,7 +371,6 @@ Git after a clone:
 a hook that only collects:
   job: {hooks: [{name: shell, instance: keep, hooktype: fail, config: {SCRIPT: "true"}, artifacts: ["logs/**"]}]}
   warnings: [unseen_artifacts]
-  edition_warnings: [unseen_artifacts]
 a step that names the files of another:
   job:
     workdir: shared
@@ -372,7 +378,6 @@ a step that names the files of another:
       test: {task: shell, config: {SCRIPT: pytest --junitxml report.xml}}
       tell: {task: shell, after: [test], config: {SCRIPT: notify}, artifacts: [report.xml]}
   warnings: [unseen_artifacts]
-  edition_warnings: [unseen_artifacts]
 a hook that writes its own files:
   job:
     hooks:

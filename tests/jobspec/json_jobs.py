@@ -1,4 +1,4 @@
-"""Jobs with and without an edition, and a way to run their instances as the process executor does."""
+"""Jobs from keyword arguments, and a way to run their instances as the process executor does."""
 
 from __future__ import annotations
 
@@ -14,23 +14,25 @@ from agent.jobspec.render.launch import attempt_environment, launch
 from agent.jobspec.template_lookups import Masked
 from agent.plugins import shipped
 from agent.worker.start.attempt_folder import AttemptFolder
+from prime._contract import DAG_ROLE
 from tests.jobspec.specs import AT
 
 SECRET = "s3cr3t"
+DAG_STEPS = {"load": {"task": "airflow", "config": {DAG_ROLE: "task load"}}}
 
 
 def shell(script, **keys):
     return {"name": "shell", "config": {"SCRIPT": script}, **keys}
 
 
-def parsed(edition, **keys):
-    job = {"version": 3, "name": "job", "owner": "me", "edition": edition, "task": shell("true"), **keys}
+def parsed(**keys):
+    job = {"version": 3, "name": "job", "owner": "me", "task": shell("true"), **keys}
     return parse_job(json.dumps({key: value for key, value in job.items() if value is not None}), "job.yaml")
 
 
-def bundle(edition, *, given=None, assets=(), plugins=None, **keys):
+def bundle(*, given=None, assets=(), plugins=None, **keys):
     """given: the params of the run."""
-    read = parsed(edition, **keys)
+    read = parsed(**keys)
     assert read.job is not None, read.problems
     used = used_plugins(read.job, {**shipped(), **(plugins or {})})
     made = Bundle(job=read.job, project="shop", namespace="main", plugins=used, assets=dict.fromkeys(assets, ""))

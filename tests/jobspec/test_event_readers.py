@@ -10,6 +10,7 @@ from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.check_names import Check
 from agent.jobspec.checks.event_readers import late_events, misses_late_events
 from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.errors import Severity
 from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
 from tests.jobspec.specs import job
@@ -36,10 +37,7 @@ def problems_of(root, load, report):
 @pytest.mark.parametrize(
     ("load", "report", "expected"),
     [
-        (FILES, SUCCESS, [Check.OVERLAPPING_RUNS]),
-        (FILES, SUCCESS | {"behavior": {"max_active_runs": 1}}, []),
-        (FILES, SUCCESS | {"behavior": {"overlap": "allow"}}, []),
-        (FILES, SUCCESS | {"edition": 2027}, []),
+        (FILES, SUCCESS, []),
         (FILES, NEEDS | {"schedule": DAILY}, [Check.EVENT_DEPENDENCY]),
         (FILES, {"dependencies": [{"job": "shop/load"}], "schedule": DAILY}, [Check.EVENT_DEPENDENCY]),
         (FILES, NEEDS | {"schedule": DAILY, "allow": ["event_dependency"]}, []),
@@ -47,9 +45,11 @@ def problems_of(root, load, report):
         ({"schedule": DAILY}, NEEDS | {"schedule": DAILY}, []),
     ],
 )
-def test_the_checks_only_advise(tmp_path, load, report, expected):
+def test_the_checks_only_warn(tmp_path, load, report, expected):
     problems = problems_of(tmp_path, load, report)
-    assert [(problem.check, problem.advisory) for problem in problems] == [(check, True) for check in expected]
+    assert [(problem.check, problem.severity) for problem in problems] == [
+        (check, Severity.WARNING) for check in expected
+    ]
 
 
 def test_a_job_after_an_event_job_is_told_to_use_a_trigger(tmp_path):

@@ -1,4 +1,4 @@
-"""The keys that an edition sets for a job: a limit on runs after `trigger.success`, and alerts for on-demand jobs."""
+"""The settings that prime implies: a limit on runs after `trigger.success`, and alerts for on-demand jobs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.render.notifications import targets_of, unresolved
-from tests.jobspec.editions.jobs import bundle, parsed
+from tests.jobspec.json_jobs import bundle, parsed
 
 SUCCESS = {"success": ["load"]}
 PROBLEM = {
@@ -16,18 +16,17 @@ PROBLEM = {
 
 
 @pytest.mark.parametrize(
-    ("edition", "keys", "limit"),
+    ("keys", "limit"),
     [
-        (None, {"trigger": SUCCESS}, None),
-        (2027, {"trigger": SUCCESS}, 1),
-        (2027, {"trigger": SUCCESS, "behavior": {"max_active_runs": 4}}, 4),
-        (2027, {"trigger": SUCCESS, "behavior": {"overlap": "allow"}}, None),
-        (2027, {"trigger": {"files": "/inbox/*.csv"}}, None),
-        (2027, {"schedule": {"interval": "@daily", "start_date": "2024-01-01"}}, None),
+        ({"trigger": SUCCESS}, 1),
+        ({"trigger": SUCCESS, "behavior": {"max_active_runs": 4}}, 4),
+        ({"trigger": SUCCESS, "behavior": {"overlap": "allow"}}, None),
+        ({"trigger": {"files": "/inbox/*.csv"}}, None),
+        ({"schedule": {"interval": "@daily", "start_date": "2024-01-01"}}, None),
     ],
 )
-def test_runs_after_a_success_take_turns(edition, keys, limit):
-    assert parsed(edition, **keys).job.behavior.max_active_runs == limit
+def test_runs_after_a_success_take_turns(keys, limit):
+    assert parsed(**keys).job.behavior.max_active_runs == limit
 
 
 def events(job):
@@ -35,8 +34,7 @@ def events(job):
 
 
 def test_an_on_demand_job_sends_its_failures_to_its_problem_endpoints():
-    assert events(parsed(None, behavior=PROBLEM).job) == ["problem", "success", "problem"]
-    job = parsed(2027, behavior=PROBLEM).job
+    job = parsed(behavior=PROBLEM).job
     assert events(job) == ["failure", "success", "failure"]
     assert parse_job(dump_job(job), "job.yaml").job == job
 
@@ -53,8 +51,7 @@ def test_an_on_demand_job_sends_its_failures_to_its_problem_endpoints():
     ],
 )
 def test_other_jobs_keep_their_subscriptions(keys):
-    old, new = (parsed(edition, **{"behavior": PROBLEM, **keys}).job for edition in (None, 2027))
-    assert events(old) == events(new)
+    assert "problem" in events(parsed(**{"behavior": PROBLEM, **keys}).job)
 
 
 @pytest.mark.parametrize(
@@ -66,4 +63,4 @@ def test_other_jobs_keep_their_subscriptions(keys):
 )
 def test_a_body_that_needs_a_problem_gets_a_warning_in_an_on_demand_job(text, warned):
     behavior = {"webhook": [{"on": "problem", "endpoints": [{"url": "http://alerts.test/", "body": {"text": text}}]}]}
-    assert [problem.key for problem in unresolved(bundle(2027, behavior=behavior), {}, "job.yaml")] == warned
+    assert [problem.key for problem in unresolved(bundle(behavior=behavior), {}, "job.yaml")] == warned

@@ -1,1 +1,0 @@
-"""Tests of editions: each rule, with and without one."""
