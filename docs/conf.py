@@ -35,7 +35,7 @@ include_patterns = [
     "docs/**.md",
     "*.md",
     "consensus/DESIGN.md",
-    "agent/runtable/released/README.md",
+    "agent/migrations/released/README.md",
     "tests/bench/README.md",
 ]
 exclude_patterns = [".*", "site"]

@@ -13,9 +13,9 @@ from importlib.util import spec_from_file_location
 from types import CodeType
 from typing import Final
 
+from agent.migrations import released
+from agent.migrations.released.encoding import released_fields
 from agent.plugins import shipped_texts
-from agent.runtable import released
-from agent.runtable.released.encoding import released_fields
 from agent.service.jobs.newer_keys import released_keys
 from executors.local import programs
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.timeline import BEGINNING_MS
@@ -100,10 +100,7 @@ class ModelReaders:
         if key in self._models_by_reader:
             return self._models_by_reader[key]
         resources = self._resources_by_reader[key]
-        names: Sequence[str] = ()
-        if resources is not None:
-            # A job that an early release has applied has only `sources`.
-            names = [read.name for read in resources.reads] or resources.sources
+        names = [] if resources is None else [read.name for read in resources.reads]
         has_wildcard = any(WILDCARD in name for name in names)
         own_tables = self._listing.of.keys()
         self._models_by_reader[key] = set() if has_wildcard else own_tables & map(identity, names)

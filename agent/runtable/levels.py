@@ -1,6 +1,6 @@
 """The feature levels: each release has one, and a cluster has the highest that all its agents know.
 
-No rule asks for the level. Below `NEWEST`, `apply` uses the rules of an earlier release (`released/README.md`).
+No rule asks for the level. Below `NEWEST`, `apply` uses the rules of an earlier release (`agent/migrations`).
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from agent.migrations.later_fields import uncounted_bytes
 from agent.runtable.indexes.change_list import ChangeList
 from agent.runtable.indexes.concurrency_index import ConcurrencySlots
 from agent.runtable.indexes.deadlines import Deadlines
@@ -28,7 +29,6 @@ from agent.runtable.indexes.replay_index import Replaying
 from agent.runtable.indexes.schedule_index import ScheduleChanges
 from agent.runtable.indexes.table_claims import Claims
 from agent.runtable.indexes.trigger_index import Triggers
-from agent.runtable.rows import later_fields
 from agent.runtable.rows.access_rows import Access, scope_of
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.base_row import Row
@@ -241,9 +241,17 @@ class Table:
         while self._unsized:
             self._count_size(*self._unsized.popitem())
 
+    def recount(self) -> None:
+        """Count all sizes again, as an agent does that loads these rows from a snapshot."""
+        self.count_sizes()
+        loaded = Table(self.rows)
+        self._bytes_used = loaded.bytes_used
+        self.sizes = loaded.sizes
+        self._schedule_sizes = loaded._schedule_sizes
+
     def _count_size(self, key: str, row: object) -> None:
         data = _encoder.encode(row) if row is not None else b""
-        size = 0 if row is None else len(data) + len(key) - later_fields.uncounted_bytes(row)
+        size = 0 if row is None else len(data) + len(key) - uncounted_bytes(row, self.rows.level)
         if isinstance(row, Row):
             self._encoded[key] = data
         else:
@@ -548,7 +556,7 @@ class Table:
 
         With the row's own key, 100,000 schedules need less memory.
         """
-        size = 0 if row is None else len(_encoder.encode(row)) + len(key) - later_fields.OF_SCHEDULE
+        size = 0 if row is None else len(_encoder.encode(row)) + len(key) - uncounted_bytes(row, self.rows.level)
         self.schedule_changes.follow(key, "" if row is None or row.terms.of_family else row.terms.after)
         self._bytes_used += size - self._schedule_sizes.pop(key, 0)
         if size:

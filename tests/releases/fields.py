@@ -5,7 +5,8 @@ from typing import get_args
 
 import msgspec
 
-from agent.runtable import levels, released
+from agent.migrations import released
+from agent.runtable import levels
 from agent.runtable.codec import AnyCommand
 from agent.runtable.rows.model import TableImage
 

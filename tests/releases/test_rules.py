@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtable import levels, released
+from agent.migrations import released
+from agent.runtable import levels
 from tests.releases.installations import require_commit
 
 ROOT = Path(__file__).parents[2]

@@ -9,7 +9,8 @@ from typing import get_args, get_type_hints
 import msgspec
 import pytest
 
-from agent.runtable import codec, released
+from agent.migrations import released
+from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import HANDLERS, apply
 from agent.runtable.levels import NEWEST, PREVIOUS
@@ -73,7 +74,7 @@ def test_the_released_rules_apply_the_log_until_the_last_agent_is_upgraded(level
     assert [ended.run.state for ended in driver.finished] == ["success"]
     assert up(driver, "a1", NEWEST) == "ok"
     assert driver.say(c.EndRepairPart(START_MS, "r-1", 0, 1)).code == "unknown_replay"
-    assert not driver.table.rows.limits.mask_secrets, "an upgrade changes no log"
+    assert driver.table.rows.limits.mask_secrets
 
 
 def test_the_rules_of_the_previous_release_know_its_commands() -> None:

@@ -3,8 +3,9 @@
 import msgspec
 import pytest
 
-from agent.runtable import codec, levels, released
-from agent.runtable.released.encoding import released_fields
+from agent.migrations import released
+from agent.migrations.released.encoding import released_fields
+from agent.runtable import codec, levels
 from tests.releases.fields import current_fields
 from tests.releases.logs import RELEASES, kept
 

@@ -2,7 +2,7 @@
 
 Agents of two releases apply the same log. If they wrote other words, their tables would differ, and the consistency
 check would stop agents. Change a text only while the newest feature level is unreleased: the archives in
-`agent/runtable/released` keep the words of the earlier levels.
+`agent/migrations/released` keep the words of the earlier levels.
 """
 
 from __future__ import annotations

@@ -110,7 +110,7 @@ def _empty_name_search(resources: Iterable[JobResources]) -> Steps[Writers]:
     """
     dialects = set()
     for row in resources:
-        for read in _reads(row):
+        for read in row.reads:
             dialects.add((read.any_case, read.partitions))
         yield
     search = Writers(MATCHES_MAX)
@@ -147,7 +147,7 @@ def _add_read(index: TableIndex, resources: Mapping[str, JobResources], written_
     readers: _JobsByTable = {}
     for path, row in resources.items():
         entries: dict[Entry, None] = {}
-        for read in _reads(row):
+        for read in row.reads:
             matches = written_names.of(read).values()
             is_named = WILDCARD not in read.name or not matches
             for name in matches or (read.name,):
@@ -160,8 +160,3 @@ def _add_read(index: TableIndex, resources: Mapping[str, JobResources], written_
             yield
         index.read[path] = tuple(entries)
     return readers
-
-
-def _reads(row: JobResources) -> tuple[TableRead, ...]:
-    """Return what a job reads. The rows of old releases have only `sources`, which are plain names."""
-    return row.reads or tuple(TableRead(name) for name in row.sources)

@@ -2,7 +2,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from agent.runtable.rows import later_fields
+from agent.migrations import later_fields
 from agent.runtable.rows.model import InstancePlan
 from tests.runtable.builders import Driver, task
 
@@ -31,7 +31,7 @@ def test_the_decoded_fields_do_not_count_towards_the_table_size():
     run = driver.run()
 
     def counted():
-        return len(msgspec.msgpack.encode(run)) - later_fields.uncounted_bytes(run)
+        return len(msgspec.msgpack.encode(run)) - later_fields.uncounted_bytes(run, later_fields.LAST_LEVEL)
 
     before = counted()
     run = replace(run, instances=[replace(run.instances[0], plan=replace(task(), memory_bytes=2**33, max_active=300))])

@@ -1,6 +1,6 @@
 """What the record of a build keeps of its successes."""
 
-from agent.runtable import released
+from agent.migrations import released
 from agent.runtable.rows.model import Reason
 from agent.runtable.ticks import builds
 from tests.runtable.hourly import Hourly, hours

@@ -12,7 +12,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
-from agent.runtable.released.encoding import ReleasedEncoder
+from agent.migrations.released.encoding import ReleasedEncoder
 
 # The archives' levels, lowest first. Each archive also serves the levels since the previous one.
 LEVELS: Final = (17, 18, 19, 20, 21, 22, 23, 24, 25, 26)

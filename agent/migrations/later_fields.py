@@ -1,6 +1,6 @@
-"""The fields that rows have gained in later releases, whose defaults do not count towards the size of the table.
+"""The fields that rows gained after 0.21.0, whose defaults did not count towards the size of the table until level 27.
 
-An earlier release lacks these fields, and the agents of a mixed cluster must agree on whether the table is full.
+Replaying an old log must refuse the same commands with `table_full` as the release that wrote it.
 """
 
 from __future__ import annotations
@@ -14,9 +14,11 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Attempt, Instance, InstancePlan, Run
 from agent.runtable.rows.notification_rows import Announcement, Event, NotificationRule, ProblemFacts
 from agent.runtable.rows.replay_rows import Progress, RepairTerms, Replay, ReplayJob
-from agent.runtable.rows.schedule_rows import ScheduleTerms
+from agent.runtable.rows.schedule_rows import Schedule, ScheduleTerms
 from agent.runtable.rows.tick_rows import Doubt, FormerRevision, StaleBy, TickRecord
 from agent.runtable.rows.workspace_rows import Workspace
+
+LAST_LEVEL: Final = 26
 
 
 def _bytes_from(row_type: type[msgspec.Struct], first: str) -> int:
@@ -46,16 +48,22 @@ _RECORD: Final = _bytes_from(TickRecord, "revisions")
 _DOUBT: Final = _bytes_from(Doubt, "batch")
 _STALE_BY: Final = _bytes_from(StaleBy, "cause")
 _REVISION: Final = _bytes_from(FormerRevision, "index")
-_JOB: Final = _bytes_from(Job, "family")
-_SECRET: Final = _bytes_from(Secret, "key")
 _PROBLEM: Final = _bytes_from(ProblemFacts, "exception")
 _EVENT: Final = _bytes_from(Event, "message_code")
 _ANNOUNCEMENT: Final = _bytes_from(Announcement, "told")
-OF_SCHEDULE: Final = _bytes_from(ScheduleTerms, "revision")
+_OF_FLAT_ROWS: Final[dict[type, int]] = {
+    Job: _bytes_from(Job, "family"),
+    Secret: _bytes_from(Secret, "key"),
+    Schedule: _bytes_from(ScheduleTerms, "revision"),
+}
 
 
-def uncounted_bytes(row: object) -> int:
-    """Return the bytes of the later fields in a row, and in the rows that it contains."""
+def uncounted_bytes(row: object, level: int) -> int:
+    """Return the bytes of a row, and of the rows that it contains, that a table at this level does not count."""
+    return _of_row(row) if level <= LAST_LEVEL else 0
+
+
+def _of_row(row: object) -> int:
     if isinstance(row, Run):
         workspace = 0 if row.workspace is None else _WORKSPACE
         return _RUN + workspace + _GATE * len(row.gates) + _RULE * len(row.wants) + _of_instances(row.instances)
@@ -67,9 +75,7 @@ def uncounted_bytes(row: object) -> int:
         return _PROBLEM + _ANNOUNCEMENT
     if isinstance(row, Event):
         return _EVENT + (0 if row.problem is None else _PROBLEM)
-    if isinstance(row, Job):
-        return _JOB
-    return _SECRET if isinstance(row, Secret) else 0
+    return _OF_FLAT_ROWS.get(type(row), 0)
 
 
 def _of_instances(instances: list[Instance]) -> int:

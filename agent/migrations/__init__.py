@@ -1,0 +1,1 @@
+"""The conversion of what earlier releases have stored. All other code knows only today's formats (README.md)."""
