@@ -1061,6 +1061,7 @@ class JobsBody(TypedDict):
     move: NotRequired[bool]
     unchanged: NotRequired[Mapping[str, str]]
     prune_partitions: NotRequired[bool]
+    accept_defaults: NotRequired[bool]
 
 class JobsView(TypedDict, closed=True):
     jobs: list[JobView]
@@ -1294,6 +1295,16 @@ class NamespaceSettingsBody(TypedDict):
     config: NotRequired[Mapping[str, str]]
     variables: NotRequired[Mapping[str, str]]
     environment: NotRequired[str]
+
+class NewDefaultView(TypedDict, closed=True):
+    name: str
+    text: str
+    hint: str
+    jobs: list[str]
+
+class NewDefaultsAnswer(TypedDict, closed=True):
+    defaults: list[NewDefaultView]
+    meta: MetaView
 
 class NewSession(TypedDict, closed=True):
     token: str
@@ -1537,6 +1548,7 @@ class PlannedJobView(TypedDict, closed=True):
     old_models: OldModelsView | None
     warnings: list[str]
     preview: str
+    new_defaults: list[str]
 
 class PlannedModelView(TypedDict, closed=True):
     project: str
@@ -1725,6 +1737,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     failed_event_jobs: list[str]
     meta: MetaView
     backup_failure: str | None
+    old_defaults: list[str]
+    old_defaults_count: int
 
 Progress: TypeAlias = Literal["approval", "late", "queued", "running", "waiting"]
 
@@ -2985,6 +2999,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["codes"]], **query: Unpack[ReadQuery]) -> JobCodesAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["code-diff"]], **query: Unpack[DiffJobCodeQuery]) -> CodeDiffAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["new-defaults"]], **query: Unpack[ReadQuery]) -> NewDefaultsAnswer: ...
     @overload
     def get(self, path: tuple[Literal["approvals"]], **query: Unpack[ListApprovalsQuery]) -> ApprovalsAnswer: ...
     @overload

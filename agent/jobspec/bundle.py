@@ -192,20 +192,14 @@ class Bundle:
 
 
 _encoder: Final = msgspec.json.Encoder(order="deterministic")
-_decoder: Final = msgspec.json.Decoder(Bundle)
 
 
 def encode(bundle: Bundle) -> bytes:
-    """Return the blob of a bundle. The same bundle gives the same bytes."""
+    """Return the blob of a bundle. The same bundle gives the same bytes, which `load_bundle` decodes."""
     if bundle.params and has_sources(bundle.job):  # a function gets the keys of a JSON value in their order
         params: dict[str, Any] = {name: msgspec.Raw(msgspec.json.encode(one)) for name, one in bundle.params.items()}
         bundle = replace(bundle, params=params)
     return _encoder.encode(bundle)
-
-
-def decode(data: bytes) -> Bundle:
-    """Return the bundle in a blob. Raises msgspec.ValidationError for bytes that `encode` cannot have produced."""
-    return _decoder.decode(data)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -778,8 +778,8 @@ class JobSpec:
     """What a watcher reads and starts. It comes from `watchers.watcher_spec`, never from a file."""
     run_name: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
     """A template that names each run (`render/run_names.py`)."""
-    edition: str | UnsetType = key("2027", edit=Edit.CODE, watcher=True)
-    """A format tag, without which a 0.30.0 agent would run the job by other rules. Jobs from Airflow have none."""
+    edition: str | UnsetType = key("2027", edit=Edit.NONE, watcher=True)
+    """A format tag. A stored job without it keeps the defaults of 0.30.0 and earlier (`agent/migrations`)."""
     allow: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
     """The named checks that the job silences."""
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import msgspec
 
 from agent.jobspec.files.project import KEEP_LOGS, seconds_of
-from agent.jobspec.job_blob import JobBlob
+from agent.migrations.blobs import load_job
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Run
 from agent.store.blobs import BlobStore
@@ -77,7 +77,7 @@ class LogKeep:
     def _of_job(self, digest: str) -> int | None:
         """Return the setting of the job. If it cannot be read, keep the output for now."""
         try:
-            seconds = msgspec.json.decode(self._blobs.get(digest), type=JobBlob).job.behavior.keep_logs_s
+            seconds = load_job(self._blobs.get(digest)).job.behavior.keep_logs_s
         except (BlobError, msgspec.DecodeError):
             return FOREVER_MS
         return None if seconds is None else round(seconds * 1000)

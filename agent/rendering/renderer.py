@@ -31,6 +31,8 @@ from agent.jobspec.render.http_dependency import HttpRequest, http_request
 from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.secret_search import Sought, sought
 from agent.jobspec.template_lookups import MASK, Masked
+from agent.migrations.blobs import load_bundle
+from agent.migrations.old_defaults import spelled_out
 from agent.rendering import task_outputs
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
@@ -193,13 +195,13 @@ class Renderer:
         await asyncio.to_thread(self._threads.shutdown, cancel_futures=True)
 
     def _read_bundle(self, digest: str) -> Bundle:
-        return bundles.decode(self.blobs.get(digest))
+        return spelled_out(load_bundle(self.blobs.get(digest)))
 
     def _read_programs(self, digests: tuple[tuple[str, str], ...]) -> dict[str, bytes]:
         return {path: self.blobs.get(digest) for path, digest in digests}
 
     def bundle(self, digest: str) -> Bundle:
-        """Return the bundle with this hash. Raises BlobMissing, BlobDamaged."""
+        """Return the bundle with this hash, as its attempts execute it. Raises BlobMissing, BlobDamaged."""
         return self._bundle(digest)
 
     def compile(

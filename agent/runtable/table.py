@@ -241,14 +241,6 @@ class Table:
         while self._unsized:
             self._count_size(*self._unsized.popitem())
 
-    def recount(self) -> None:
-        """Count all sizes again, as an agent does that loads these rows from a snapshot."""
-        self.count_sizes()
-        loaded = Table(self.rows)
-        self._bytes_used = loaded.bytes_used
-        self.sizes = loaded.sizes
-        self._schedule_sizes = loaded._schedule_sizes
-
     def _count_size(self, key: str, row: object) -> None:
         data = _encoder.encode(row) if row is not None else b""
         size = 0 if row is None else len(data) + len(key) - uncounted_bytes(row, self.rows.level)
@@ -712,6 +704,14 @@ class Table:
         for replay in rows.replays.values():
             self._index_replay(replay)
         self._rebuild_events()
+
+    def recount(self) -> None:
+        """Count all sizes again, as an agent does that loads these rows from a snapshot."""
+        self.count_sizes()
+        loaded = Table(self.rows)
+        self._bytes_used = loaded.bytes_used
+        self.sizes = loaded.sizes
+        self._schedule_sizes = loaded._schedule_sizes
 
     def reindex_times(self) -> None:
         """Update the indexes after the times in runs, finished runs, notifications and tokens were set back."""

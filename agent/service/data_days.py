@@ -11,10 +11,10 @@ from datetime import UTC, date, datetime
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
-from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import Bounds, DataDays, DataWindows, data_of, tick_words, times_around
 from agent.jobspec.plain_wording import hides_ticks
+from agent.migrations.blobs import load_bundle
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -181,7 +181,7 @@ class DataDayFinder:
         found = {}
         for digest in digests:
             try:
-                found[digest] = DataWindows.of(_timing(bundles.decode(self._context.blobs.get(digest))))
+                found[digest] = DataWindows.of(_timing(load_bundle(self._context.blobs.get(digest))))
             except (BlobError, ValueError) as error:
                 log.debug("the window of a run is unknown", extra={"blob": digest, "error": str(error)})
         return found

@@ -13,11 +13,11 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec import bundle as bundles
 from agent.jobspec import param_filters
 from agent.jobspec.jobspec import EVENT, ParamSpec, TriggerSpec
 from agent.jobspec.param_filters import ParamFilter
 from agent.jobspec.render.run_names import run_name
+from agent.migrations.blobs import load_bundle
 from agent.runtable.rows.model import Origin, Run
 from agent.service.context import Context
 from agent.service.queries import Sieve
@@ -209,7 +209,7 @@ def _labels(data: bytes, times: Collection[int]) -> Mapping[int | None, Label]:
     )
     if not inputs.job.run_name:
         return {None: label}
-    bundle = bundles.decode(data)
+    bundle = load_bundle(data)
     return {at_ms: replace(label, name=run_name(bundle, moment(at_ms))) for at_ms in times}
 
 

@@ -7,8 +7,7 @@ from typing import Any
 
 import msgspec
 
-from agent.jobspec import bundle as bundles
-from agent.jobspec.job_blob import JobBlob
+from agent.migrations.blobs import load_bundle, load_job
 from agent.runtable.rows.model import Run
 from agent.store.finished_blobs import Root
 
@@ -30,9 +29,9 @@ def named_by_run(run: Run) -> Iterator[Root]:
 def blob_references(kind: str, data: bytes) -> Iterable[str]:
     """Return the digests that a blob of this kind references."""
     if kind == "job":
-        return msgspec.json.decode(data, type=JobBlob).blobs
+        return load_job(data).blobs
     if kind == "bundle":
-        return bundles.decode(data).blobs
+        return load_bundle(data).blobs
     if kind in ("outputs", "asset"):
         return ()
     manifest: dict[str, Any] = msgspec.json.decode(data)

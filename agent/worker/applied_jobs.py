@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-import msgspec
-
 from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.coverage.present_windows import with_past
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.job_blob import JobBlob, member_blob
 from agent.jobspec.reads import JobKey
 from agent.leader.schedules.timelines import timeline_of
+from agent.migrations.blobs import load_job
 from agent.replication.replica import Replica
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobMissing
@@ -33,7 +32,7 @@ class AppliedJobs:
         row = self._replica.table.rows.jobs.get(project, {}).get(name)
         if row is None:
             return None
-        blob = msgspec.json.decode(await self.blob("job", row.spec), type=JobBlob)
+        blob = load_job(await self.blob("job", row.spec))
         return member_blob(blob, row.partition) if row.partition else blob
 
     async def windows(self, key: JobKey) -> DataWindows | None:

@@ -23,7 +23,7 @@ from typing import Final
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec.job_blob import JobBlob
+from agent.migrations.blobs import load_job
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
@@ -223,7 +223,7 @@ class KeptFolders:
         return run.created_at_ms if run.created_at_ms < job.updated_at_ms else 0
 
     def _read_archives(self, digest: str) -> object:
-        return msgspec.json.decode(self._renderer.blobs.get(digest), type=JobBlob).files
+        return load_job(self._renderer.blobs.get(digest)).files
 
     async def close(self, attempt: LocalAttempt, run: Run, *, succeeded: bool) -> str:
         """Make durable what an attempt has written. Return why its files are lost; "" = they are not."""

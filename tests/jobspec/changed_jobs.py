@@ -7,6 +7,7 @@ from agent.jobspec.coverage.present_windows import with_past
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.jobspec import ScheduleSpec, WindowSpec
 from agent.jobspec.timeline import AddedTick, FormerWindow, Part, Timeline, WindowRule
+from agent.migrations.blobs import load_bundle
 from tests.jobspec.windows import DAY_MS, at, windows
 
 DAILY, WEEKLY, WEEKDAYS = "0 2 * * *", "0 2 * * MON", "0 2 * * MON-FRI"
@@ -32,7 +33,7 @@ def changed(old: ScheduleSpec, rule: WindowRule, new: ScheduleSpec, *added: Adde
 def of(timeline: Timeline, behavior: dict | None = None, **window: str) -> DataWindows:
     present = timeline.parts[-1].spec
     plain = windows(present.interval, location=present.location, behavior=behavior, **window)
-    return DataWindows.of(bundles.decode(bundles.encode(with_past(plain.bundle, timeline))))
+    return DataWindows.of(load_bundle(bundles.encode(with_past(plain.bundle, timeline))))
 
 
 WAS_WEEKLY = changed(schedule(WEEKLY), WEEK, schedule(DAILY))

@@ -17,6 +17,7 @@ from agent.jobspec.python_calls import Kind, StepKind, step_kind
 from agent.jobspec.render.compile import render_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.template_context import fixed_context
+from agent.migrations.blobs import load_bundle
 from prime._contract import CALL_FILE, IDLE, call_text
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"
@@ -132,13 +133,13 @@ def test_a_call_that_was_written_by_hand_is_refused() -> None:
 
 def test_a_function_gets_params_and_items_with_their_keys_in_order() -> None:
     bundle = bundle_of("x", task="""for_each: {values: '[{"z": 1, "a": 2}]'}""", event={"z": 1, "a": 2})
-    assert [*bundles.decode(bundles.encode(bundle)).params["event"]] == ["z", "a"]
+    assert [*load_bundle(bundles.encode(bundle)).params["event"]] == ["z", "a"]
     assert items_of(bundle, scheduled_at=AT, started_at=AT) == ('{"z":1,"a":2}',)
 
 
 def test_a_whole_float_of_an_event_stays_a_float() -> None:
     call = '{"function": "m:f", "sources": {"event": {"param": "json"}}}'
-    params = bundles.decode(bundles.encode(bundle := bundle_of("x", event={"price": 1.0}))).params
+    params = load_bundle(bundles.encode(bundle := bundle_of("x", event={"price": 1.0}))).params
     assert b'{"price":1.0}' in python_calls.call_file(call, bundle.job, params, None)
 
 

@@ -20,6 +20,7 @@ from agent.jobspec.jobspec import STEPS_MAX, TriggerRule
 from agent.jobspec.render.compile import compile_instance
 from agent.jobspec.render.resources import tried_resources
 from agent.jobspec.template_lookups import Masked, TaskOutputs
+from agent.migrations.blobs import load_bundle
 from agent.plugins import shipped
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
@@ -105,7 +106,7 @@ def test_steps_come_after_those_that_they_name_and_hooks_around_all() -> None:
 def test_a_job_with_steps_is_stored_and_written_back_in_its_order() -> None:
     keys = {"window": {"size": "1d"}, "behavior": {"max_active_steps": 2}}
     made = bundle(text(keys, z=step(retry={"count": 1}, timeout="5m"), a=step("z", pool="db", decides=False)))
-    assert parse_job(dump_job(made.job), "job.yaml").job == made.job == bundles.decode(bundles.encode(made)).job
+    assert parse_job(dump_job(made.job), "job.yaml").job == made.job == load_bundle(bundles.encode(made)).job
 
 
 @pytest.mark.parametrize(("own", "size"), [({}, "1d"), ({"window": {"size": "2d"}}, "2d")])

@@ -16,6 +16,7 @@ from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec, TaskSpec, WindowSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
 from agent.jobspec.timing import cron
+from agent.migrations.blobs import load_bundle
 from agent.util.timestamps import milliseconds, moment
 
 HOUR_MS = 3_600_000
@@ -127,7 +128,7 @@ def test_a_timeline_agrees_with_the_list_of_all_its_ticks(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(30))
 def test_the_incremental_windows_of_successive_ticks_meet(seed: int) -> None:
     timeline = drawn(random.Random(seed))
-    ticks, bundle = all_ticks(timeline), bundles.decode(bundles.encode(bundle_of(timeline)))
+    ticks, bundle = all_ticks(timeline), load_bundle(bundles.encode(bundle_of(timeline)))
     windows = [interval_of(bundle, moment(tick_ms)) for tick_ms in ticks]
     assert [milliseconds(one.end) for one in windows] == ticks
     assert [milliseconds(one.start) for one in windows[1:]] == ticks[:-1]
@@ -224,7 +225,7 @@ def test_the_bundle_of_a_job_that_has_had_one_timetable_does_not_repeat_it() -> 
     follower = replace(job, schedule=replace(job.schedule, after="other"))
     bundle = Bundle(job=follower, project="p", namespace="n", plugins={})
     assert b"timetables" not in bundles.encode(bundle)
-    assert bundles.decode(bundles.encode(bundle)).timeline == timeline
+    assert load_bundle(bundles.encode(bundle)).timeline == timeline
 
 
 def test_a_timetable_that_began_at_a_known_time_does_not_reach_back() -> None:

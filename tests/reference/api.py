@@ -73,6 +73,7 @@ _MEANINGS: Final = {  # for codes whose messages differ, have variable parts, or
     "invalid_partitions": "some partition keys were rejected, and the others were stored",
     "invalid_path": "invalid asset or file path",
     "job_elsewhere": "another namespace in the project has a job with this name",
+    "new_defaults": "jobs from an earlier release would get new defaults; send `accept_defaults`",
     "jobs_changed": "a job in `unchanged`, or its project, has changed; send its files in `specs`",
     "joining": "the agent has not joined a cluster yet",
     "lease_too_short": "a lease this short could expire during an election",

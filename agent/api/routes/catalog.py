@@ -230,6 +230,7 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
         move=sent.move,
         unchanged=sent.unchanged,
         prune_partitions=sent.prune_partitions,
+        accept_defaults=sent.accept_defaults,
     )
     return views.jobs_applied(done)
 

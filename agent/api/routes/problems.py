@@ -46,11 +46,18 @@ class ProblemsQuery(s.JobChoiceQuery, frozen=True):
     last: date | None = msgspec.field(default=None, name="to")
 
 
+_OLD_DEFAULTS: Final = (
+    "The first jobs, as `project/job`, that keep an earlier release's defaults until they are applied. Not a finding."
+)
+
+
 class ProblemsAnswer(ProblemReport, frozen=True, kw_only=True):
     __doc__ = ProblemReport.__doc__
 
     meta: s.MetaView
     backup_failure: Annotated[str | None, msgspec.Meta(description="Why backups are failing. Not a finding.")] = None
+    old_defaults: Annotated[tuple[str, ...], msgspec.Meta(description=_OLD_DEFAULTS)] = ()
+    old_defaults_count: int = 0
 
 
 class DismissBody(s.Request, frozen=True):
@@ -113,9 +120,26 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     meta = views.meta(context)
     meta = msgspec.structs.replace(meta, outdated=report.index < meta.applied_index)
     failure = context.backups.state.failure if context.backups else None
+    old = await _with_old_defaults(request, scope)
     return ProblemsAnswer(
-        **msgspec.structs.asdict(report), meta=meta, backup_failure=failure.cause if failure else None
+        **msgspec.structs.asdict(report),
+        meta=meta,
+        backup_failure=failure.cause if failure else None,
+        old_defaults=tuple(old[: sent.limit]),
+        old_defaults_count=len(old),
     )
+
+
+async def _with_old_defaults(request: web.Request, scope: Scope) -> list[str]:
+    """Return the jobs in a scope, as `project/job`, whose next apply needs `--accept-defaults`."""
+    service = context_of(request).service
+    table = service.context.replica.table
+    paths = []
+    for project in reach(request).projects_of(table):
+        if scope.project in (None, project):
+            names = await service.applier.old_defaults.of_project(project, reach(request))
+            paths += [f"{project}/{name}" for name in names]
+    return [path for path in paths if scope.has(table, path)]
 
 
 def _members_or_job(request: web.Request, project: str, name: str) -> list[str]:

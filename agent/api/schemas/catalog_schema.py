@@ -31,6 +31,8 @@ class JobsBody(Request, frozen=True):
     - `unchanged`: further jobs of this apply that need no files: the `digest` of each by its name, from
       `findUnchangedJobs`. If one has changed meanwhile, the request is refused with `jobs_changed`.
     - `prune_partitions`: end the keys that are no longer in the fixed `partitions` lists of these jobs.
+    - `accept_defaults`: jobs from an earlier release may get the new defaults that `listNewDefaults` lists. Otherwise
+      the request is refused with `new_defaults`.
     """
 
     specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
@@ -38,6 +40,7 @@ class JobsBody(Request, frozen=True):
     move: bool = False
     unchanged: Annotated[dict[str, str], msgspec.Meta(max_length=10_000)] = {}
     prune_partitions: bool = False
+    accept_defaults: bool = False
 
 
 class UnchangedBody(Request, frozen=True):

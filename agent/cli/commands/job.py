@@ -458,6 +458,7 @@ def _show_job(client: api.Client, response: api.JobDetailView) -> None:
 )
 @click.option("--yes", is_flag=True, help="Delete without confirmation. Required for non-interactive --prune.")
 @click.option("--force", is_flag=True, help="Check and store unchanged jobs too.")
+@click.option("--accept-defaults", is_flag=True, help="Give jobs from an earlier release this release's defaults.")
 @applying_options
 @python_option
 @format_option
@@ -471,6 +472,7 @@ def apply(
     prune: bool,  # noqa: FBT001
     yes: bool,  # noqa: FBT001
     force: bool,  # noqa: FBT001
+    accept_defaults: bool,  # noqa: FBT001
 ) -> None:
     """Deploy the project's jobs, or those under PATH, along with its variables and presets."""
     from agent.cli.project.apply import (
@@ -482,6 +484,7 @@ def apply(
         unapplied_match_notes,
     )
     from agent.cli.project.job_selection import read_jobs
+    from agent.cli.project.new_defaults import new_defaults, stop_for
     from agent.cli.project.plan import confirm_deletions, delete_jobs, told, unused_state_in
 
     if file is not None and where != Path():
@@ -492,9 +495,12 @@ def apply(
     folder = open_folder(where)
     name = folder.valid_project.name
     selection = read_jobs(client, folder, where, force=force)
+    defaults = new_defaults(client, selection)
+    if defaults and not accept_defaults:
+        stop_for(defaults)
     stale = confirm_deletions(client, selection, where, yes=yes) if prune else {}
     settings = apply_project(client, folder, selection.own, switch=switches())
-    responses = apply_jobs(client, selection, move=move, prune=prune)
+    responses = apply_jobs(client, selection, move=move, prune=prune, accept_defaults=bool(defaults))
     drop_settled_warnings(responses, folder, selection.jobs)
     applied = [job for response in responses for job in response["jobs"]]
     deletions = delete_jobs(client, name, stale)

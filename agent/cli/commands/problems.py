@@ -125,12 +125,21 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool, strict:
             formatting.advice(f"repair all   {command}")
     if cause := response.get("backup_failure"):  # older agents do not send it
         formatting.note(f"note: backups are failing ({cause}); run `prime cluster status` to see the error")
+    _note_old_defaults(response)
     findings = findings_of(response)
     fails_check = any(finding["fails_check"] for finding in findings)
     if strict and findings:
         raise SystemExit(RUN_FAILED)
     if check and fails_check:
         raise SystemExit(RUN_FAILED)
+
+
+def _note_old_defaults(response: api.ProblemsAnswer) -> None:
+    if number := response.get("old_defaults_count"):  # 0.30.0 does not send it
+        paths = response["old_defaults"]
+        jobs = ", ".join(paths) + (f" and {number - len(paths)} more" if number > len(paths) else "")
+        cure = "`prime job apply` lists what would change, and `--accept-defaults` applies it"
+        formatting.note(f"note: these jobs keep an earlier release's defaults: {jobs}; {cure}")
 
 
 def listed(client: api.Client, query: dict[str, Any]) -> api.ProblemsAnswer:

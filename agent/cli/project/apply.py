@@ -30,11 +30,12 @@ ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lack
 
 
 def apply_jobs(
-    client: api.Client, selection: Selection, *, move: bool = False, prune: bool = False
+    client: api.Client, selection: Selection, *, move: bool = False, prune: bool = False, accept_defaults: bool = False
 ) -> list[api.JobsAppliedView]:
     """Send jobs, by namespace, and return the responses. Raises Refused, with advice if a plugin is not applied yet.
 
     move: let them come from other namespaces. prune: end the keys that were deleted from fixed lists.
+    accept_defaults: give this release's defaults to jobs that an earlier one has stored.
     """
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.cli.project.skip_warnings import applied_downstreams, skip_warnings
@@ -45,6 +46,8 @@ def apply_jobs(
     refuse_unapplied(client, folder.valid_project.name, folder, jobs)
     requests = batches_of(jobs, selection.unchanged)
     options = {"move": True} if move else {}
+    if accept_defaults:
+        options["accept_defaults"] = True
     if prune and unlisted_members(client, selection):  # older agents refuse the key
         options["prune_partitions"] = True
     responses = []

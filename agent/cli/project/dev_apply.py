@@ -297,7 +297,7 @@ class Applier:
     def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.JobsAppliedView]:
         """Apply all jobs that have no errors, and return the responses. An agent accepts all of a request or none."""
         try:
-            responses = apply_jobs(self.client, Selection(folder, jobs), move=True, prune=True)
+            responses = apply_jobs(self.client, Selection(folder, jobs), move=True, prune=True, accept_defaults=True)
         except Refused as error:
             problems = _problems_of(error, jobs[0].file.path)
             if len(jobs) == 1:

@@ -188,6 +188,7 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "keeps_code": True,
             "old_models": None,
             "warnings": [],
+            "new_defaults": [],
         }
 
 
@@ -350,6 +351,8 @@ def _details(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) 
     if "code" in job:  # the code says what new files mean for the job, and their hashes would not
         values = [one for one in values if not _is_of_files(one)]
     yield from _values(values)
+    for text in job.get("new_defaults", ()):  # 0.30.0 sends none
+        yield f"    needs --accept-defaults: {plain(text)}"
     if moved := job.get("window"):
         yield f"    the window changes: tick {moved['tick']} will cover {moved['after']} instead of {moved['before']}"
     if job.get("renamed_to"):

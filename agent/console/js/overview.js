@@ -32,6 +32,7 @@ import {
   withOutput,
 } from "./problems.js";
 import { gapLines } from "./gaps.js";
+import { oldDefaults } from "./old-defaults.js";
 import { outdatedModels } from "./outdated.js";
 import { inputText } from "./params.js";
 import { repair } from "./repair.js";
@@ -115,6 +116,7 @@ export default function overview() {
         problems && stale(problems, more),
         problems && uncovered(problems, more),
         problems && doubtful(problems, more),
+        problems && oldDefaults(problems),
         data.families?.length > 0 && families(data),
         activity(data, ruler),
         el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)),

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import DataWindows
+from agent.migrations.blobs import load_bundle
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.runs.replays import parts_of
@@ -108,7 +108,7 @@ class ReplayGrids:
         return found
 
     async def _by_day(self, job: ReplayJob) -> _Days:
-        bundle = bundles.decode(await self._context.load(job.bundle))
+        bundle = load_bundle(await self._context.load(job.bundle))
         windows = DataWindows.of(bundle, replayed_link(job, bundle).timeline)
         found = defaultdict(list)
         ticks = (tick for first, last in job.stretches for tick in windows.timeline.within(first - 1, last))

@@ -17,6 +17,7 @@ from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Description
 from agent.lineage.job_keys import job_of
 from agent.lineage.listing import Listing
+from agent.migrations.blobs import load_bundle
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
@@ -169,7 +170,7 @@ class Listings:
         assets = self._assets.get(run.bundle)
         if run.bundle and assets is None:
             data = await self._context.load(run.bundle)
-            bundle = await asyncio.to_thread(bundles.decode, data)
+            bundle = await asyncio.to_thread(load_bundle, data)
             assets = self._assets.put(run.bundle, dbt_models.assets_of(bundle.job, bundle.assets))
         if not assets:
             raise ValueError("the run did not record its models")

@@ -81,7 +81,7 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.limits import ENTRIES_MAX
-from agent.jobspec.python_calls import is_dag, is_from_airflow
+from agent.jobspec.python_calls import is_dag
 from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import cron, duration, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
@@ -263,8 +263,6 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         run_name=reader.string("run_name", "", expected='a template in quotes, such as "{{ .params.day }}"') or UNSET,
         allow=_allowed_checks(reader) or UNSET,
     )
-    if is_from_airflow(job):
-        job = replace(job, edition=UNSET)
     for key in ("asset", "notify"):
         reader.find(key)
     if not reader.has("steps") and reader.find("window") is not None:

@@ -124,6 +124,11 @@ class Plugin:
         """Whether it is built in, shipped or a copy of a shipped plugin, so that prime knows what it does."""
         return bool(self.origin) or self.name in BUILTIN
 
+    @property
+    def is_shell(self) -> bool:
+        """Whether it is the built-in `shell`, which a project can replace with a plugin of its own."""
+        return (self.name, self.script_key) == (SHELL.name, SHELL.script_key)
+
     def version(self, name: str = "") -> PluginVersion:
         """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""
         requested = self.default_version if name in ("", DEFAULT) else name

@@ -18,7 +18,6 @@ import msgspec
 
 from agent.config.settings import PAGERDUTY_URL, SLACK_URL
 from agent.errors import Refusal
-from agent.jobspec import bundle as bundles
 from agent.jobspec.files.channels import MAIL, PAGERDUTY, SLACK
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationAddress, NotificationError, NotificationTarget
@@ -27,6 +26,7 @@ from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
 from agent.leader.notify import mail, pagerduty, slack, webhook
 from agent.leader.notify.notice import NO_CAUSE, Cause, Notice, link_of
 from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
+from agent.migrations.blobs import load_bundle
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import codec
@@ -186,7 +186,7 @@ def message(
 
 def _read(data: bytes, event: Event, secrets: Mapping[str, str]) -> tuple[NotificationTarget, NotificationAddress, str]:
     """Return an event's endpoint and run name. Raises NotificationError, SecretError, msgspec.ValidationError."""
-    bundle = bundles.decode(data)
+    bundle = load_bundle(data)
     rule = notifications.find(bundle.job, event.place)
     if rule is None:
         raise NotificationError("the run's job does not define this endpoint")

@@ -15,11 +15,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec import bundle
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.earlier_ticks import EarlierRuns, Known, Result, earlier_periods, earlier_spans
 from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.migrations.blobs import load_bundle
 from agent.replication.replica import Replica
 from agent.runtable.commands import FillRecord
 from agent.runtable.handlers.record_fills import SPANS_MAX, renamed_ms
@@ -141,7 +141,7 @@ class Round:
         specs = {}
         for digest in filter(None, digests[:BUNDLES_MAX]):
             try:
-                specs[digest] = bundle.decode(await self._load(digest)).job.schedule
+                specs[digest] = load_bundle(await self._load(digest)).job.schedule
             except (BlobError, msgspec.DecodeError) as error:
                 log.warning("the timetable of earlier runs is unknown", extra={"blob": digest, "error": str(error)})
         return await asyncio.to_thread(lambda: {at_ms: specs[one] for at_ms, one in bundles.items() if one in specs})

@@ -16,11 +16,13 @@ from agent.jobspec.bundle import INCREMENTAL
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.plain_wording import hides_ticks
-from agent.jobspec.python_calls import Kind, step_kind
+from agent.jobspec.python_calls import Kind, is_dag, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.jobspec.watchers import SUFFIX
 from agent.lineage import job_links, partitions
+from agent.migrations.blobs import untagged
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import (
@@ -57,6 +59,7 @@ from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.notes.waiting_runs import continuous_notes, still_waiting_notes, waiting_notes
+from agent.service.jobs.old_defaults import OldDefaults
 from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.jobs.publisher_checks import refuse_reading
 from agent.service.jobs.unchanged_jobs import kept_warnings
@@ -80,6 +83,7 @@ class JobApplier:
         self._catalog = catalog
         self._queries = queries
         self.checker = JobChecker(context, catalog)
+        self.old_defaults = OldDefaults(context, catalog)
         self._ticks = TickFinder()
 
     @property
@@ -97,6 +101,7 @@ class JobApplier:
         move: bool = False,
         unchanged: Mapping[str, str] | None = None,
         prune_partitions: bool = False,
+        accept_defaults: bool = False,
     ) -> Accepted:
         """Apply jobs, all or none. With `dry_run` they are only checked. With `move` they can change their namespace.
 
@@ -104,8 +109,9 @@ class JobApplier:
         stay as they are, and get their warnings and notes.
 
         prune_partitions: end the keys that the fixed lists of all these jobs no longer have.
+        accept_defaults: jobs that an earlier release has stored may get this release's defaults.
         Raises Refusal: "spec_invalid" with every problem of every file, "too_large" for assets beyond their limits,
-        "jobs_changed" if one of `unchanged` is not.
+        "jobs_changed" if one of `unchanged` is not, "new_defaults" if `accept_defaults` is needed.
         """
         check_name(project)
         check_name(namespace)
@@ -120,6 +126,7 @@ class JobApplier:
         warnings = tuple(dict.fromkeys((*checked.warnings, *earlier)))
         if dry_run:
             return Accepted(context.replica.applied_index, warnings=warnings)
+        await self.old_defaults.refuse_changes(project, () if accept_defaults else names)
         await self._catalog.ensure_project(project, caller)
         refuse_other_namespace(self._table, project, namespace, () if move else names)
         applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
@@ -184,10 +191,11 @@ class JobApplier:
             *_window_notes(empty),
             *await memory_notes(self._table, scope, blobs),
             *await volume_notes(self._table, scope, blobs),
+            *key_notes,
+            *family_hints.unlisted_notes(self._table.rows, project, names),
+            *family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names]),
+            *watching.notes,
         )
-        key_notes += family_hints.unlisted_notes(self._table.rows, project, names)
-        key_notes += family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names])
-        notes += (*key_notes, *watching.notes)
         return Accepted(
             index,
             names=tuple(names),
@@ -267,6 +275,8 @@ class JobApplier:
     async def _store_specs(self, project: str, namespace: str, checked: CheckedJobs) -> JobRows:
         """Make jobs and their assets durable (P1), and return their rows."""
         blobs = checked.blobs
+        if self._table.rows.level < levels.NEWEST:  # 0.30.0 would move a tagged DAG's manual runs to its latest tick
+            blobs = [replace(blob, job=untagged(blob.job)) if is_dag(blob.job) else blob for blob in blobs]
 
         def encode() -> tuple[list[bytes], set[str]]:
             specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs]

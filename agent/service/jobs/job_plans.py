@@ -59,6 +59,7 @@ from agent.service.jobs.notes.followed_jobs import all_stranded
 from agent.service.jobs.notes.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.notes.pattern_changes import reload_warnings
 from agent.service.jobs.notes.warning_plans import preview_of, with_warnings
+from agent.service.jobs.old_defaults import changes_in
 from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
@@ -123,6 +124,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `preview`: opaque input for `planWarnings`.
     - `code`: how its code changes, also through a variable; null if the job is new or keeps its code.
     - `keeps_code`: it is applied, and its code stays the same.
+    - `new_defaults`: how it will behave differently, because an earlier release has stored it.
     """
 
     name: str
@@ -143,6 +145,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     old_models: OldModelsView | None = None
     warnings: list[str] = []
     preview: bytes = b""
+    new_defaults: list[str] = []
 
 
 class JobPlans:
@@ -205,10 +208,11 @@ class JobPlans:
                 effect, changes, texts = await self._compare(project, namespace, file, blob, before, applied)
                 old = applied.get(before.spec) if before is not None else None
                 edges = pattern_changes(project, old, blob)
+                defaults = [] if old is None else changes_in(scope, old)
                 if old is not None:
                     changes += await _changed_files(comparison, old, blob)
                     texts |= await self._model_lines(project, comparison, old, blob, files)
-                    effect = Effect.CHANGED if changes or edges else effect
+                    effect = Effect.CHANGED if changes or edges or defaults else effect
                 next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
                 reloads = await reload_warnings(self._catalog, project, namespace, [blob], settings)
                 plan = PlannedJobView(
@@ -219,6 +223,7 @@ class JobPlans:
                     next_tick,
                     draft,
                     dependencies=edges,
+                    new_defaults=[change.text for change in defaults],
                     preview=with_warnings(preview, reloads) if reloads else preview,
                 )
                 edit, commands = await code.of_planned(before, old, blob, namespace, settings)

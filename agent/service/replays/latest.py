@@ -14,6 +14,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.needed_ticks import past_kind
 from agent.jobspec.partitions import family_of
+from agent.migrations.blobs import load_bundle
 from agent.runtable import codec
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
@@ -70,7 +71,7 @@ class LatestJobs:
                 continue
             compared.add((job.project, row.family))
             try:
-                own = bundles.decode(await self._context.load(job.bundle))
+                own = load_bundle(await self._context.load(job.bundle))
                 blob = await self._catalog.with_ticks(job.project, await self._catalog.job_blob(row))
             except BlobError as error:
                 raise Refusal("gone", f"cannot compare {job.job} with the applied job: {error}", 410) from error

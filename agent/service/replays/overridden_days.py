@@ -19,6 +19,7 @@ from agent.jobspec.files import params
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage.job_keys import path_of, present_path, record_of
 from agent.lineage.times import Stretch, joined_ranges
+from agent.migrations.blobs import load_bundle
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run, RunState
@@ -75,7 +76,7 @@ async def overridden_days(
     ticks_by_keys = defaultdict[tuple[str, ...], list[Stretch]](list)
     for digest, ticks in ticks_by_bundle.items():
         with suppress(BlobError):  # retention has deleted it
-            if keys := _overridden_keys(bundles.decode(await context.load(digest))):
+            if keys := _overridden_keys(load_bundle(await context.load(digest))):
                 ticks_by_keys[keys] += ticks
 
     _project, name = key

@@ -14,7 +14,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import interval_of
@@ -26,6 +25,7 @@ from agent.leader.schedules.timelines import previous_ms
 from agent.lineage import job_links, partitions
 from agent.lineage.readers import upstream_keys
 from agent.lineage.times import Stretch, merge_overlapping
+from agent.migrations.blobs import load_bundle
 from agent.runtable.commands import SubmitRun
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
@@ -259,10 +259,10 @@ def upstream_positions(
 async def in_replay(context: Context, replay: Replay, position: int) -> tuple[Bundle, Replayed]:
     """Return the bundle of a replay's job, and its upstream jobs in that replay. Raises BlobError."""
     plan = replay.plan
-    bundle = bundles.decode(await context.load(plan.jobs[position].bundle))
+    bundle = load_bundle(await context.load(plan.jobs[position].bundle))
     positions = upstream_positions(context.replica.table, plan, position, bundle, replay.created_at_ms)
     above = {key: plan.jobs[at] for key, at in positions.items()}
-    jobs = {key: (job, bundles.decode(await context.load(job.bundle))) for key, job in above.items()}
+    jobs = {key: (job, load_bundle(await context.load(job.bundle))) for key, job in above.items()}
     return bundle, Replayed(replay=replay.id, jobs=jobs, alone=not plan.gated, created_ms=replay.created_at_ms)
 
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.leader.replay_scheduler import ReplayPlanner
+from agent.migrations.blobs import load_bundle
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
@@ -211,7 +212,7 @@ class Replays:
             return ()
         job = replay.plan.jobs[0]
         try:
-            return override_notes(job, bundles.decode(await self._context.load(job.bundle)))
+            return override_notes(job, load_bundle(await self._context.load(job.bundle)))
         except BlobError as error:
             return (f"cannot read this replay's overrides: {error}",)
 

@@ -15,6 +15,7 @@ from agent.jobspec.checks.delivery_checks import variable_problem
 from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
 from agent.jobspec.watchers import EPOCH, rejecting_spec
+from agent.migrations.blobs import load_bundle
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import BY_WATCHER
 from agent.runtable.rows.model import Attempt, Origin, Run
@@ -231,7 +232,7 @@ class Watchers:
 
     async def _own_bundle(self, run: Run) -> bundles.Bundle:
         """Return what a watcher's run was created with. Raises Refusal for any other run."""
-        bundle = bundles.decode(await self._context.load(run.bundle))
+        bundle = load_bundle(await self._context.load(run.bundle))
         if not bundle.job.feeds:
             raise Refusal("forbidden", f"the job {run.job} is not a watcher", 403)
         return bundle

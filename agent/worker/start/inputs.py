@@ -17,7 +17,6 @@ from typing import Any, Final
 import msgspec
 
 from agent.errors import PrimeError
-from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.given import INPUT, GivenResult
 from agent.jobspec.partitions import inputs_of, member_name
@@ -28,6 +27,7 @@ from agent.lineage import partitions
 from agent.lineage.builds import check_stands_in, value_ticks_of_build
 from agent.lineage.job_keys import key_meant
 from agent.lineage.readers import Readers, upstream_keys
+from agent.migrations.blobs import load_bundle
 from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -311,7 +311,7 @@ class Inputs:
         return {**value, **entry, **(value if self._exact else {}), "steps": results}  # a skipped step gives None
 
     async def _is_function(self, run: Run, name: str) -> bool:
-        bundle = await asyncio.to_thread(bundles.decode, await self._jobs.blob("bundle", run.bundle))
+        bundle = await asyncio.to_thread(load_bundle, await self._jobs.blob("bundle", run.bundle))
         return wanted_by(bundle.job, name) is not None
 
     async def _of_step(self, run: Run, step: Instance, what: str) -> _Result:

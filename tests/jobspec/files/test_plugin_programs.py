@@ -14,6 +14,7 @@ from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.plugin import Plugin, parse_plugin
 from agent.jobspec.files.plugin_programs import BYTES_MAX, SEPARATOR, listed_programs, with_programs
 from agent.jobspec.jobspec import JobSpec
+from agent.migrations.blobs import load_bundle
 
 HEAD = "name: load\nplugintype: task\nexecutor: process\ncommand: run\n"
 TEXT = f'print("{{{{ .secret.X }}}}", "\u202e\0")\r\n{SEPARATOR}'
@@ -46,7 +47,7 @@ def test_a_bundle_names_programs_by_their_hash_and_any_text_survives() -> None:
     spec = job("{name: load}")
     bundle = bundles.Bundle(job=spec, project="p", namespace="n", plugins=bundles.used_plugins(spec, {"load": load}))
     assert b"print" not in bundles.encode(bundle)
-    assert bundles.decode(bundles.encode(bundle)).blobs == (digest,)
+    assert load_bundle(bundles.encode(bundle)).blobs == (digest,)
 
 
 def test_a_plugin_without_programs_keeps_its_text() -> None:

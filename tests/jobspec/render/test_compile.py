@@ -39,6 +39,7 @@ from agent.jobspec.render.launch import OWN_VARIABLES, instance_environment, job
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.ticks import schedule_of
 from agent.jobspec.timing.window import Interval
+from agent.migrations.blobs import load_bundle
 from agent.plugins import shipped
 from tests.jobspec.specs import AT, STARTED, job, plugin
 
@@ -598,8 +599,8 @@ def test_an_unknown_plugin_is_said_with_what_to_do() -> None:
 
 def test_the_bundle_comes_back_from_its_blob() -> None:
     of = bundle(assets={"a": "0" * 64}, preset=WindowSpec(size="1d"))
-    assert bundles.decode(bundles.encode(of)) == of
-    assert bundles.encode(of) == bundles.encode(bundles.decode(bundles.encode(of)))
+    assert load_bundle(bundles.encode(of)) == of
+    assert bundles.encode(of) == bundles.encode(load_bundle(bundles.encode(of)))
 
 
 def test_the_image_of_a_project_is_for_tasks_with_packages_that_name_none() -> None:

@@ -12,6 +12,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.render import notifications, webhook_body
 from agent.jobspec.render.notifications import NotificationError
+from agent.migrations.blobs import load_bundle
 
 HEAD = "version: 3\nname: job\nowner: me\ntask: {name: shell}\n"
 SECRETS = {"KEY": "s3cret"}
@@ -27,7 +28,7 @@ def bundle_of(body: object, on: str = "failure") -> Bundle:
     ).job
     assert job is not None
     assert parse_job(dump_job(job), "job.yaml").job == job
-    return bundles.decode(bundles.encode(Bundle(job=job, project="p", namespace="n", plugins={})))
+    return load_bundle(bundles.encode(Bundle(job=job, project="p", namespace="n", plugins={})))
 
 
 def sent(body: object, **event: object) -> Any:

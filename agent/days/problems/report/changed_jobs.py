@@ -8,6 +8,7 @@ from typing import Final
 from agent.days.problems.survey.endings import Ending
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
+from agent.migrations.blobs import load_bundle
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Job
 from agent.service.context import Context
@@ -47,9 +48,7 @@ class ChangedJobs:
     async def _compare(self, project: str, job: Job, bundle_id: str) -> bool:
         """Return whether an applied job differs from the stored bundle of a run. Raises BlobError, Refusal."""
         context = self._context
-        await context.fetch_missing([bundle_id])
-        of_run = await asyncio.to_thread(context.renderer.bundle, bundle_id)
-
+        of_run = await asyncio.to_thread(load_bundle, await context.load(bundle_id))
         blob = await self._catalog.job_blob(job)
         blob = await self._catalog.with_ticks(project, blob)
         scope = scope_of(context, project, job.namespace, self._catalog.plugins(project))

@@ -28,6 +28,8 @@ from agent.jobspec.template.reads import paths_read
 from agent.jobspec.workdir import has_workspace
 from agent.lineage.changes import repeats_skips
 from agent.lineage.job_keys import job_of, present_path
+from agent.migrations.blobs import load_bundle
+from agent.migrations.old_defaults import spelled_out
 from agent.runtable.commands import KeptInstance, SubmitRun
 from agent.runtable.rows.model import (
     INSTANCE_SUCCESSFUL,
@@ -84,7 +86,7 @@ class EarlierRuns:
 
     async def bundle(self, digest: str) -> Bundle:
         """Return a stored bundle, without the window of a batch. Raises BlobError."""
-        return bundles.decode(await self._context.load(digest)).unbatched
+        return load_bundle(await self._context.load(digest)).unbatched
 
     async def kept(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> tuple[KeptInstance, ...]:
         """Return what a new run with this bundle and the instances `plans` keeps of an earlier run of its tick.
@@ -143,7 +145,7 @@ class EarlierRuns:
 
         The risk is worded like those of `risks_of_keeping`. repeated: the instances of the run that run again.
         """
-        if run.workspace is None or is_allowed(bundle.job, Check.OLD_FILES):
+        if run.workspace is None or is_allowed(spelled_out(bundle).job, Check.OLD_FILES):
             return []
         begun = [task for task in tasks_in(run) if task.plan.name in repeated and (task.attempts or task.kept)]
         try:

@@ -16,10 +16,10 @@ from agent.days.repair.reuse.new_input import has_new_input
 from agent.days.tables.listings import Listings
 from agent.days.tables.model_results import Outcome, Outcomes
 from agent.errors import Refusal
-from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Graph
+from agent.migrations.blobs import load_bundle
 from agent.rendering.renderer import encrypted_secrets
 from agent.runtable.commands import KeptInstance
 from agent.runtable.rows.gate_rows import GatePlan
@@ -100,7 +100,7 @@ class PartialBuilds:
 
     async def _some_or_all(self, run: Run, failed: Instance, new: NewRun, doubt: str) -> Rebuild:
         """Return a build of only the remaining models, or of all models with the first doubt that forbids less."""
-        old = bundles.decode(await self._context.load(run.bundle))
+        old = load_bundle(await self._context.load(run.bundle))
         if not doubt:
             try:
                 self._check_run(run, failed, old, new)

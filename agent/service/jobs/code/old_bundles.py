@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.lineage.job_keys import applied_job, job_of, path_of, present_path, record_of
+from agent.migrations.blobs import load_bundle
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.code_rows import Codes
@@ -36,7 +36,7 @@ async def bundle_of_code(context: Context, key: JobKey, number: int) -> Bundle |
                 continue
             tried.add(run.bundle)
             try:
-                bundle = bundles.decode(await context.load(run.bundle))
+                bundle = load_bundle(await context.load(run.bundle))
             except BlobError:  # retention has deleted it
                 continue
             if not bundle.overrides and not bundle.own_assets:  # else it is not the job as it was applied

@@ -110,8 +110,6 @@ class Version:
             yield "for_each", "\n".join(spec.for_each.values)
         if condition := condition_of(spec):
             yield "when", condition
-        if self.job.edition:
-            yield "edition", self.job.edition
 
     def templates(self, spec: TaskSpec | HookSpec) -> list[str]:
         """Return the templates in the spec of an instance. That of its image is left out: each deploy has a new tag."""

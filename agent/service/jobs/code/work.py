@@ -84,7 +84,6 @@ def _work_of(bundle: Bundle, spec: TaskSpec | HookSpec) -> tuple[object, ...]:
         starts_in_workdir(bundle, spec),
         sorted(volumes_of(bundle.job, executor_of(bundle, spec))),
         bundle.job.version,
-        bundle.job.edition,
         bundle.plugins.get(spec.name),
         variables,
         params,

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import DataWindows
+from agent.migrations.blobs import load_bundle
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run
@@ -76,6 +76,6 @@ async def _named(run: Run, blobs: BlobStore, windows_of: WindowsOf) -> str:
     windows = None
     with suppress(BlobError, ValueError):
         if run.bundle:
-            windows = await asyncio.to_thread(lambda: DataWindows.of(bundles.decode(blobs.get(run.bundle))))
+            windows = await asyncio.to_thread(lambda: DataWindows.of(load_bundle(blobs.get(run.bundle))))
     day = day_words(windows or await windows_of(run.project, run.job), run.scheduled_at_ms)
     return f"{run.id} of {run.job} for {day}"

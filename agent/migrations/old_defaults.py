@@ -1,0 +1,180 @@
+"""The defaults that have changed since a job was stored, and how the job keeps the old ones (README.md).
+
+An upgrade alone must not make a stored job write something else. Each row of `CHANGES` says which jobs a new default
+affects, and spells out the old one in ordinary keys. The job gets the new default when it is applied again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.check_names import Check, is_allowed
+from agent.jobspec.files.implied import with_implied_behavior
+from agent.jobspec.files.plugin import SHELL
+from agent.jobspec.instances import written_instances
+from agent.jobspec.intervals import rule_of
+from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
+from agent.jobspec.python_calls import is_dag
+from agent.jobspec.render.launch import script_file, starts_beside_files
+from agent.jobspec.workdir import has_workspace, supports_workdir
+from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
+from agent.migrations.old_shell import with_old_shell
+
+
+class Change(NamedTuple):
+    """A default that has changed.
+
+    Attributes:
+        text: what an affected job does once it is applied again.
+        hint: what to write in its files to avoid that.
+        spell_out: returns a bundle that behaves as before. None if the stored job needs no conversion.
+    """
+
+    name: str
+    text: str
+    hint: str
+    affects: Callable[[Bundle], bool]
+    spell_out: Callable[[Bundle], Bundle] | None = None
+
+
+def has_old_defaults(job: JobSpec) -> bool:
+    """Return whether a job was stored with the defaults of 0.30.0 or earlier."""
+    return not job.edition
+
+
+def changes_of(bundle: Bundle) -> list[Change]:
+    """Return the new defaults that a stored job would get if its unchanged files were applied."""
+    return [change for change in CHANGES if change.affects(bundle)] if has_old_defaults(bundle.job) else []
+
+
+def spelled_out(bundle: Bundle) -> Bundle:
+    """Return a bundle that behaves under today's rules as it did when its job was stored.
+
+    Only execute the result. Code versions, plans and repairs compare the bundle as its author wrote it.
+    """
+    for change in changes_of(bundle):
+        if change.spell_out is not None:
+            bundle = change.spell_out(bundle)
+    return bundle
+
+
+def _shell_instances(bundle: Bundle) -> Iterator[TaskSpec | HookSpec]:
+    return (spec for _path, spec in written_instances(bundle.job) if bundle.plugins[spec.name].is_shell)
+
+
+def _has_plain_script(bundle: Bundle) -> bool:
+    """Return whether a script may lack `#!`. Assets are not read, so they always count."""
+    return not all(script_file(SHELL, spec.config) for spec in _shell_instances(bundle))
+
+
+def _starts_in_own_folder(bundle: Bundle) -> bool:
+    return any(starts_beside_files(bundle, spec) for spec in _shell_instances(bundle))
+
+
+def _runs_own_code(bundle: Bundle) -> bool:
+    return any(map(supports_workdir, bundle.plugins.values()))
+
+
+def _may_edit_files(bundle: Bundle) -> bool:
+    return bool(bundle.files) and _runs_own_code(bundle) and not is_allowed(bundle.job, Check.EDITED_FILES)
+
+
+def _may_misplace_state(bundle: Bundle) -> bool:
+    return bool(bundle.job.state) and not is_allowed(bundle.job, Check.UNSAVED_STATE)
+
+
+def _shares_a_folder(bundle: Bundle) -> bool:
+    job = bundle.job
+    return has_workspace(bundle) and not (is_dag(job) or is_allowed(job, Check.OLD_FILES))
+
+
+def _gets_a_limit(bundle: Bundle) -> bool:
+    return with_implied_behavior(bundle.job).behavior.max_active_runs != bundle.job.behavior.max_active_runs
+
+
+def _gets_failure_alerts(bundle: Bundle) -> bool:
+    stored = bundle.job.behavior
+    implied = with_implied_behavior(bundle.job).behavior
+    return (implied.notify, implied.webhook) != (stored.notify, stored.webhook)
+
+
+def _is_incremental_script(bundle: Bundle) -> bool:
+    return _runs_own_code(bundle) and bool(bundle.job.schedule.text) and rule_of(bundle).is_incremental
+
+
+def _allowing(check: Check) -> Callable[[Bundle], Bundle]:
+    return lambda bundle: replace(bundle, job=replace(bundle.job, allow=(*(bundle.job.allow or ()), check)))
+
+
+CHANGES: Final = (
+    Change(
+        "strict_shell",
+        "a script runs in bash, stops at the first command that fails, and `echo` prints backslashes",
+        "start the script with `#!/bin/sh`",
+        _has_plain_script,
+        with_old_shell,
+    ),
+    Change(
+        "starts_beside_files",
+        "a script starts in $JOB_DIR/in, beside its files, and gets no `in/.env` or `in/.secret`",
+        "write $JOB_DIR/in and $JOB_DIR/out in full, and read values from the environment",
+        _starts_in_own_folder,
+        with_old_shell,
+    ),
+    Change(
+        "frees_variable_names",
+        "PROJECT, NAMESPACE and JOB_NAME are unset, and so are START_DATE and END_DATE without a window",
+        "read PRIME_PROJECT, PRIME_NAMESPACE and PRIME_JOB, or set the old names in `env`",
+        _runs_own_code,
+        with_old_variables,
+    ),
+    Change(
+        "exact_environment",
+        "the values of `env` and `secrets` keep their leading and trailing spaces",
+        "remove the spaces; in a template, write `{{-` and `-}}`",
+        may_pad_a_variable,
+        with_trimmed_variables,
+    ),
+    Change(
+        "edited_files_fail",
+        "a task fails if it changes or deletes one of its `files`",
+        "set `allow: [edited_files]`",
+        _may_edit_files,
+        _allowing(Check.EDITED_FILES),
+    ),
+    Change(
+        "unsaved_state_fails",
+        "a run fails if it outputs new values for its state without `_state`",
+        "write `_state`, or set `allow: [unsaved_state]`",
+        _may_misplace_state,
+        _allowing(Check.UNSAVED_STATE),
+    ),
+    Change(
+        "fresh_folder_for_new_code",
+        "after a code change, a repair reruns every step in a new folder",
+        "set `allow: [old_files]`",
+        _shares_a_folder,
+        _allowing(Check.OLD_FILES),
+    ),
+    Change(
+        "serial_success_runs",
+        "the runs that `trigger.success` starts take turns",
+        "set `overlap: allow`",
+        _gets_a_limit,
+    ),
+    Change(
+        "alerts_without_schedule",
+        "failed runs are sent to the `on: problem` endpoints, as `failure` events",
+        "in a custom body, read `.event.problem` inside `with`",
+        _gets_failure_alerts,
+    ),
+    Change(
+        "manual_run_at_latest_tick",
+        "a manual run loads the latest complete period instead of the current one",
+        "pass `--at now`",
+        _is_incremental_script,
+    ),
+)

@@ -1,0 +1,113 @@
+"""The applied jobs that keep the defaults of an earlier release, and the stop before they get the new ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+from weakref import ref
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.job_blob import JobBlob
+from agent.migrations.old_defaults import CHANGES, Change, changes_of, has_old_defaults
+from agent.runtable.indexes import families
+from agent.service.auth.reach import Reach
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.job_validation import Scope, scope_of
+from agent.util.pacing import in_slices
+from agent.util.recent import Recent
+from agent.util.text import listed
+
+SPECS_MAX: Final = 20_000  # remembered (P12)
+PROJECTS_MAX: Final = 1000
+_READ_AT_ONCE: Final = 500  # specs
+
+Changes = Mapping[str, list[Change]]
+"""By job, the new defaults that it would get. It has no entry for a job that would stay the same."""
+
+
+class NewDefaultView(msgspec.Struct, frozen=True):
+    """A default that changes how some jobs behave once they are applied again.
+
+    - `text`: what the jobs will do.
+    - `hint`: what to change in a job that relies on the old default.
+    """
+
+    name: str
+    text: str
+    hint: str
+    jobs: list[str]
+
+
+class _Known(NamedTuple):
+    """The cached changes of a project. made_of: a value that changes with any job."""
+
+    made_of: object
+    changes: Changes
+
+
+class OldDefaults:
+    """Finds these jobs. A partitioned job counts once, and a watcher follows its job."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._of_specs = Recent[tuple[str, str], list[Change]](SPECS_MAX)
+        self._of_projects = Recent[str, _Known](PROJECTS_MAX)
+
+    async def of_project(self, project: str, reach: Reach) -> Changes:
+        """Return the changes of the jobs in a project that a caller may read."""
+        table = self._catalog.table
+        made_of = ref(table), table.job_changes
+        known = self._of_projects.get(project)
+        if known is None or known.made_of != made_of:
+            changes = await self.of_jobs(project, sorted(families.definitions(table.rows, project)))
+            known = self._of_projects.put(project, _Known(made_of, changes))
+        visible = reach.definitions_of(table, project) if known.changes else {}
+        return {name: changes for name, changes in known.changes.items() if name in visible}
+
+    async def of_jobs(self, project: str, names: Iterable[str]) -> Changes:
+        """Return the changes of those jobs that are applied. One whose spec is lost cannot run, so it has none."""
+        rows = {name: row for name in names if (row := self._catalog.defined(project, name))}
+        found = {name: self._of_specs.get((project, row.spec)) for name, row in rows.items()}
+        unread = [name for name, changes in found.items() if changes is None]
+        scopes: dict[str, Scope] = {}
+        for first in range(0, len(unread), _READ_AT_ONCE):
+            batch = {name: rows[name] for name in unread[first : first + _READ_AT_ONCE]}
+            blobs = await self._catalog.job_blobs(list(batch.values()))
+            async for name, row in in_slices(batch.items()):
+                if row.spec not in blobs:
+                    continue
+                if row.namespace not in scopes:
+                    plugins = self._catalog.plugins(project)
+                    scopes[row.namespace] = scope_of(self._context, project, row.namespace, plugins)
+                changes = changes_in(scopes[row.namespace], blobs[row.spec])
+                found[name] = self._of_specs.put((project, row.spec), changes)
+        return {name: changes for name, changes in found.items() if changes}
+
+    async def refuse_changes(self, project: str, names: Iterable[str]) -> None:
+        """Raise Refusal("new_defaults") if applying one of these jobs would give it a new default."""
+        defaults = by_default(await self.of_jobs(project, names))
+        if defaults:
+            differences = "; ".join(f"{listed(default.jobs)}: {default.text}" for default in defaults)
+            raise Refusal(
+                "new_defaults",
+                f"jobs from an earlier release would get new defaults ({differences})",
+                409,
+                hint="review them, then run `prime job apply --accept-defaults` with this release's CLI",
+            )
+
+
+def changes_in(scope: Scope, applied: JobBlob) -> list[Change]:
+    """Return the new defaults that an applied job would get."""
+    if applied.job.feeds or not has_old_defaults(applied.job):
+        return []
+    return changes_of(scope.bundle(applied))
+
+
+def by_default(changes: Changes) -> list[NewDefaultView]:
+    """Return each new default with the jobs that it affects."""
+    affected = {change: [name for name, of_job in changes.items() if change in of_job] for change in CHANGES}
+    return [NewDefaultView(change.name, change.text, change.hint, jobs) for change, jobs in affected.items() if jobs]
