@@ -16,8 +16,9 @@ _LAST_CHAINED: Final = 26  # up to this level, an archive passes older entries o
 
 def apply_released(table: Table, index: int, data: bytes) -> Any:
     """Apply an entry by the rules of the table's level, and return that release's `Applied`."""
-    result = released.rules(max(table.rows.level, _LAST_CHAINED)).apply(table, index, data)
-    if table.rows.level == levels.NEWEST:
+    level = table.rows.level
+    result = released.rules(max(level, _LAST_CHAINED)).apply(table, index, data)
+    if level < levels.SAFE_DEFAULTS <= table.rows.level:
         upgrade(table)
     return result
 

@@ -11,3 +11,4 @@ PREVIOUS: Final = 26  # 0.30.0, from which a cluster can be upgraded agent by ag
 NEWEST: Final = 27  # this release
 
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
+SAFE_DEFAULTS: Final = 27  # every job follows the same rules, and logs are masked

@@ -275,7 +275,7 @@ class JobApplier:
     async def _store_specs(self, project: str, namespace: str, checked: CheckedJobs) -> JobRows:
         """Make jobs and their assets durable (P1), and return their rows."""
         blobs = checked.blobs
-        if self._table.rows.level < levels.NEWEST:  # 0.30.0 would move a tagged DAG's manual runs to its latest tick
+        if self._table.rows.level < levels.SAFE_DEFAULTS:  # 0.30.0 would backdate a tagged DAG's manual runs
             blobs = [replace(blob, job=untagged(blob.job)) if is_dag(blob.job) else blob for blob in blobs]
 
         def encode() -> tuple[list[bytes], set[str]]:
