@@ -16,9 +16,8 @@ import hashlib
 import json
 import logging
 import os
-import signal
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -44,7 +43,6 @@ from executors.local.process_records import End, Record, as_executor_errors, loa
 from executors.local.python_tools import PythonCache
 from executors.local.supervisor_checks import CHECK_S, connection, until_hung
 from executors.local.supervisor_order import Order
-from executors.pidfd import open_pidfd, send_signal
 from executors.privileges import User, check_capabilities, look_up, share, user_of_namespace
 from executors.process_state import RECORD, STOP, UNWATCHED
 from executors.supervisor import DECIDED, DISK_FULL, UNABLE
@@ -54,21 +52,6 @@ _log = logging.getLogger(__name__)
 
 _STARTS_IN_FLIGHT_MAX = 32
 _STOP_SLACK_S = 10.0  # a supervisor that has not ended its attempt this long after the grace is stuck and is killed too
-
-
-@contextlib.contextmanager
-def _pidfd(record: Record) -> Iterator[int | None]:
-    """Yield a handle on the supervisor of `record`; None if it is gone, even if its pid has been reused."""
-    fd = None
-    if record.boot_id == boot_id():
-        with contextlib.suppress(ProcessLookupError):
-            fd = open_pidfd(record.pid)
-    try:
-        # Open the handle before checking: it then keeps referring to the same process.
-        yield fd if procfs.start_ticks(record.pid) == record.start_ticks else None
-    finally:
-        if fd is not None:
-            os.close(fd)
 
 
 class ProcessExecutor(LocalExecutor):
@@ -225,7 +208,7 @@ class ProcessExecutor(LocalExecutor):
         """
         if record is not None:
             task = record.task(self.state(name))
-            return procfs.Marks(record.directory, record.limit_us, task, record.pid if record.shared else None)
+            return procfs.Marks(record.directory, record.limit_us, task, record.pid)
         digest = hashlib.sha256(os.fsencode(self.state(name))).digest()
         return procfs.Marks(str(directory.absolute()), procfs.limit_mark(int.from_bytes(digest[:8])))
 
@@ -349,12 +332,6 @@ class ProcessExecutor(LocalExecutor):
             write_error = write_stop_file(self.state(record.name), record.name, grace_s)
             if write_error is not None and set(await asyncio.to_thread(procfs.marked, marks)) <= {record.pid}:
                 raise write_error from None
-            if not record.shared:
-                with _pidfd(record) as fd:
-                    if fd is not None:
-                        send_signal(fd, signal.SIGKILL)
-                        await readable(fd)
-                return
             await self._end(record, marks, "its supervisor did not respond; its processes have been killed")
             self._given_up.wake(record.name)
 
@@ -363,21 +340,12 @@ class ProcessExecutor(LocalExecutor):
 
         stop_s: request a stop with this grace first.
         """
-        with self._given_up.waiting(record.name) as ended:
-            if record.shared:
-                with connection(self.state(record.name)) as sock:
-                    if sock is not None:
-                        if stop_s is not None:
-                            with contextlib.suppress(ConnectionError):  # it has just ended
-                                sock.send(str(stop_s).encode())
-                        await readable(sock.fileno(), ended)
-                return
-            with _pidfd(record) as fd:
-                if fd is not None:
-                    if stop_s is not None:
-                        with contextlib.suppress(ProcessLookupError):
-                            send_signal(fd, signal.SIGTERM)
-                    await readable(fd, ended)
+        with self._given_up.waiting(record.name) as ended, connection(self.state(record.name)) as sock:
+            if sock is not None:
+                if stop_s is not None:
+                    with contextlib.suppress(ConnectionError):  # it has just ended
+                        sock.send(str(stop_s).encode())
+                await readable(sock.fileno(), ended)
 
     async def remove(self, name: str, directory: Path) -> None:
         """See `Executor.remove`. Raises ExecutorError while the attempt is running: stop it first."""
@@ -390,8 +358,8 @@ class ProcessExecutor(LocalExecutor):
             await asyncio.to_thread(remove_state, state)
 
     def _is_supervised(self, record: Record) -> bool:
-        with connection(self.state(record.name)) if record.shared else _pidfd(record) as fd:
-            return fd is not None
+        with connection(self.state(record.name)) as sock:
+            return sock is not None
 
     def _is_running(self, record: Record | None, marks: procfs.Marks) -> bool:
         if record is not None:

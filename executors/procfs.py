@@ -49,7 +49,7 @@ class Marks:
         directory: the attempt's.
         limit_us: see `limit_mark`.
         task: (pid, start ticks) of the process that leads their session; None = unknown.
-        supervisor: pid of their supervisor if it also runs other attempts. It has the mark while it starts the task.
+        supervisor: pid of their supervisor, which also runs other attempts. It has the mark while it starts the task.
     """
 
     directory: str

@@ -13,7 +13,7 @@ import json
 import os
 import select
 import signal
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -75,7 +75,7 @@ def work_of(end: Mapping[str, Any], processes: Mapping[int, ProcessInfo], boot_i
     record = _record(Path(end["state"]), boot_id)
     supervisor = _same(processes.get(record.get("pid", 0)), record.get("start_ticks"))
     task = record.get("task_pid", 0)
-    work = [
+    return [
         process
         for process in processes.values()
         if process is not supervisor
@@ -89,16 +89,13 @@ def work_of(end: Mapping[str, Any], processes: Mapping[int, ProcessInfo], boot_i
             )
         )
     ]
-    if supervisor is None or record.get("shared"):
-        return work
-    return _with_below(supervisor, work, processes)
 
 
 def _record(state: Path, boot_id: str) -> dict[str, Any]:
     """Return the supervisor's record of the start; empty if it is missing, invalid or of a later format."""
     try:
         record = json.loads((state / RECORD).read_bytes())
-        if record.get("shared"):
+        if "task_pid" not in record:
             record["task_pid"], record["task_start_ticks"] = noted_task(state) or (0, 0)
         numbers = [record[name] for name in ("pid", "start_ticks", "task_pid", "task_start_ticks")]
         known = record["boot_id"] == boot_id and all(type(number) is int for number in numbers)
@@ -115,21 +112,6 @@ def _same(process: ProcessInfo | None, ticks: int | None) -> ProcessInfo | None:
 def _of_that_session(process: ProcessInfo, leader: ProcessInfo | None, ticks: int) -> bool:
     """Return whether it belongs to this session, not to a later one with the same number."""
     return process.start_ticks >= ticks and (leader is None or leader.start_ticks == ticks)
-
-
-def _with_below(
-    root: ProcessInfo, work: Iterable[ProcessInfo], processes: Mapping[int, ProcessInfo]
-) -> list[ProcessInfo]:
-    """Return `work` and all descendants of `root`: a supervisor adopts the orphans of its task."""
-    found = {process.pid: process for process in work}
-    parents = [root.pid]
-    while parents:
-        parent = parents.pop()
-        for process in processes.values():
-            if process.parent == parent:
-                found[process.pid] = process
-                parents.append(process.pid)
-    return list(found.values())
 
 
 def send(pid: int, ticks: int, number: signal.Signals, wait_s: float = 0.0) -> bool:

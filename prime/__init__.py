@@ -73,8 +73,6 @@ class Run:
         ticks: how many ticks the window covers. It is more than 1 only in a batch.
     """
 
-    ticks = 1  # a function or a subclass may use the names `ticks` and `days` for its own values
-
     def __init__(
         self,
         scheduled_at: datetime,
@@ -89,30 +87,21 @@ class Run:
         self.end = end
         self.id = id
         self.attempt = attempt
-        if ticks != 1:
-            self.ticks = ticks
+        self.ticks = ticks
 
     @property
     def day(self) -> date:
         """The first day of the window. Raises Fail in a batch, where using it would leave out the other days."""
-        ticks: object = self.ticks
-        if isinstance(ticks, int) and ticks > 1:
+        if self.ticks > 1:
             raise Fail("run.day is unavailable in a batch; use run.days or run.start and run.end, or remove batch_size")
         return self.start.date()
 
     @property
     def days(self) -> list[date]:
         """The dates that the window overlaps, oldest first."""
-        if "days" in vars(self):
-            own: list[date] = vars(self)["days"]
-            return own
         first = self.start.date()
         last = max(first, (self.end - timedelta.resolution).date())
         return [first + timedelta(offset) for offset in range((last - first).days + 1)]
-
-    @days.setter
-    def days(self, value: Any) -> None:
-        vars(self)["days"] = value
 
     @classmethod
     def of(cls, day: str | date, days: int = 1) -> Run:

@@ -20,26 +20,18 @@ _IGNORED: Final = re.compile(r"#.*\bprime: *ignore +(partitions *, *)?batch_size
 _read: Final[set[str]] = set()  # a task makes only one call
 
 
-def watch(run: prime.Run) -> None:
-    """Record which attributes of a run are read.
+class BatchRun(prime.Run):
+    """A run that records which of its attributes are read."""
 
-    This extends the class in the task's process. A subclass would break code that looks up `type(run)`.
-    """
-    plain_repr = prime.Run.__repr__
+    def __getattribute__(self, name: str) -> Any:
+        _read.add(name)
+        return super().__getattribute__(name)
 
-    def recording_getattribute(self: object, name: str) -> Any:
-        if self is run:
-            _read.add(name)
-        return object.__getattribute__(self, name)
-
-    def unrecorded_repr(self: Any) -> str:
+    def __repr__(self) -> str:
         before = set(_read)
-        text = plain_repr(self)
+        text = super().__repr__()
         _read.intersection_update(before)  # printing the window does not load it
         return text
-
-    prime.Run.__getattribute__ = recording_getattribute  # type: ignore[method-assign]
-    prime.Run.__repr__ = unrecorded_repr  # type: ignore[method-assign]
 
 
 def warn(function: Callable[..., Any]) -> None:

@@ -144,7 +144,7 @@ class Calls:
         params = params_of(calls, _trigger_params(self._keys), typed=self._typed)
         more = {"description": inspect.getdoc(function), "params": params}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
-        spec["requires_prime"] = "0.23"  # an older agent would call the function without its arguments
+        spec["requires_prime"] = "0.23"
         if self._typed:
             spec["requires_prime"] = "0.29"
         task = dict(keys.get("task", {}))

@@ -14,8 +14,9 @@ import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime
+from email.message import Message
 from enum import Enum
-from http.client import HTTPException
+from http.client import HTTPException, HTTPResponse
 from numbers import Integral
 from pathlib import Path
 from typing import IO, Any, Final
@@ -24,6 +25,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from prime import _values
+from prime._agent_versions import CLUSTER_PATH, TOO_OLD, needs_version_check, why_too_old
 from prime._basics import Fail, File
 from prime._contract import IDLE, VALUE_BYTES_MAX, lacks_outputs
 
@@ -120,6 +122,7 @@ class Client:
             self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._patience_s = patience_s
         self._current = 0
+        self._too_old: dict[str, str] = {}  # by checked host: its error, or ""
         self.project = project
 
     def run(
@@ -152,7 +155,7 @@ class Client:
         for name, value in body["params"].items():
             _check_json(name, value)
         accepted = self.request(f"{path}/runs", body, key=key or str(uuid.uuid4()))
-        _print_warnings(accepted.get("notes", ()))
+        _print_warnings(accepted["notes"])
         return str(accepted["run"]["id"])
 
     def _param(self, job_path: str, value: object) -> object:
@@ -189,9 +192,9 @@ class Client:
         while len(found) < limit:
             page = self.request(f"runs?{urlencode([*query, *cursor])}")
             found += page["runs"]
-            if page.get("notes") and not found:
+            if page["notes"] and not found:
                 raise ValueError("; ".join(page["notes"]))
-            if page.get("unchecked"):
+            if page["unchecked"]:
                 sys.stderr.write(f"warning: the params of {page['unchecked']} runs of {job} are unavailable\n")
             if page["next_cursor"] is None:
                 break
@@ -290,9 +293,7 @@ class Client:
         return list(self.request(f"{self._set_path(name, namespace)}?consistent=true")["keys"])
 
     def _change_partitions(self, name: str, namespace: str, body: _Json, *, partial: bool) -> Any:
-        if partial:  # older agents reject the key
-            body = {**body, "partial": True}
-        response = self.request(self._set_path(name, namespace), body, key=str(uuid.uuid4()))
+        response = self.request(self._set_path(name, namespace), {**body, "partial": partial}, key=str(uuid.uuid4()))
         sys.stderr.writelines(f"{note}\n" for note in response["notes"])
         return response
 
@@ -367,7 +368,9 @@ class Client:
             if answer["run"]["finished_at"] or time.monotonic() >= until_s:
                 break
             wait_s = WAIT_S
-            is_lent = (self._in_task and _lend_slot(self, "waiting")) or is_lent  # another thread may have taken it
+            if self._in_task:  # each time, because another thread may have taken it back
+                _lend_slot(self, "waiting")
+                is_lent = True
         if is_lent:
             _take_slot(self)
         return answer
@@ -387,14 +390,16 @@ class Client:
         """See `request`. into: gets the bytes of the response, which is no JSON."""
         method = method or ("GET" if body is None else "POST")
         data = body if body is None or isinstance(body, _Upload) else json.dumps(body).encode()
+        whole_path = f"/api/v1/{path.lstrip('/')}"
         is_safe = method == "GET" or bool(key)
         until_s = time.monotonic() + self._patience_s
         for number in itertools.count():
             host = self._hosts[self._current]
             try:
-                return self._send(f"{host}/api/v1/{path.lstrip('/')}", method, data, key, into)
+                return self._send(host, whole_path, method, data, key, into)
             except HTTPError as error:
                 failure = _refusal(error)
+                self._refuse_old_agent(host, method, whole_path, error.code, error.headers)
                 repeats = error.code in TEMPORARY and (is_safe or error.code == TEMPORARY[0])
                 repeats = repeats and failure.code != "too_many_uploads"  # that lasts for up to an hour
             except (OSError, HTTPException, json.JSONDecodeError) as error:
@@ -408,7 +413,34 @@ class Client:
             time.sleep(min(0.1 * number, 5))
         raise failure
 
-    def _send(self, url: str, method: str, data: bytes | _Upload | None, key: str, into: IO[bytes] | None) -> Any:
+    def _refuse_old_agent(self, host: str, method: str, path: str, status: int, headers: Message) -> None:
+        """Raise RequestFailed if a response is from an agent that is too old for this client."""
+        if self._in_task or not needs_version_check(method, path, status, headers):
+            return
+        if host not in self._too_old:
+            try:
+                with self._open(host + CLUSTER_PATH, "GET", None, "") as response:
+                    cluster = response.read()
+            except (OSError, HTTPException):  # the next request reports a host that is away
+                return
+            self._too_old[host] = why_too_old(cluster)
+        if self._too_old[host]:
+            raise RequestFailed(self._too_old[host], 409, TOO_OLD)
+
+    def _send(
+        self, host: str, path: str, method: str, data: bytes | _Upload | None, key: str, into: IO[bytes] | None
+    ) -> Any:
+        with self._open(host + path, method, data, key) as response:
+            self._refuse_old_agent(host, method, path, response.status, response.headers)
+            if into is None:
+                return json.loads(response.read() or "null")
+            into.truncate(into.seek(0))
+            shutil.copyfileobj(response, into)
+            if response.length:  # reading in pieces does not notice that
+                raise ConnectionError("the response is incomplete")
+            return None
+
+    def _open(self, url: str, method: str, data: bytes | _Upload | None, key: str) -> HTTPResponse:
         request = Request(url, data, {"Content-Type": "application/json"}, method=method)  # noqa: S310  HTTP, see above
         read_s = READ_S
         if isinstance(data, _Upload):
@@ -420,25 +452,14 @@ class Client:
         if self._token:
             request.add_unredirected_header("Authorization", f"Bearer {self._token}")
         proxies = ProxyHandler({} if self._in_task or urlsplit(url).hostname in _LOOPBACK else None)
-        with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=read_s) as response:
-            if into is None:
-                return json.loads(response.read() or "null")
-            into.truncate(into.seek(0))
-            shutil.copyfileobj(response, into)
-            if response.length:  # reading in pieces does not notice that
-                raise ConnectionError("the response is incomplete")
-            return None
+        opener = build_opener(proxies, HTTPSHandler(context=self._tls))
+        response: HTTPResponse = opener.open(request, timeout=read_s)
+        return response
 
 
-def _lend_slot(client: Client, state: str) -> bool:
-    """Lend the slot of this task. Return False if an agent's release is too old for that. Raises RequestFailed."""
-    try:
-        client.request("slot", {"state": state}, method="PUT", key=state)
-    except RequestFailed as error:
-        if error.status != 404 and error.code != "feature_level":
-            raise
-        return False
-    return True
+def _lend_slot(client: Client, state: str) -> None:
+    """Lend the slot of this task. Raises RequestFailed."""
+    client.request("slot", {"state": state}, method="PUT", key=state)
 
 
 def _take_slot(client: Client) -> None:
@@ -516,6 +537,6 @@ def _last_task(run: _Json) -> _Json | None:
     if not tasks:
         raise RunFailed(f"the run {run['id']} of {run['job']} has no value: it was imported", run)
     approvals = [instance for instance in run["instances"] if instance["hook_type"] == "approval"]
-    awaited = {name for one in (*tasks, *approvals) for name in one.get("after", ())}  # an approval takes over `after`
+    awaited = {name for one in (*tasks, *approvals) for name in one["after"]}  # an approval takes over `after`
     task, *others = (one for one in tasks if one["name"] not in awaited)
     return None if others else dict(task)

@@ -23,7 +23,7 @@ import prime
 from prime._contract import CALL, IMPORTS, call_head
 from prime._habits import equivalent
 from prime._leading import LeadingImports, imported_by
-from prime._skips import can_skip, side_step_warnings
+from prime._skips import side_step_warnings
 from prime._sources import Sources
 from prime._specs import keyword_warnings, lacking, plain, spec_of
 
@@ -179,7 +179,6 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         raise TypeError("assets: expected a dict that maps paths to strings")
     modules = calls.modules if calls is not None else []
     code = {path.as_posix(): entry for module in modules for path, entry in _entries(module, namespaces).items()}
-    has_steps = calls is not None and len(spec.get("steps", ())) > 1
     is_own = partial(_inside, Path.cwd())
     warnings = [] if calls is None else [*calls.warnings, *side_step_warnings(calls, is_own)]
     return {
@@ -194,7 +193,6 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         "item_warnings": [] if calls is None else calls.item_warnings,
         "has_command": job.keys.get("run") is not None,
         "has_run": calls is None or calls.has_run,
-        "skips_after_steps": has_steps and can_skip(job.function, is_own),
         "warnings": [*(f"{keyword}: {text}" for keyword, text in keyword_warnings(job.keys)), *warnings],
     }
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from prime._client import RequestFailed
 from prime._file_listing import File
 from prime._file_patterns import Pattern
 from prime._file_stalls import Departures, Stall, Stalls
@@ -17,7 +16,6 @@ from prime._watch import Json, Watcher, WatcherWarning
 KEEP_S: Final = 86_400  # how long the status shows a warning
 OLD_FILES_MAX: Final = 250_000  # with this many files before `since`, their arrivals are not noticed (P12)
 _PATH_MAX: Final = 300  # characters of a path in a message
-_NO_ROUTE: Final = 404  # from an agent of 0.29.0, which can run this program during a rolling upgrade
 
 
 class FileWarnings:
@@ -131,13 +129,8 @@ class FileWarnings:
 
 
 def _run_of_event(watcher: Watcher, key: str) -> Json | None:
-    """Return the run of an event that was submitted before. None: it has none, or the agent is too old to say."""
-    try:
-        run: Json = watcher.outside.request("watch/run", {"epoch": watcher.epoch, "key": key})
-    except RequestFailed as error:
-        if error.status == _NO_ROUTE:
-            return None
-        raise
+    """Return the run of an event that was submitted before. None: it has none."""
+    run: Json = watcher.outside.request("watch/run", {"epoch": watcher.epoch, "key": key})
     return run if run["run"] else None
 
 

@@ -2,7 +2,7 @@
 
 A row holds the hashes with the same first byte, so one new file rewrites 1/256 of them. Its JSON is
 `{"present": HASHES, "absent": {HOUR: HASHES}}`, where HASHES is base64 and HOUR counts from 1970. For Cloud
-Storage, a row also has `"generations": HASHES`, which prime 0.29.0 ignores and drops.
+Storage, a row also has `"generations": HASHES`.
 """
 
 from __future__ import annotations

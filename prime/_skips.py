@@ -12,7 +12,7 @@ from prime._calls import Calls, layers
 def side_step_warnings(calls: Calls, is_own: Callable[[str], object]) -> Iterator[str]:
     """Yield a warning for each step that can skip the job's function, which does not use its result."""
     for name, function in calls.side_steps.items():
-        if can_skip(function, is_own):
+        if _can_skip(function, is_own):
             yield (
                 f"if the step {name} raises prime.Skip, the job's function is skipped too, although it does not use "
                 f"that step's result; make the step conditional with @prime.step(when=...), or if it should stop "
@@ -20,7 +20,7 @@ def side_step_warnings(calls: Calls, is_own: Callable[[str], object]) -> Iterato
             )
 
 
-def can_skip(function: object, is_own: Callable[[str], object]) -> bool:
+def _can_skip(function: object, is_own: Callable[[str], object]) -> bool:
     """Return whether a function names `Skip`, or one of the project's functions that it names does.
 
     is_own: returns whether a file belongs to the project.

@@ -11,6 +11,7 @@ from typing import Final
 
 from aiohttp import web
 
+from agent import __version__
 from agent.api import views
 from agent.api.airflow import dialect
 from agent.api.context import ApiContext
@@ -37,6 +38,7 @@ from agent.runtable.rows.catalog_rows import SECRET_NAME, Role
 from agent.util.clock import loop_time
 from agent.util.error_lines import SEARCHED_LINES
 from agent.util.shares import Shares
+from prime._agent_versions import VERSION_HEADER
 
 log = logging.getLogger(__name__)
 
@@ -67,6 +69,7 @@ def build_app(context: ApiContext) -> web.Application:
     app[CONTEXT] = context
     app.on_response_prepare.append(_add_staleness)
     app.on_response_prepare.append(_add_agents)
+    app.on_response_prepare.append(_add_version)
     app.on_response_prepare.append(wording.add_header)
     app.on_response_prepare.append(problems.add_request_id)
     app.on_response_prepare.append(agent_origins.allow)
@@ -247,6 +250,11 @@ async def _add_agents(request: web.Request, response: web.StreamResponse) -> Non
     if response.status < 400 and role_of(request) is not None and (others := agent_origins.others_of(context)):
         response.headers[CLUSTER] = context.service.context.replica.table.rows.cluster
         response.headers[AGENTS] = ", ".join(others)
+
+
+async def _add_version(_request: web.Request, response: web.StreamResponse) -> None:
+    """Name this agent's version, so that a client need not ask whether the agent is too old."""
+    response.headers[VERSION_HEADER] = __version__
 
 
 def _logged_path(request: web.Request) -> dict[str, str]:

@@ -182,10 +182,8 @@ class Backups:
     async def _ask(self, leader: int) -> None:
         try:
             reported = await self._calls.request(leader, AskBackups(), BackupState, timeout_s=REQUEST_S)
-        except Refusal as refusal:
-            if refusal.code != "unknown_question":  # the leader is silent, and the age of the last backup grows
-                return
-            reported = BackupState()
+        except Refusal:  # the leader is silent, and the age of the last backup grows
+            return
         if self._replica.leader != leader:
             return
         if reported.plan is None and self._plan is None:
@@ -249,7 +247,7 @@ class Backups:
             while (await self._calls.request(node, AskSaving(), SavingState, timeout_s=HANDOVER_S)).is_saving:
                 was_saving = True
                 await asyncio.sleep(ROLE_S)
-        except Refusal as refusal:  # it is down, or has an earlier release
+        except Refusal as refusal:  # it is down
             if was_saving:
                 fields = {"former_leader": self._replica.name_of(node), "error": str(refusal)}
                 log.warning("backup abandoned, because the former leader does not respond", extra=fields)

@@ -2051,15 +2051,6 @@ class RunAnswer(TypedDict, closed=True):
     run: RunView
     meta: MetaView
 
-class RunBody(TypedDict):
-    scheduled_at: NotRequired[str | None]
-    params: NotRequired[Mapping[str, Any]]
-    config: NotRequired[Mapping[str, str]]
-    check_dependencies: NotRequired[bool]
-    reason: NotRequired[str]
-    given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
-    params_from: NotRequired[str | None]
-
 class RunChangeView(TypedDict, closed=True):
     id: str
     project: str

@@ -97,7 +97,7 @@ def reason_option(command: F) -> F:
 
 
 def with_reason(body: T, reason: str) -> T:
-    """Return the body of a request with the reason, if one is given. Agents of older releases do not know the key."""
+    """Return the body of a request with the reason, if one is given."""
     return cast("T", {**cast("Any", body), "reason": reason}) if reason else body
 
 
@@ -134,9 +134,6 @@ def refused(error: Refused) -> None:
     """Print why an agent refused a request, with the place of each problem, and exit with code 4."""
     if not error.problems:
         fail(f"{error.detail} ({error.code}){_token_advice(error)}{_apply_advice(error)}", REFUSED, hint=error.hint)
-    if any("unknown key 'requires_prime'" in problem["message"] for problem in error.problems):
-        what = "Python function jobs and `requires_prime` need agent version 0.23 or later"
-        fail(f"{what}; upgrade all agents, or use a CLI that matches their version ({error.code})", REFUSED)
     show_problems(error.problems, folder_here())
     errors = sum(problem["severity"] == "error" for problem in placed(error.problems, folder_here()))
     fail(f"the agent rejected the request: {count(errors, 'error')} ({error.code})", REFUSED)
@@ -208,7 +205,7 @@ def _check_environment(client: api.Client, folder: Folder, name: str) -> None:
     if folder.project is None or context.resilient_parsing or _uses_values(context.command):
         return
     with suppress(Refused):  # not applied yet, or the caller may not read it
-        theirs = client.get(("projects", folder.project.name)).get("environment")
+        theirs = client.get(("projects", folder.project.name))["environment"]
         text = f"environment {name} sets no host, and project {folder.project.name} at {client.hosts[0]} uses"
         if theirs and theirs != name:
             fail(f"{text} environment {theirs}; choose the right cluster with --context", REFUSED)

@@ -69,7 +69,7 @@ def applied_jobs(ctx: click.Context, _param: click.Parameter, incomplete: str) -
         response = _get_or_none(lambda client: client.get(("projects", str(project), "jobs"))) if project else None
     if response is None:
         return folder_jobs(ctx, _param, incomplete)
-    names = (name for job in response["jobs"] for name in (job.get("family"), job["name"]) if name)
+    names = (name for job in response["jobs"] for name in (job["family"], job["name"]) if name)
     return [name for name in dict.fromkeys(names) if name.startswith(incomplete)]
 
 

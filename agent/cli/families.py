@@ -52,7 +52,7 @@ def member_option(*parameters: str) -> Callable[[F], F]:
 
 def applied_families(client: api.Client, project: str) -> list[api.FamilyView]:
     """Return a project's families, including those without keys."""
-    with suppress_refused(403, 404):  # a new project has none, and agents before 0.28.0 lack the route
+    with suppress_refused(403, 404):  # a new project has none
         return client.get(("projects", project, "partitions"))["families"]
     return []
 

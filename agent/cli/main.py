@@ -105,21 +105,16 @@ EQUIVALENTS: Final = {
 
 
 def _warn_of_shared_files(folder: Path) -> None:
-    """Warn if a package is installed as well that overwrites or removes files of this one.
-
-    Until 0.1.0 this program was called optimus-prime, which on PyPI is another project. prime-client has `prime/`.
-    """
+    """Warn if prime-client is installed as well, because it overwrites or removes the files in `prime/`."""
     names: list[str] = []
     with suppress(OSError):
         names = os.listdir(folder)  # noqa: PTH208  each command does it
-    for package in ("optimus-prime", "prime-client"):
-        prefix = f"{package.replace('-', '_')}-"
-        if any(name.startswith(prefix) for name in names):
-            click.echo(
-                f"warning: the {package} package is also installed and shares files with prime-engine. Remove both "
-                f"with `pip uninstall {package} prime-engine`, then reinstall prime from its clone or wheel",
-                err=True,
-            )
+    if any(name.startswith("prime_client-") for name in names):
+        click.echo(
+            "warning: the prime-client package is also installed and shares files with prime-engine. Remove both "
+            "with `pip uninstall prime-client prime-engine`, then reinstall prime from its clone or wheel",
+            err=True,
+        )
 
 
 class Program(LazyGroup):

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Any, Final, NoReturn, Protocol, Self, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -18,6 +19,7 @@ from agent.client.errors import ClientError, Refused, Unreachable
 from agent.client.uploads import FileBody
 from agent.util import wording
 from agent.util.proxies import Proxy
+from prime._agent_versions import CLUSTER_PATH, OLDEST, TOO_OLD, needs_version_check, why_too_old
 
 __all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]
 
@@ -63,7 +65,7 @@ class JsonObject(dict[str, Any]):
 
     def __missing__(self, key: str) -> NoReturn:
         """Raise Unreachable."""
-        raise Unreachable(f"the response is missing {key!r}, so it is not from an agent of this release")
+        raise Unreachable(f"the response is missing {key!r}, so it is not from an agent of prime {OLDEST} or later")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +129,7 @@ class Client:
     known: OtherAgents | None = None
     proxies: Mapping[str, Proxy] = field(default_factory=dict)
     _noted: set[str] = field(default_factory=set)
+    _too_old: dict[str, str] = field(default_factory=dict)  # by checked host: its error, or ""
     _connections: Connections = field(init=False)
 
     def __post_init__(self) -> None:
@@ -289,6 +292,7 @@ class Client:
                 attempt, method, path, data, headers, repeatable=repeatable, read_s=read_s, stream=stream
             )
             if response is not None:
+                self._refuse_old_agent(method, path, response)
                 return response
             others = self.known.others(self.hosts) if self.known is not None else []
             if others:
@@ -309,6 +313,21 @@ class Client:
                 attempt.refused.close()
             self._notify_once(f"retrying: {attempt}")
             time.sleep(wait_s)
+
+    def _refuse_old_agent(self, method: str, path: str, response: urllib3.BaseHTTPResponse) -> None:
+        """Raise Refused if a response is from an agent that is too old for this client."""
+        if not needs_version_check(method, path, response.status, response.headers):
+            return
+        host = self.hosts[0]
+        if host not in self._too_old:
+            try:
+                cluster = self._request("GET", host + CLUSTER_PATH, None, {}, PASS_OVER_S, stream=False).data
+            except (urllib3.exceptions.HTTPError, OSError):  # the next request reports a host that is away
+                return
+            self._too_old[host] = why_too_old(cluster)
+        if self._too_old[host]:
+            response.close()
+            raise Refused(HTTPStatus.CONFLICT, TOO_OLD, self._too_old[host])
 
     def _remedy(self, attempt: _Attempt) -> str:
         """Return what to do when no host has responded."""

@@ -24,7 +24,6 @@ AGAIN_MAX_S: Final = 16.0
 QUICK_S: Final = 0.5  # a response waits so long for the end of a copy
 ASK_S: Final = 3.0
 FULL: Final = "{} has a full disk or no slots, so it may lack data that the other voters have"
-OLDER: Final = "{} runs an older release, so prime cannot check that the remaining agents have all data"
 
 
 class AskHandOver(Request, frozen=True):
@@ -92,9 +91,7 @@ class HandOver:
         name = self._replica.name_of(node) if node else "a leader"
         try:
             return await self._calls.request(node, request, Progress, timeout_s=timeout_s)
-        except Refusal as refusal:
-            if refusal.code == "unknown_question":
-                return Progress(warnings=(OLDER.format(name),))
+        except Refusal:
             return Progress((f"a response from {name}",))
 
     async def _lead(self, _sender: Sender, request: AskHandOver) -> Progress:

@@ -31,8 +31,8 @@ REPORTED: Final = (
     "level",
     "unfenceable",
     "adoptable",
-    "election_ms",
 )
+DROPPED_BY_OLD_RULES: Final = ("election_ms", "memory_bytes")  # also reported, but a table of an early level lacks them
 
 
 class AgentRegistration:
@@ -126,9 +126,8 @@ class AgentRegistration:
 
     def _is_current(self, row: Agent) -> bool:
         me = self._describe()
-        if self._replica.is_recent and row.memory_bytes != me.memory_bytes:  # much older rules drop the field
-            return False
-        return all(getattr(row, name) == getattr(me, name) for name in REPORTED)
+        names = (*REPORTED, *DROPPED_BY_OLD_RULES) if self._replica.is_recent else REPORTED
+        return all(getattr(row, name) == getattr(me, name) for name in names)
 
     async def _register(self, clean_of: int | None) -> None:
         """Propose the row once; failures are tried again later.

@@ -94,8 +94,7 @@ class RemoteHistory(History):
         if self._cluster is None:
             return local(self, *args, **kwargs)
         _self, *given = inspect.signature(local).bind(self, *args, **kwargs).arguments.items()
-        known = (each for each in given if each != ("within", None))  # older agents refuse this argument
-        arguments = {name: msgspec.Raw(_encode(value)) for name, value in known}
+        arguments = {name: msgspec.Raw(_encode(value)) for name, value in given}
         sent = asyncio.run_coroutine_threadsafe(self._request(method, arguments), self._cluster[2])
         try:
             packed = sent.result(QUERY_S)

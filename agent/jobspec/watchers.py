@@ -135,7 +135,7 @@ def _watching_task(job: JobSpec, trigger: FilesTriggerSpec | WatchTriggerSpec) -
 
 
 def _file_settings(trigger: FilesTriggerSpec) -> dict[str, object]:
-    """Return the arguments of `file_events`. Unused ones are left out, so that older jobs keep their watchers."""
+    """Return the arguments of `file_events`. Unused ones are left out, so that stored jobs keep their watchers."""
     optional = {"exclude": trigger.exclude, "host_keys": trigger.host_key}
     used: dict[str, object] = {name: value for name, value in optional.items() if value}
     used["ignores_temporary"] = True  # a 0.30.0 worker does so only if it is told to
@@ -165,6 +165,12 @@ def _for_listing(task: TaskSpec, job: JobSpec, pattern: str) -> TaskSpec:
     return replace(task, config=config)
 
 
+def function_plugin(job: JobSpec) -> str:
+    """Return the plugin that runs one of prime's functions for a job: that of the job's own function, if it has one."""
+    own = job.steps[-1] if job.steps else job.task
+    return own.name if has_sources(job) else "python"
+
+
 def _function_task(
     job: JobSpec, function: str, sources: Mapping[str, object], variables: Sequence[str] = ()
 ) -> TaskSpec:
@@ -173,10 +179,12 @@ def _function_task(
     variables: the project variables whose values the function gets in an argument of that name.
     """
     own = job.steps[-1] if job.steps else job.task
-    task = TaskSpec(name="python", env=_for_any_run(own.env or {}) or UNSET, secrets=own.secrets, executor=own.executor)
+    task = TaskSpec(
+        name=function_plugin(job), env=_for_any_run(own.env or {}) or UNSET, secrets=own.secrets, executor=own.executor
+    )
     if has_sources(job):
         kept = {key: text for key, text in own.config.items() if key not in _OF_ONE_CALL and not key.startswith(SECRET)}
-        task = replace(task, name=own.name, version=own.version, config=_for_any_run(kept))
+        task = replace(task, version=own.version, config=_for_any_run(kept))
     arguments = [(_literal(name), _literal(one)) for name, one in sources.items()]
     if variables:
         values = ", ".join(f'"{name}": {{{{ toJson .proj.{name} }}}}' for name in variables)

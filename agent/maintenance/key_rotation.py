@@ -102,7 +102,7 @@ async def _follow(path: Path, keyring: Keyring, replica: Replica, calls: Calls) 
     replaced = not set(file_keys.ids) & set(earlier_ids)
     shared: Collection[str] = ()
     if replaced:
-        reported = [ids or () for ids in (await _others_keys(replica, calls)).values()]
+        reported = (await _others_keys(replica, calls)).values()
         shared = [key for key in file_keys.ids if 2 * sum(key in ids for ids in reported) > len(reported)]
     keyring.use(file_keys, keep=needed, shared=shared)
     if keyring.ids == earlier_ids:
@@ -133,10 +133,10 @@ async def _agree(keyring: Keyring, replica: Replica, calls: Calls) -> list[str]:
     if others and not keys:
         return others
     current = keyring.current_id
-    return [agent for agent, ids in responses.items() if ids is not None and current not in ids]
+    return [agent for agent, ids in responses.items() if current not in ids]
 
 
-async def _others_keys(replica: Replica, calls: Calls) -> dict[str, Collection[str] | None]:
+async def _others_keys(replica: Replica, calls: Calls) -> dict[str, Collection[str]]:
     """Return the response of `_request_keys` for each other agent that is not lost."""
     agents = replica.table.rows.agents.values()
     present = [row for row in agents if row.node != replica.driver.node.id and not row.lost]
@@ -144,12 +144,12 @@ async def _others_keys(replica: Replica, calls: Calls) -> dict[str, Collection[s
     return dict(zip((row.id for row in present), responses, strict=True))
 
 
-async def _request_keys(node: int, calls: Calls) -> Collection[str] | None:
-    """Return the ids of an agent's keys. Empty: it does not respond. None: its release does not know the request."""
+async def _request_keys(node: int, calls: Calls) -> Collection[str]:
+    """Return the ids of an agent's keys. Empty: it does not respond."""
     try:
         return (await calls.request(node, AskSecretKeys(), SecretKeys, timeout_s=REQUEST_S)).ids
-    except Refusal as refusal:
-        return None if refusal.code == "unknown_question" else ()
+    except Refusal:
+        return ()
 
 
 def shared_key(own: Sequence[str], others: Sequence[Collection[str]], needed: Collection[str]) -> str | None:

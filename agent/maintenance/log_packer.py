@@ -13,14 +13,12 @@ from agent.maintenance.log_retention import LogKeep
 from agent.replication.replica import Replica
 from agent.store.errors import StoreError
 from agent.store.logs import LogRef, LogStore
-from agent.util.clock import loop_time
 from consensus.messages import NONE
 
 log = logging.getLogger(__name__)
 
 EVERY_S: Final = 30.0
 QUIET_MS: Final = 30_000  # since the last write: most readers and the archiver come in this time
-SCAN_SHARE: Final = 100  # without a pack each pass reads all logs, and may take a hundredth of the time
 
 
 @dataclass(eq=False)
@@ -36,15 +34,11 @@ class LogPacker:
     async def run_forever(self) -> None:
         """Pack at intervals. Failures are logged and tried again. Ends when cancelled."""
         while True:
-            began_s = loop_time()
             try:
                 await self.pack()
             except StoreError as error:
                 log.warning("ended output cannot be packed", extra={"error": str(error)})
-            rested_s = began_s + SCAN_SHARE * (loop_time() - began_s)
             await asyncio.sleep(EVERY_S)
-            while not self.logs.packs() and loop_time() < rested_s:  # noqa: ASYNC110 - the level has no event
-                await asyncio.sleep(EVERY_S)
 
     async def pack(self, quiet_ms: int = QUIET_MS) -> None:
         """Pack the ended logs that have not been written for this time. Raises StoreError."""

@@ -88,7 +88,7 @@ class Mirroring:
         rows = self._replica.table.rows
         # A clock correction leaves this sum unchanged, and a later restore raises it.
         owner = Owner(rows.cluster, rows.generation_ms + rows.generation_set_back_ms)
-        return Writer(owner, rows.generation, term, may_migrate=self._replica.is_recent)
+        return Writer(owner, rows.generation, term)
 
     async def _check(self) -> None:
         earlier_error = self._mirror.status().last_error

@@ -207,8 +207,6 @@ class Housekeeper:
     async def _pack_blobs(self) -> None:
         """Rebuild a damaged pack, and move into it the files from before the pack or from while it was damaged."""
         await asyncio.to_thread(self._blobs.repair)
-        if not self._blobs.packs():
-            return
         for prefix in PREFIXES:
             await asyncio.to_thread(self._blobs.pack_files, prefix)
 
@@ -220,8 +218,7 @@ class Housekeeper:
         finished = await self._index()
         reachable = await self._find_all_reachable(finished)
         pruned = 0
-        # As files the blobs are much larger, and would displace runs just before they shrink.
-        if finished.lasting and not finished.behind:
+        if not finished.behind:
             pruned = await asyncio.to_thread(lambda: prune(blob_bytes=finished.bytes_from(reachable.referenced)))
         if pruned:
             reachable = await self._find_all_reachable(finished)
@@ -247,8 +244,6 @@ class Housekeeper:
         return (await asyncio.to_thread(self._blobs.sweep, reachable, min(now_ms, self._replica.clock.host_ms()))).count
 
     async def _index(self) -> FinishedBlobs:
-        if self._finished is not None and self._finished.lasting != self._blobs.packs():
-            self._close_index()
         if self._finished is None:
             self._finished = await asyncio.to_thread(
                 FinishedBlobs, self._replica.history, self._blobs, lambda row: named_by_run(run_of(row))

@@ -53,6 +53,7 @@ programs:
   - programs/airflow/warm.py
   - programs/airflow/watching.py
   - lib/prime/__init__.py
+  - lib/prime/_agent_versions.py
   - lib/prime/_basics.py
   - lib/prime/_batch_run.py
   - lib/prime/_client.py

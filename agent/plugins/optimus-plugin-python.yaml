@@ -14,6 +14,7 @@ programs:
   - programs/python_start.py
   - programs/at_start/sitecustomize.py
   - lib/prime/__init__.py
+  - lib/prime/_agent_versions.py
   - lib/prime/_basics.py
   - lib/prime/_batch_run.py
   - lib/prime/_client.py

@@ -605,7 +605,7 @@ def load_project(root: Path, expected: str = OPTIMUS_FILE) -> Folder:
     names = project_files(root)
     folder = Folder(root, is_project=True, project_file=names[-1] if names else expected)
     text = folder.read(root / folder.project_file)
-    if len(names) > 1:  # an older CLI would miss the inline jobs, and could prune them
+    if len(names) > 1:
         message = f"conflicts with {OPTIMUS_FILE} in the same folder"
         hint = f"move the keys of {OPTIMUS_FILE} to {PRIME_FILE}, and delete {OPTIMUS_FILE}"
         folder.problems.append(Problem(PRIME_FILE, 1, 1, "", message, hint=hint))

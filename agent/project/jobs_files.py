@@ -54,7 +54,6 @@ class Defined:
         lacks: what it takes from the job in `after` (`followers.py`): "window" and "time zone".
         timezone: its keyword of that name.
         has_run: whether its tasks may read their window.
-        skips_after_steps: whether it has steps, and its own function can raise `prime.Skip`.
         has_command: whether its task comes from the keyword `run`.
         item_warnings: about the annotations of its functions' `item` arguments.
     """
@@ -70,7 +69,6 @@ class Defined:
     lacks: tuple[str, ...] = ()
     timezone: str = ""
     has_run: bool = True
-    skips_after_steps: bool = False
     has_command: bool = False
 
     def problem(self, key: str, message: str, severity: Severity = Severity.ERROR) -> Problem:
@@ -502,7 +500,6 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
         lacks=tuple(job["lacks"]),
         timezone=job["timezone"],
         has_run=job["has_run"],
-        skips_after_steps=job["skips_after_steps"],
         has_command=job["has_command"],
         item_warnings=tuple(job["item_warnings"]),
     )

@@ -8,14 +8,13 @@ from dataclasses import asdict
 from typing import Any, Final, TypeVar
 
 from agent.client.errors import Refused
+from agent.jobspec.errors import Problem
 from agent.project.folder import Folder, FolderJob, JobOnDisk, entries_of
 from agent.project.job_digests import job_digest
 from agent.project.sent_files import Packed
 
 T = TypeVar("T")
-EXECUTABLE: Final = "executable"  # key of a job in a request, unknown to agents of 0.1.0
 FILES: Final = "files"
-MATCHES: Final = "matches"  # unknown to agents of 0.21.0 and older
 JOBS_MAX: Final = 10_000  # in one request
 APPLY_S: Final = 300.0  # for the response to such a request
 
@@ -29,9 +28,9 @@ def job_body(job: FolderJob) -> dict[str, Any]:
         "yaml": file.text,
         "assets": {path: base64.b64encode(data).decode() for path, data in file.assets.items()},
         "parents": [{"path": path, "yaml": text} for path, text in file.parents],
-        **({EXECUTABLE: sorted(file.executable)} if file.executable else {}),
+        **({"executable": sorted(file.executable)} if file.executable else {}),
         **({FILES: archives} if archives else {}),
-        **({MATCHES: list(file.matches)} if file.matches else {}),
+        **({"matches": list(file.matches)} if file.matches else {}),
     }
 
 
@@ -66,8 +65,7 @@ def archives_of(job: FolderJob) -> dict[str, Packed]:
         return {}
     packed, messages = job.packer.pack(file.path, entries)
     if messages:
-        place = file.parsed.positions[FILES]._asdict()
-        problems = [{**place, "key": FILES, "message": message, "severity": "error"} for message in messages]
+        problems = [asdict(Problem(*file.parsed.positions[FILES], FILES, message)) for message in messages]
         raise Refused(422, "spec_invalid", f"{file.path}: {FILES}: {messages[0]}", problems)
     return packed
 
@@ -80,30 +78,18 @@ def send_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:
     specs = body.get("specs") or [body.get("spec", {})]
     archives: dict[str, Packed] = {one.digest: one for spec in specs for one in spec.get(FILES, {}).values()}
     if not archives:
-        return _post(post, body)
+        return post(body)
     sent: dict[str, str] = {}
     while True:  # the next try may reach another agent, which lacks others
         named = _with_hashes(specs, sent)
         try:
-            return _post(post, {**body, **({"specs": named} if "specs" in body else {"spec": named[0]})})
+            return post({**body, **({"specs": named} if "specs" in body else {"spec": named[0]})})
         except Refused as error:
             missing = {problem["key"].removeprefix("archives.") for problem in error.problems}
             wanted = (missing & archives.keys()) - sent.keys()
             if error.code != "files_missing" or not wanted:
                 raise
         sent |= {digest: base64.b64encode(archives[digest].data).decode() for digest in wanted}
-
-
-def _post(post: Callable[[Any], T], body: dict[str, Any]) -> T:
-    """Send a request. If an older agent does not know a key of its jobs, say what to do."""
-    try:
-        return post(body)
-    except Refused as error:
-        for key, what in ((FILES, f"the `{FILES}` job key"), (MATCHES, "patterns in dependencies")):
-            if error.code == "invalid" and f"unknown field `{key}`" in error.detail:
-                text = f"this agent is too old for {what}; upgrade all agents in the cluster first"
-                raise Refused(409, "feature_level", text) from error
-        raise
 
 
 def _with_hashes(specs: Sequence[dict[str, Any]], archives: dict[str, str]) -> list[dict[str, Any]]:

@@ -73,7 +73,6 @@ class BlobStore:
         self,
         root: Path,
         *,
-        packs: Callable[[], bool] = lambda: False,
         max_bytes: int = BLOB_BYTES_MAX,
         fsync: Callable[[int], None] = sync_data,
     ) -> None:
@@ -81,12 +80,10 @@ class BlobStore:
 
         Args:
             root: its directory, created if missing.
-            packs: returns whether the pack may be written, which earlier releases cannot read.
             max_bytes: maximum size of one blob.
             fsync: makes an open file or directory durable.
         """
         self.root = root
-        self.packs = packs
         self._max_bytes = max_bytes
         self._fsync = fsync
         self._failure: str | None = None
@@ -223,9 +220,8 @@ class BlobStore:
 
     def _renew_packed(self, blobs: dict[str, bytes]) -> None:
         renewed = 0
-        if self.packs():
-            with self._writing_pack(), suppress(PackDamaged):
-                renewed = self._pack.renew(list(blobs))
+        with self._writing_pack(), suppress(PackDamaged):
+            renewed = self._pack.renew(list(blobs))
         if renewed == len(blobs):
             self._note_recent(blobs)
         else:  # a sweep has removed some since they were read, or the pack cannot be written
@@ -235,7 +231,7 @@ class BlobStore:
         small = {
             digest: data
             for digest, data in batch.items()
-            if self.packs() and len(data) <= SMALL_BYTES and not self.path(digest).exists()
+            if len(data) <= SMALL_BYTES and not self.path(digest).exists()
         }
         packed = small if small and self._is_packed(small) else {}
         self._write_files({digest: data for digest, data in batch.items() if digest not in packed})
@@ -327,13 +323,12 @@ class BlobStore:
                 self._pack.rebuild()
 
     def pack_files(self, prefix: str) -> None:
-        """Move the small files that begin with these two digits into the pack, if that is allowed. Raises BlobError.
+        """Move the small files that begin with these two digits into the pack. Raises BlobError.
 
         A file is removed after the pack has its blob durably. Damaged files stay until they are replaced.
         """
         with _maintaining(self.root):
-            loose_files = self._files(prefix) if self.packs() else []
-            for names in _batches(loose_files):
+            for names in _batches(self._files(prefix)):
                 small: dict[str, bytes] = {}
                 for name in names:
                     with suppress(BlobMissing, BlobDamaged, FileNotFoundError):

@@ -3,14 +3,13 @@
 A finished run never changes, and the history is pruned from its beginning. So the index has, for each blob, the newest
 log index that references it. Blobs whose log index is before the history's beginning have expired.
 
-With packs the index is the file `named.db`, and a restarted agent continues it. An index that does not
+The index is the file `named.db`, and a restarted agent continues it. An index that does not
 belong to its history, as after restoring an older copy, would let referenced blobs be removed. It is begun anew then,
-as is a damaged one, or one of another format. Below that level it is a file without a name, which ends with the agent.
+as is a damaged one, or one of another format.
 """
 
 from __future__ import annotations
 
-import os
 import random
 import sqlite3
 import weakref
@@ -67,7 +66,6 @@ class FinishedBlobs:
     Every method raises BlobError, and some HistoryError.
 
     Attributes:
-        lasting: whether the index outlives this object.
         behind: whether the last `read` has left runs unread. The set is incomplete then.
     """
 
@@ -76,9 +74,8 @@ class FinishedBlobs:
         self._history = history
         self._blobs = blobs
         self._roots_of = roots_of
-        self.lasting = blobs.packs()
         self.behind = False
-        self._path = blobs.root / FILE if self.lasting else blobs.temporary / f"named.{os.urandom(8).hex()}"
+        self._path = blobs.root / FILE
         self._unsettled: dict[Root, int] = {}
         self._checked = START  # how far this round has checked runs again
         self._begin = 0  # the first log index of the history
@@ -91,15 +88,13 @@ class FinishedBlobs:
                 self._delete()
                 self._open()
         self._unread: list[tuple[Position, Position]] = [(complete or START, _END)]
-        if not self.lasting:
-            self._delete()
 
     def _open(self) -> None:
         self._path.touch(0o600)
         self._sql = sql = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
         weakref.finalize(self, sql.close)  # a thread may still use it when the agent stops
-        sql.execute(f"PRAGMA journal_mode = {'WAL' if self.lasting else 'MEMORY'}")
-        sql.execute(f"PRAGMA synchronous = {'NORMAL' if self.lasting else 'OFF'}")
+        sql.execute("PRAGMA journal_mode = WAL")
+        sql.execute("PRAGMA synchronous = NORMAL")
         if not sql.execute("PRAGMA user_version").fetchone()[0]:
             with transaction(sql):
                 for statement in _SCHEMA:

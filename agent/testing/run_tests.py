@@ -120,8 +120,8 @@ def _started(sandbox: Sandbox, runs: dict[str, dict[str, Any]], *, real: bool) -
 
 
 def _line_of(problem: Mapping[str, Any]) -> str:
-    """Return a problem of a refusal as one line. An agent of 0.24.0 sends no code, and its own advice stays."""
-    message = advised(problem["message"], problem.get("code", ""), problem.get("name", ""))
+    """Return a problem of a refusal as one line."""
+    message = advised(problem["message"], problem["code"], problem["name"])
     return f"{problem['file']}:{problem['line']}:{problem['column']}: {problem['key']}: {message}"
 
 

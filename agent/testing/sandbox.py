@@ -7,11 +7,10 @@ import uuid
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client.client import Client, Refused
+from agent.client.client import Client
 from agent.client.uploads import FileBody, problem_of
 from agent.errors import PrimeError
 from agent.jobspec.bundle import approvals_of
@@ -95,12 +94,7 @@ class Sandbox:
         """Create the project."""
         sent = {"project": self._index.project, "keep_s": KEEP_S}
         users = {"namespaces": sorted({job.source.namespace for job in self.jobs}), "uid": os.geteuid()}
-        try:
-            made = self.client.post(["tests"], sent | users)
-        except Refused as refused:
-            if refused.status != HTTPStatus.BAD_REQUEST:
-                raise
-            made = self.client.post(["tests"], sent)  # agents of 0.4.0 refuse these keys
+        made = self.client.post(["tests"], sent | users)
         self.name = made["project"]
         self.folder = made["dir"] or ""
         return self

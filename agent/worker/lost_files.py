@@ -53,14 +53,11 @@ class LostFiles:
 
     Attributes:
         error: why the attempt fails although its task succeeded; "" = it does not.
-        warnings: without the prefix "warning: ".
-        logged: those among them that go to the task's log, and from there to the piped output of `prime run show`.
-            Programs rely on both, so these are only the kinds that 0.29.0 logged.
+        warnings: for the task's log, without the prefix "warning: ".
     """
 
     error: str = ""
     warnings: tuple[str, ...] = ()
-    logged: tuple[str, ...] = ()
 
 
 class CheckNote(msgspec.Struct, array_like=True, frozen=True):
@@ -119,18 +116,14 @@ class FileCheck:
         if is_allowed(self.job, Check.NEW_FILES):
             return LostFiles(error)
         warnings = []
-        logged = []
         for place in places:
             misplaced = _MEANT_AS_STATE.intersection(place.created) if self.job.state else frozenset()
             if misplaced:
                 fact = f"writing {words.named(misplaced)} does not change the state, and the data is {place.fate}"
                 warnings.append(f"{fact}; {_HOW_TO_SET_STATE}")
-                logged += warnings[-1:] if place.is_logged else []
             if created := set(place.created) - misplaced:
-                warning = words.new_files_warning(created, place.fate, self._lasting_place, place.download)
-                warnings.append(warning)
-                logged += [warning] if place.is_logged else []
-        return LostFiles(error, tuple(warnings), tuple(logged))
+                warnings.append(words.new_files_warning(created, place.fate, self._lasting_place, place.download))
+        return LostFiles(error, tuple(warnings))
 
     def _edit_error(self, places: Sequence[_Place]) -> str:
         """Return the error about changes to the job's own files, or ""."""
@@ -160,10 +153,9 @@ class FileCheck:
         created = set() if self.is_python else new_files(before, after, self.artifacts)
         created.update(self._changed_assets(before, after))
         download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
-        is_logged = self.is_python and not self.workdir
         could_share = len(self.job.steps or ()) > 1 and not self.workdir
         fate = _NOT_SHARED if could_share else words.DELETED_WITH_ATTEMPT
-        yield _Place(edited, created, fate, download, is_logged)
+        yield _Place(edited, created, fate, download)
 
         is_own = _IN_HOME if self.has_own_user else _IN_ATTEMPT
         attempt = Folder(self.directory, (COPY_FOLDER,) if has_copy else (), is_own)
@@ -188,7 +180,7 @@ class FileCheck:
         after = folder.listing()
         created = new_files(before.entries, after, {*kept, *before.deployed}) if before.is_last else set()
         edited = edits(folder, before.deployed, before.entries, after)
-        yield _Place(edited, created, DELETED_WITH_WORKDIR, is_logged=True)
+        yield _Place(edited, created, DELETED_WITH_WORKDIR)
         if self.is_final:
             yield _Place({}, self._left_by_earlier_attempts(before, after) - created, DELETED_WITH_WORKDIR)
 
@@ -212,14 +204,12 @@ class _Place:
     Attributes:
         fate: what happens to the folder.
         download: how its files can become downloads, if at all.
-        is_logged: the task's log names the files that it has written there (`LostFiles.logged`).
     """
 
     edited: Mapping[str, str]
     created: Collection[str]
     fate: str
     download: str = words.ARTIFACTS
-    is_logged: bool = False
 
 
 def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str, user: str) -> FileCheck | None:

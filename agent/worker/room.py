@@ -26,7 +26,7 @@ async def retry_with_room(executor: Rationed, replica: Replica) -> None:
             await asyncio.wait((replica.changed(),))
         try:
             await replica.propose(RetryBlocked(replica.clock_ms(), *key))
-        except Refusal as refusal:  # also in a cluster with older agents
+        except Refusal as refusal:
             log.info(
                 "a blocked attempt is repeated only after its delay", extra={"attempt": name, "code": refusal.code}
             )

@@ -145,7 +145,7 @@ class SupervisedAttempt:
             "started_at_ms": self._started_at_ms,
             "limits": self._limits(),
             "cgroup": self._limit.cgroup if self._limit is not None else "",
-            "shared": True,
+            "shared": True,  # without it, 0.30.0 would take this for a supervisor of one attempt
         }
         write_json(self._state / RECORD, record)
 

@@ -1,7 +1,7 @@
 """The agent's check that a supervisor still attends to a running attempt.
 
 The agent connects to the attempt's socket and sends nothing. The attempt's thread in the supervisor then closes that
-connection. This needs no message, so it works with the supervisors of earlier releases too.
+connection.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from executors.base import WarmStart
 from executors.local.cgroups import CgroupParent
 from executors.privileges import User
 
-FORMAT: Final = 1  # of an order and its response; agents of 0.4.0 and older send 1 without the number
+FORMAT: Final = 1  # of an order and its response
 _BYTES_MAX: Final = 16 * 1024 * 1024
 _LENGTH: Final = struct.Struct("!I")
 

@@ -254,7 +254,7 @@ async def prime(
         )
         stack.push_async_callback(replica.close)
         keyring = Keyring.open(root / "secret.key", create=True)
-        blobs, logs = BlobStore(root / "blobs", packs=lambda: True), LogStore(root / "logs", packs=lambda: True)
+        blobs, logs = BlobStore(root / "blobs"), LogStore(root / "logs")
         stack.callback(blobs.close)
         stack.callback(logs.close)
         renderer = Renderer(blobs, keyring)

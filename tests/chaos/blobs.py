@@ -65,7 +65,7 @@ class Voter:
     def start(self) -> None:
         story = self.story
         self._starts += 1
-        self.store = BlobStore(self.root, packs=lambda: True)
+        self.store = BlobStore(self.root)
         self.loop = SimulatedLoop(story.agenda, story, self._draw_ms, story.failures.append)  # type: ignore[abstract]
         self.loop.call_soon(self._serve)
         story.wait_ms(1)

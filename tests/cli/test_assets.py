@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.cli.project.apply import post_jobs
-from agent.client.client import Client
 from tests.cli.project import Prime
-from tests.cli.server import says, serving
 
 SCRIPT = """\
 set -e
@@ -39,12 +36,3 @@ def test_a_task_gets_whole_lists_keys_that_end_and_programs_that_run(ask: Prime,
     run = ask("job", "run", "load", "--wait", "-o", "json").json()["run"]
     assert run["state"] == "success"
     assert ask("run", "logs", run["id"]).out.split() == ["orders", "customers", "payments", "1", "tool"]
-
-
-def test_an_agent_that_does_not_know_execute_bits_gets_the_jobs_without_them() -> None:
-    detail = "body: Object contains unknown field `executable` - at `$.specs[0]`"
-    refusal = says({"code": "invalid", "detail": detail, "status": 400}, 400)
-    with serving(refusal, says({"jobs": ["load"]})) as server:
-        body = {"specs": [{"path": "job.yaml", "executable": ["tool"]}]}
-        assert post_jobs(lambda sent: Client([server.url]).post("/x", sent), body) == {"jobs": ["load"]}
-    assert body == {"specs": [{"path": "job.yaml"}]}

@@ -17,7 +17,7 @@ BATCHED["batch_size"] = 2
 
 def read(run, *names):
     print(run)
-    assert type(run) is prime.Run
+    assert isinstance(run, prime.Run)
     print(run)
     return len([getattr(run, name) for name in names])
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sqlite3
 import subprocess
 import sys
@@ -171,6 +172,8 @@ def test_no_batch_starts_after_an_old_copy_of_the_python_plugin_is_applied(proje
     write(project.root, {"jobs/jobs.py": FUNCTION % "[run.day]"})
     project("job apply")
     assert prime("plugin", "add", "python", folder=project.root).code == 0
+    plugin = project.root / "plugins" / "optimus-plugin-python.yaml"
+    plugin.write_text(re.sub(r".*/(_typed|_file_patterns)\.py\n", "", plugin.read_text()))  # as in 0.27.0
     for file in (project.root / "plugins").rglob("*.py"):
         file.write_text(file.read_text().replace("PRIME_BATCH_TICKS", "UNKNOWN"))
     project("plugin apply")

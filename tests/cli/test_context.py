@@ -10,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from agent.api.schemas.run_schema import RunsAnswer
 from agent.cli.connection import context_file
 from agent.cli.connection.context_file import Context
 from tests.cli.server import Server, says, serving
 from tests.cli.terminal import UNUSED_URL, Answer, prime
+from tests.cli.views import view
 
 MINE, OTHER = "m" * 40, "o" * 40
-RUNS = {"runs": [], "next_cursor": None}
+RUNS = view(RunsAnswer, {})
 
 
 @pytest.fixture

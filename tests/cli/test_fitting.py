@@ -12,9 +12,11 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.api.schemas.run_schema import RunsAnswer
 from agent.cli.terminal import fitting
 from tests.cli.server import says, serving
 from tests.cli.terminal import prime
+from tests.cli.views import view
 
 NOW = datetime(2026, 3, 8, 7, 30, tzinfo=UTC)
 RUN = {
@@ -22,7 +24,7 @@ RUN = {
     "reason": None, "origin": "schedule", "scheduled_at": "2026-03-08T02:00:00Z", "requested_by": "somebody",
     "created_at": "2026-03-08T02:00:01.5Z", "started_at": None, "finished_at": None, "instances": [],
 }  # fmt: skip
-RUNS = {"runs": [RUN], "next_cursor": None, "notes": []}
+RUNS = view(RunsAnswer, {"runs": [RUN]})
 
 
 @pytest.mark.parametrize(

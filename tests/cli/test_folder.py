@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli.common import problem_view
 from agent.cli.terminal import formatting
+from agent.jobspec.errors import Problem
 from agent.project.checks.offline_checks import NoSuchJob, find_job
 from agent.project.folder import Folder, load_folder
 from agent.project.layout import find_folder
@@ -136,12 +138,7 @@ def test_what_is_no_file_is_told_and_never_read(tmp_path: Path) -> None:
     (job,) = folder.jobs()
     assert job.file.assets["x.sql"] == b"x"
     assert [one.file for one in folder.problems] == ["j/a/assets/pipe", "j/a/assets/zero"]
-    formatting.problems(
-        [
-            {"file": str(tmp_path / one.file), "line": 1, "column": 1, "key": "", "message": "x"}
-            for one in folder.problems
-        ]
-    )
+    formatting.problems([problem_view(Problem(str(tmp_path / one.file), 1, 1, "", "x")) for one in folder.problems])
 
 
 def test_a_pipe_that_is_named_is_read(tmp_path: Path) -> None:

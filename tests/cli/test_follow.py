@@ -12,11 +12,14 @@ from typing import Any
 
 import pytest
 
+from agent.api.schemas.replay_schema import ReplayView
+from agent.api.schemas.run_schema import RunView
 from agent.cli.commands.follow import follow_instance, follow_logs, follow_run, wait_for_run
 from agent.cli.commands.log_events import LINE_MAX
 from agent.cli.commands.replay import until_ended
 from agent.client.client import Client, Refused
 from tests.cli.server import Request, problem, says, serving, stream
+from tests.cli.views import view
 
 TIME = "2026-03-08T07:30:00Z"
 
@@ -24,7 +27,7 @@ TIME = "2026-03-08T07:30:00Z"
 def a_run(state: str, *, finished: bool = False) -> str:
     attempts = [{"number": 1, "started_at": TIME}]
     instance = {"name": "sql", "state": state, "reason": None, "attempts": attempts}
-    run = {"id": "r", "state": state, "reason": None, "instances": [instance]}
+    run = view(RunView, {"id": "r", "state": state, "reason": None, "instances": [instance]})
     return f"event: run\ndata: {json.dumps({**run, 'finished_at': TIME if finished else None})}"
 
 
@@ -173,6 +176,7 @@ def test_who_waits_for_a_replay_is_told_how_far_it_is_whenever_that_changes(caps
         "finished_at": None,
         "why": "waits for run a to end",
     }
+    replay = view(ReplayView, replay)
     further = {**replay, "counts": {"success": 1}, "why": "waits for run b to end"}
     ended = {**further, "finished_at": TIME}
     answers = [says({"replay": one}) for one in (replay, replay, further, ended)]

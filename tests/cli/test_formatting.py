@@ -10,7 +10,10 @@ from typing import Any
 
 import pytest
 
+from agent.api.schemas.run_schema import AttemptView, RunView
+from agent.api.schemas.schema import ProblemView
 from agent.cli.terminal import formatting
+from tests.cli.views import view
 
 AT = "2026-03-08T07:30:00Z"
 Captured = pytest.CaptureFixture[str]
@@ -109,7 +112,8 @@ def test_what_is_no_terminal_gets_no_colours(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def a_problem(file: Path | str, line: int, column: int, **more: Any) -> dict[str, Any]:
-    return {"file": str(file), "line": line, "column": column, "key": "", "message": "wrong", **more}
+    place = {"file": str(file), "line": line, "column": column}
+    return view(ProblemView, {**place, "message": "wrong", "severity": "error", **more})
 
 
 def shown(capsys: Captured, problem: dict[str, Any]) -> list[str]:
@@ -181,10 +185,10 @@ def test_a_line_that_is_blank_or_not_there_is_not_shown(tmp_path: Path, capsys: 
 def an_attempt(number: int, state: str, **more: Any) -> dict[str, Any]:
     times = {"started_at": AT, "finished_at": "2026-03-08T07:30:02Z"}
     told = {"exit_code": 3, "reason": "exit_code", "message": "no route to host", "facts": {}}
-    return {"number": number, "state": state, "agent": "a1", "earlier_agents": [], **told, **times, **more}
+    return view(AttemptView, {"number": number, "state": state, "agent": "a1", **told, **times, **more})
 
 
-RUN: dict[str, Any] = {
+RUN: dict[str, Any] = view(RunView, {
     "id": "0123", "project": "shop", "namespace": "sales", "job": "daily", "state": "running", "reason": None,
     "scheduled_at": AT, "origin": "manual", "requested_by": "ann", "via": "a1", "created_at": AT,
     "started_at": AT, "finished_at": None,
@@ -196,7 +200,7 @@ RUN: dict[str, Any] = {
         {"name": "tell", "hook_type": "post", "state": "pending", "reason": None, "message": "", "attempts": []},
     ],
     "audit": [{"at": "2026-03-08T07:30:00.5Z", "who": "ann", "via": "a2", "what": "retry sql", "address": "10.0.0.7"}],
-}  # fmt: skip
+})  # fmt: skip
 
 
 def test_a_run_is_shown_with_a_row_for_each_instance_and_one_for_each_attempt(capsys: Captured) -> None:
@@ -253,7 +257,7 @@ def test_each_cause_of_a_warning_about_dags_is_printed_once(capsys: pytest.Captu
         return {dag: f"{task}: sla has no effect; add a notification", **unset}
 
     formatting.problems(
-        {"file": f"{dag}.py", "line": 1, "column": 1, "key": key, "message": text, "severity": "warning"}
+        a_problem(f"{dag}.py", 1, 1, key=key, message=text, severity="warning")
         for dag in ("sales", "stock")
         for task in ("read", "group.write")
         for key, text in warnings(dag, task).items()

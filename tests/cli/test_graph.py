@@ -6,6 +6,8 @@ import re
 import textwrap
 
 from agent.cli.terminal.graph import ascii_tree, dot, folded, mermaid
+from agent.service.jobs.graph import GraphAnswer
+from tests.cli.views import view
 
 NODES = [
     {"id": "http ready of p/a", "kind": "http", "applied": True},
@@ -25,7 +27,7 @@ EDGES = [
     ("q/d", "q/x"),
     ("q/e", "q/d"),
 ]
-GRAPH = {"nodes": NODES, "edges": [{"job": job, "on": on} for job, on in EDGES], "truncated": False}
+GRAPH = view(GraphAnswer, {"nodes": NODES, "edges": [{"job": job, "on": on} for job, on in EDGES], "truncated": False})
 
 
 def test_a_tree_names_what_was_drawn_already() -> None:
@@ -45,7 +47,7 @@ def test_inferred_dependencies_are_drawn_apart_and_may_be_circular_if_no_run_wai
     nodes = [{"id": name, "kind": "job", "applied": True} for name in "abc"]
     inferred = {"job": "b", "on": "a", "inferred": True, "awaited": True}
     unawaited = {"job": "a", "on": "b", "inferred": True, "awaited": False}
-    graph = {"nodes": nodes, "edges": [inferred, unawaited, {"job": "c", "on": "b"}]}
+    graph = view(GraphAnswer, {"nodes": nodes, "edges": [inferred, unawaited, {"job": "c", "on": "b"}]})
     assert ascii_tree(graph) == "a\n`~ b\n   |. a ^\n   `- c"
     assert mermaid(graph).splitlines()[-3:] == ["  n0 -.-> n1", "  n1 -. not awaited .-> n0", "  n1 --> n2"]
     assert dot(graph).splitlines()[-4:-1] == ["  n0 -> n1 [style=dashed]", "  n1 -> n0 [style=dotted]", "  n1 -> n2"]
@@ -54,7 +56,7 @@ def test_inferred_dependencies_are_drawn_apart_and_may_be_circular_if_no_run_wai
 def test_a_chain_longer_than_any_stack_is_drawn() -> None:
     nodes = [{"id": f"p/j{number}", "kind": "job", "applied": True} for number in range(3000)]
     edges = [{"job": f"p/j{number + 1}", "on": f"p/j{number}"} for number in range(2999)]
-    assert ascii_tree({"nodes": nodes, "edges": edges}).count("\n") == 2999
+    assert ascii_tree(view(GraphAnswer, {"nodes": nodes, "edges": edges})).count("\n") == 2999
 
 
 def test_mermaid_and_dot_have_each_node_and_edge() -> None:
@@ -73,7 +75,7 @@ def test_mermaid_and_dot_have_each_node_and_edge() -> None:
 
 def test_what_a_name_has_in_it_draws_nothing() -> None:
     node = {"id": 'http a"b\\\n\x1b<i>#quot;`&\u202e of p/a', "kind": "http", "applied": True}
-    graph = {"nodes": [node], "edges": []}
+    graph = view(GraphAnswer, {"nodes": [node], "edges": []})
     assert ascii_tree(graph) == r'http a"b\\n\u001b<i>#quot;`&\u202e of p/a'
     line = mermaid(graph).splitlines()[1]
     found = re.fullmatch(r'  n0\(\["(.*)"\]\)', line)
@@ -98,5 +100,5 @@ def test_a_folded_group_has_each_dependency_of_its_jobs_once() -> None:
 
 def test_a_circle_through_a_folded_group_is_drawn() -> None:
     nodes = [{"id": name, "kind": "job", "applied": True} for name in ("p/a1", "p/a2", "p/b")]
-    graph = {"nodes": nodes, "edges": [{"job": "p/b", "on": "p/a1"}, {"job": "p/a2", "on": "p/b"}]}
+    graph = view(GraphAnswer, {"nodes": nodes, "edges": [{"job": "p/b", "on": "p/a1"}, {"job": "p/a2", "on": "p/b"}]})
     assert ascii_tree(folded(graph, "p", ["a*"])) == "p/a* (2 jobs)\n`- p/b\n   `- p/a* (2 jobs) ^"

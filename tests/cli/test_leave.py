@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import pytest
 
+from agent.api.schemas.cluster_schema import AgentView
 from agent.cli.commands import drain_warnings as outputs
 from agent.cli.commands.drain_warnings import (
     interruptible,
@@ -16,6 +17,7 @@ from agent.cli.commands.drain_warnings import (
     warn_of_votes,
 )
 from agent.client.client import Client, Refused
+from tests.cli.views import view
 
 
 class Told:
@@ -88,7 +90,7 @@ class Members:
 
     def get(self, path: list[str]) -> Mapping[str, Any]:
         assert path == ("cluster",)
-        return {"agents": [{"id": agent} for agent in self.agents]}
+        return {"agents": [{"id": agent, "ephemeral": False} for agent in self.agents]}
 
 
 def test_an_operator_is_warned_where_a_single_voter_would_be_left(capsys: pytest.CaptureFixture[str]) -> None:
@@ -138,7 +140,12 @@ class Busy:
 
     def get(self, path: list[str]) -> Mapping[str, Any]:
         assert path == ("cluster",)
-        return {"agents": [{"id": "a0", "running": 9}, {"id": "a1", "running": self.left.pop(0), "state": self.state}]}
+        return {
+            "agents": [
+                {"id": "a0", "running": 9},
+                view(AgentView, {"id": "a1", "running": self.left.pop(0), "state": self.state}),
+            ]
+        }
 
 
 def test_who_waits_for_attempts_is_told_how_many_whenever_that_changes(
@@ -179,13 +186,12 @@ class HandingOver(Told):
 
 def test_the_hand_over_is_shown_has_a_deadline_and_can_be_forced(monkeypatch, capsys) -> None:
     monkeypatch.setattr(outputs, "AGAIN_S", 0)
-    waiting, done = {"waits": ["a vote for a4"], "warnings": []}, {"waits": [], "warnings": ["a2 is older"]}
+    waiting, done = {"waits": ["a vote for a4"], "warnings": []}, {"waits": [], "warnings": ["a2 has a full disk"]}
     outputs.wait_for_hand_over(HandingOver(waiting, waiting, done), "a1", 60, force=False)
     first, second = capsys.readouterr().err.splitlines()
     assert ("a4" in first, "a2" in second) == (True, True)
     with pytest.raises(SystemExit, match="4"):
         outputs.wait_for_hand_over(HandingOver(waiting), "a1", 0, force=False)
     assert "--force" in capsys.readouterr().err
-    for response, force in (waiting, True), (Refused(404, "not_found", "no such route"), False):
-        outputs.wait_for_hand_over(HandingOver(response), "a1", 60, force=force)
-        assert capsys.readouterr().err.startswith("warning")
+    outputs.wait_for_hand_over(HandingOver(waiting), "a1", 60, force=True)
+    assert capsys.readouterr().err.startswith("warning")

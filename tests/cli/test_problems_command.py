@@ -7,11 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from agent.api.schemas.repair_schema import RepairPlanView
 from agent.cli.commands import goals, replay
 from agent.cli.commands.goal_plans import note_left_out, show_plan
 from agent.cli.commands.problems import show_outlook
 from agent.client.client import Client
+from agent.days.problems.problem_views import OutlookView
 from tests.cli.project import Prime, shell_job
+from tests.cli.views import view
 
 pytestmark = pytest.mark.e2e
 
@@ -86,11 +89,13 @@ def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
         "counts": {"success": 1},
         "passed": 0,
         "why": "done",
+        "executions": None,
+        "backfill": None,
     }
     monkeypatch.setattr(replay, "until_ended", lambda *_: {**ended, "repair": None})
     client = SimpleNamespace(get=lambda _path: {"replay": {"repair": None}})
     for reason in ("in_repair", "below"):
-        goals._wait_for_others(client, {}, {"others": ["r-1"], "left_out": [{"reason": reason}]})
+        goals._wait_for_others(client, {}, view(RepairPlanView, {"others": ["r-1"], "left_out": [{"reason": reason}]}))
         assert ("repair again" in capsys.readouterr().err) == (reason == "below")
 
 
@@ -99,17 +104,17 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
 ) -> None:
     days = [f"2024-01-0{day}T02:00:00Z" for day in (1, 2, 3)]
     left = [
-        {"project": "p", "job": "b", "scheduled_at": at, "why": f"a {at} is left out", "under_way": False}
+        {"project": "p", "job": "b", "scheduled_at": at, "why": f"a {at} is left out", "topic": "a is left out"}
         for at in days
     ]
     busy = {"project": "p", "job": "c", "scheduled_at": TICK, "why": "it is running", "under_way": True}
     plan = {"total": 0, "ticks": [], "notes": [], "under_way_total": 1}
-    show_plan(plan | {"left_out": [*left, busy], "left_out_total": 4, "open_total": 3}, "repair")
+    show_plan(view(RepairPlanView, plan | {"left_out": [*left, busy], "left_out_total": 4, "open_total": 3}), "repair")
     out, err = capsys.readouterr()
     (row,) = out.splitlines()[1:]
     assert row.split(maxsplit=4) == ["p/b", "3", days[0], days[2], f"a {days[0]} is left out (likewise for the others)"]
     assert "leaves out 3 runs" in err
-    show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0}, "repair")
+    show_plan(view(RepairPlanView, plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0}), "repair")
     out, err = capsys.readouterr()
     assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected day is missing")
 
@@ -119,7 +124,7 @@ def test_a_finished_repair_does_not_call_a_run_missing_that_a_later_one_covers(
     capsys: pytest.CaptureFixture[str], reasons: list[str], noted: list[str]
 ) -> None:
     left = [{"reason": reason, "under_way": False} for reason in reasons]
-    note_left_out({"left_out": left, "left_out_total": len(left), "under_way_total": 0}, is_backfill=False)
+    note_left_out(view(RepairPlanView, {"left_out": left, "left_out_total": len(left)}), is_backfill=False)
     assert [word for word in capsys.readouterr().err.split() if word.isdigit()] == noted
 
 
@@ -127,7 +132,7 @@ def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.C
     """The failed ticks of another team's job are one root, also those after the explained run."""
     ticks = {"job": "rates", "kind": "failed", "closed": False, "count": 2, "first": TICK}
     root = {"ticks": ticks | {"last": "2024-01-06T02:00:00Z"}, "why": "ask its owner", "output": "", "command": ""}
-    show_outlook({"roots": [root], "root_count": 1, "expected_end": None, "if_repaired": False})
+    show_outlook(view(OutlookView, {"roots": [root], "root_count": 1}))
     assert "rates (2 runs since 2024-01-05T02:00Z)" in capsys.readouterr().out
 
 

@@ -39,16 +39,15 @@ finally:
 """
 
 
-@pytest.mark.parametrize("package", ["optimus-prime", "prime-client"])
-def test_a_package_that_shares_its_files_is_warned_of(tmp_path: Path, package: str) -> None:
+def test_a_package_that_shares_its_files_is_warned_of(tmp_path: Path) -> None:
     (tmp_path / "agent").symlink_to(Path(agent.__file__).parent)
     command = [sys.executable, "-m", "agent.cli.main", "version"]
     told = []
     for _ in range(2):
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
         assert done.stdout == f"prime {agent.__version__}\n"
-        told.append(f"pip uninstall {package} prime-engine" in done.stderr)
-        (tmp_path / f"{package.replace('-', '_')}-0.1.0.dist-info").mkdir(exist_ok=True)
+        told.append("pip uninstall prime-client prime-engine" in done.stderr)
+        (tmp_path / "prime_client-0.1.0.dist-info").mkdir(exist_ok=True)
     assert told == [False, True]
 
 

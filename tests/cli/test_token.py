@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from agent.api.schemas.run_schema import RunsAnswer
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, Answer, prime
+from tests.cli.views import view
 from tests.e2e.agents import AgentProcess
 
 
@@ -108,7 +110,7 @@ def test_p8_a_relative_folder_of_settings_is_ignored(tmp_path: Path) -> None:
         (tmp_path / folder / "prime/token").write_text(letter * 40)
         (tmp_path / folder / "prime/token").chmod(0o600)
     env = {"HOME": str(tmp_path / "home"), "PRIME_TOKEN": "", "PRIME_TOKEN_FILE": ""}
-    with serving(*[says({"runs": [], "next_cursor": None})] * 3) as server:
+    with serving(*[says(view(RunsAnswer, {}))] * 3) as server:
         for where in ("here", "", str(tmp_path / "here")):
             given = {**env, "XDG_CONFIG_HOME": where, "PRIME_HOST": server.url}
             assert prime("run", "list", folder=tmp_path, env=given).code == 0
@@ -117,7 +119,7 @@ def test_p8_a_relative_folder_of_settings_is_ignored(tmp_path: Path) -> None:
 
 
 def test_p8_a_folder_cannot_have_a_users_token_sent_where_it_likes(tmp_path: Path) -> None:
-    with serving(*[problem(401, "token_wanted")] * 2, says({"runs": [], "next_cursor": None})) as server:
+    with serving(*[problem(401, "token_wanted")] * 2, says(view(RunsAnswer, {}))) as server:
         elsewhere = f"http://0.0.0.0:{server.server_port}"  # by its name no address of this machine's own
         (tmp_path / "optimus.yaml").write_text(f"project: {{name: p}}\nhost: {elsewhere}\n")
         mine = {"PRIME_TOKEN": "x" * 40}

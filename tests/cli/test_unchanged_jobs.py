@@ -288,12 +288,11 @@ async def test_jobs_that_change_during_an_apply_are_sent_after_all(
         )
 
 
-@pytest.mark.parametrize("status", [403, 404])
-def test_all_jobs_are_sent_to_an_agent_of_an_older_release(tmp_path: Path, status: int) -> None:
+def test_all_jobs_are_sent_for_a_viewer(tmp_path: Path) -> None:
     write(tmp_path, FILES)
     folder = load_folder(tmp_path)
-    me = says({"role": "viewer"}) if status == 403 else problem(404, "no")
-    with serving(me, says(project_body(folder)), problem(status, "no")) as server:
+    me = says({"role": "viewer", "grants": ["viewer@*"]})
+    with serving(me, says(project_body(folder)), problem(403, "no")) as server:
         assert len(read_jobs(Client([server.url]), folder, tmp_path).changed) == len(ALL)
     assert server.asked[-1].path.endswith("/unchanged")
 

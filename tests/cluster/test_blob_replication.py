@@ -55,7 +55,7 @@ async def three(root: Path) -> AsyncIterator[tuple[Cluster, list[tuple[Member, B
         leader = await one.leader()
         made = []
         for member in sorted(one.up, key=lambda member: member is not leader):
-            store = BlobStore(member.directory / "blobs", packs=lambda: True)
+            store = BlobStore(member.directory / "blobs")
             made.append((member, BlobReplication(store, member.replica, member.calls, named_in)))
             await member.until(partial(follows, member, leader))
         yield one, made
@@ -164,7 +164,7 @@ async def test_the_sender_counts_itself_only_for_blobs_that_it_holds_whole_p1(tm
     async with three(tmp_path) as (one, [(first, blobs), (second, holder), (third, _)]):
         one.cut({first.node, second.node}, {third.node})
         missing, damaged = holder.store.put_all([b"missing", b"damaged"])
-        with closing(BlobStore(blobs.store.root, packs=lambda: True)) as earlier_process:
+        with closing(BlobStore(blobs.store.root)) as earlier_process:
             earlier_process.put(b"damaged")
         damage(blobs.store.root, damaged)
         await blobs.spread([missing, damaged])

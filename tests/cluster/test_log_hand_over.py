@@ -60,7 +60,7 @@ async def test_a_log_is_handed_over_from_the_pack_too(tmp_path: Path) -> None:
 
     async with cluster(tmp_path) as one:
         sending = await one.leader()
-        own, heir = LogStore(tmp_path / "own", packs=lambda: True), LogStore(tmp_path / "heir")
+        own, heir = LogStore(tmp_path / "own"), LogStore(tmp_path / "heir")
         write(own, "packed")
         await own.pack(ended)
         for member in one.up:

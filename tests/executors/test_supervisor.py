@@ -1,4 +1,4 @@
-"""One supervisor with several attempts: each is as if it had one of its own. And those of older releases, which had."""
+"""One supervisor with several attempts: each is as if it had one of its own."""
 
 from __future__ import annotations
 
@@ -8,17 +8,14 @@ import json
 import os
 import signal
 import socket
-import subprocess
-import sys
 from dataclasses import replace
-from pathlib import Path
 
 from executors import procfs
 from executors.base import AttemptSpec
-from executors.process_state import EXIT, LOCK, RECORD
+from executors.process_state import EXIT, LOCK
 from executors.supervisor_client import SupervisorClient
 from tests.executors.contract import AT_GATE, in_loop, lines_of, run, shell_release, until_seen
-from tests.executors.processes import Processes, left_of, record_of, state_of, task_of
+from tests.executors.processes import Processes, record_of, state_of, task_of
 from tests.framework.freezing import freeze
 from tests.framework.waiting import until
 
@@ -200,57 +197,3 @@ async def test_what_is_no_agent_cannot_confuse_an_attempt(processes: Processes) 
         os.close(folder)
         await shell_release(spec)
         assert (await executor.wait(spec.name, spec.directory)).stopped is False
-
-
-OLD_SUPERVISOR = """
-import json, os, signal, subprocess, sys, time
-from executors import procfs
-from executors.host import boot_id
-state, name, directory, log = sys.argv[1:]
-task = subprocess.Popen(["sleep", "300"], env={"JOB_DIR": directory})
-now = time.time_ns() // 10**6
-record = {"name": name, "labels": {}, "directory": directory, "log_directory": log, "pid": os.getpid(),
-    "start_ticks": procfs.start_ticks(os.getpid()), "task_pid": task.pid,
-    "task_start_ticks": procfs.start_ticks(task.pid), "limit_us": 2**60, "boot_id": boot_id(),
-    "started_at_ms": now}
-signal.signal(signal.SIGTERM, lambda *_: task.terminate())
-open(state + "/supervisor.json", "w").write(json.dumps(record))
-print("ready", flush=True)
-code = task.wait()
-end = {"name": name, "exit_code": 128 - code, "reason": "exit_code", "message": "", "refused": False,
-    "started_at_ms": now, "finished_at_ms": now, "facts": {}, "stopped": True}
-with open(state + "/exit.tmp", "w") as file:
-    json.dump(end, file)
-os.replace(state + "/exit.tmp", state + "/exit.json")
-"""
-
-
-def start_old(spec: AttemptSpec) -> subprocess.Popen[bytes]:
-    arguments = (state_of(spec), spec.name, spec.directory, spec.log_directory)
-    command = [sys.executable, "-c", OLD_SUPERVISOR, *map(str, arguments)]
-    return subprocess.Popen(command, cwd=Path(__file__).parents[2], stdout=subprocess.PIPE)
-
-
-@in_loop
-async def test_an_attempt_of_an_older_release_goes_on_after_an_upgrade(processes: Processes) -> None:
-    """Its supervisor has one attempt, no socket, and stops at SIGTERM: like an earlier one, with the same files."""
-    async with processes.executor() as executor:
-        for killed in (False, True):
-            spec = processes.spec("")
-            state_of(spec).mkdir()
-            with start_old(spec) as old:
-                assert old.stdout is not None
-                assert await asyncio.to_thread(old.stdout.readline) == b"ready\n"
-                found = await executor.attach(spec.name, spec.directory)
-                assert found is not None
-                assert await executor.start(spec) == found
-                waiting = asyncio.create_task(executor.wait(spec.name, spec.directory))
-                if killed:
-                    old.kill()
-                else:
-                    await executor.stop(spec.name, spec.directory, 5)
-                outcome = await waiting
-            expected = (None, "agent_lost", None) if killed else (143, "exit_code", True)
-            assert (outcome.exit_code, outcome.reason, outcome.stopped) == expected
-            assert left_of(spec) == []
-            assert {file.name for file in state_of(spec).iterdir()} >= {RECORD, EXIT}

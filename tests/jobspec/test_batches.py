@@ -199,17 +199,6 @@ def test_a_star_import_keeps_the_users_own_event():
     assert (names["Event"], names["Run"]) == ("own", prime.Run)
 
 
-def test_a_function_or_subclass_can_keep_its_own_days_and_ticks():
-    run = prime.Run.of("2026-02-28")
-    run.days, run.ticks = 7, ["a", "b"]
-    assert (run.days, run.ticks, run.day) == (7, ["a", "b"], date(2026, 2, 28))
-
-    class Hourly(prime.Run):
-        ticks = property(lambda _run: range(24))
-
-    assert Hourly.of("2026-02-28").day == date(2026, 2, 28)
-
-
 def test_a_copy_of_the_python_plugin_from_before_batches_is_rejected():
     spec = bundle(task=shell(name="python", config={})).job
     current = shipped()["python"]

@@ -12,13 +12,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.jobspec.tables.sql_tables import DEPTH_MAX, SqlError, reading_of, tables_read, unknown_dialect
+from agent.jobspec.tables.sql_tables import DEPTH_MAX, SqlError, reading_of, unknown_dialect
 
 VECTORS = json.loads((Path(__file__).parent.parent / "vectors/sql_upstreams.json").read_text())
 
 
 def read(text: str, dialect: str = "bigquery") -> list[str]:
-    return sorted({".".join(table.parts) for table in tables_read(text, dialect) if len(table.parts) == 3})
+    return sorted({".".join(table.parts) for table in reading_of(text, dialect).tables if len(table.parts) == 3})
 
 
 @pytest.mark.parametrize("vector", VECTORS, ids=lambda vector: vector["name"])
@@ -136,7 +136,7 @@ def test_statements_of_other_dialects(dialect: str, text: str, tables: str) -> N
 @pytest.mark.parametrize("text", ["select (1", "select 1)", "select (1; select 2)", "select 'abc", "select 1 /* abc"])
 def test_a_text_without_an_end_is_an_error(text: str) -> None:
     with pytest.raises(SqlError):
-        tables_read(text, "bigquery")
+        reading_of(text, "bigquery")
 
 
 HOSTILE = {
@@ -149,7 +149,7 @@ HOSTILE = {
 def test_a_text_beyond_the_limits_is_refused_at_once_p12(name: str) -> None:
     started = time.process_time()
     with pytest.raises(SqlError):
-        tables_read(HOSTILE[name], "bigquery")
+        reading_of(HOSTILE[name], "bigquery")
     assert time.process_time() - started < 5
 
 
@@ -171,7 +171,7 @@ def test_time_grows_with_the_length_of_the_text_only(piece: str) -> None:
     def seconds(length: int) -> float:
         text = "select * from " + piece * (length // len(piece))
         started = time.process_time()
-        tables_read(text, "bigquery")
+        reading_of(text, "bigquery")
         return time.process_time() - started
 
     short = min(seconds(4_000) for _ in range(3))
@@ -233,7 +233,7 @@ def test_all_tables_of_a_generated_query_are_found_and_no_others(query: Query) -
     ],
 )
 def test_common_table_expressions_and_columns_are_no_tables(text: str, tables: str) -> None:
-    assert sorted(".".join(table.parts) for table in tables_read(text, "duckdb")) == tables.split()
+    assert sorted(".".join(table.parts) for table in reading_of(text, "duckdb").tables) == tables.split()
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,7 @@ def test_common_table_expressions_and_columns_are_no_tables(text: str, tables: s
     ],
 )
 def test_tables_are_found_in_blocks_without_from_and_in_the_quotes_of_sqlite(text: str, tables: str) -> None:
-    assert sorted(".".join(table.parts) for table in tables_read(text, "duckdb")) == tables.split()
+    assert sorted(".".join(table.parts) for table in reading_of(text, "duckdb").tables) == tables.split()
 
 
 @pytest.mark.parametrize(

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.jobspec.bundle import Bundle, spec_of, used_plugins
 from agent.jobspec.checks.dry_run import Trial, try_bundle
-from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.render.launch import attempt_environment, launch
 from agent.jobspec.template_lookups import Masked
@@ -100,11 +98,3 @@ def test_a_step_cannot_have_its_own_queue() -> None:
 def test_concurrent_items_get_a_warning(step: dict[str, Any], behavior: dict[str, Any], warned: list[str]) -> None:
     trial = tried(bundle(SHARED | {"steps": {"a": SHELL | step}, "behavior": behavior}))
     assert (trial.problems, [warning.key for warning in trial.warnings]) == ((), warned)
-
-
-def test_an_old_copy_of_the_python_plugin_is_rejected() -> None:
-    job = bundle(SHARED | {"steps": {"a": {"task": "python"}}}).job
-    current = shipped()["python"]
-    old = replace(current, sources={digest: text.replace(WORKDIR, "") for digest, text in current.sources.items()})
-    assert check_job(job, {"python": current}, "job.yaml") == ()
-    assert [problem.key for problem in check_job(job, {"python": old}, "job.yaml")] == ["workdir"]

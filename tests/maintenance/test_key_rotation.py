@@ -287,24 +287,6 @@ async def test_a_lost_agent_does_not_hold_up_a_new_key_p8(tmp_path: Path) -> Non
         await leader.until(lambda: agents.sealed_with(NEW))
 
 
-@in_virtual_time
-async def test_a_key_changes_while_agents_of_an_older_release_are_left_once_one_other_has_it_p8(tmp_path: Path) -> None:
-    """They do not know the question. So one other agent must have messages that it has the key."""
-    async with three(tmp_path) as (agents, leader, others):
-        for older in others:
-            await older.stop()
-            older.start()
-            await older.until(lambda member=older: SECRET in member.replica.table.rows.secrets)
-        with logged() as messages:
-            agents.write(leader, NEW, OLD)
-            while key_rotation.WAITING not in await messages.get():
-                pass
-            assert agents.sealed_with(OLD)
-            agents.write(others[0], NEW, OLD)
-            agents.watch(others[0])
-            await leader.until(lambda: agents.sealed_with(NEW))
-
-
 @pytest.mark.parametrize(
     ("own", "others", "needed", "shared"),
     [

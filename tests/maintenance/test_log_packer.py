@@ -24,7 +24,7 @@ async def test_a_log_waits_for_its_run_while_the_agent_is_cut_off(tmp_path: Path
         one.cut({heir.node}, set(one.members) - {heir.node})
         await finish(leader, "r1")
         await heir.until(lambda: heir.replica.leader == NONE)
-        logs, keep = LogStore(tmp_path / "logs", packs=lambda: True), LogKeep(heir.replica, BlobStore(tmp_path / "b"))
+        logs, keep = LogStore(tmp_path / "logs"), LogKeep(heir.replica, BlobStore(tmp_path / "b"))
         archiver = Archiver(None, logs, lambda *_key: True, heir.calls)
         packer = LogPacker(logs, heir.replica, keep, lambda *_key: True, archiver)
         await asyncio.to_thread(write, logs, "handed over", run="r1")

@@ -42,7 +42,10 @@ def store(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.Mo
     monkeypatch.setattr(log_pack, "PAGE_ROWS", 2)
     if request.param == "large":
         monkeypatch.setattr(log_store, "SMALL_BYTES", 0)
-    return LogStore(tmp_path / "logs", packs=lambda: request.param != "folders")
+    store = LogStore(tmp_path / "logs")
+    if request.param == "folders":  # as before the packer has reached them
+        monkeypatch.setattr(store, "_pack_all", lambda _logs: None)
+    return store
 
 
 def swept(
@@ -95,11 +98,11 @@ def test_a_sweep_removes_the_oldest_until_the_rest_fits(store: LogStore) -> None
     assert swept(store, 6 * DAY_MS, limit=limit) == []
 
 
-def test_the_limit_of_inodes_removes_only_logs_that_have_some(store: LogStore) -> None:
+def test_the_limit_of_inodes_removes_only_logs_that_have_some(store: LogStore, request: pytest.FixtureRequest) -> None:
     for day in (1, 2, 3):
         write(store, "x", run=f"RUN{day}", at_ms=day * DAY_MS)
     gone = swept(store, 4 * DAY_MS, limit=replace(NO_LIMIT, inodes=5))
-    in_rows = store.packs() and log_store.SMALL_BYTES
+    in_rows = request.node.callspec.params["store"] == "packed"
     assert (gone, store.usage.inodes) == (([], 0) if in_rows else (["RUN1", "RUN2"], 4))
 
 

@@ -5,29 +5,25 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from prime._client import RequestFailed
-
 
 class Shelf:
     """The two routes of `state-rows`, and `watch/run`.
 
     Attributes:
         writes: how many requests have changed a row.
-        run: the response to `watch/run`. None = the agent is too old to have that route.
+        run: the response to `watch/run`.
     """
 
     def __init__(self) -> None:
         self.rows: dict[str, dict[str, Any]] = {}
         self.writes = 0
-        self.run: dict[str, Any] | None = {"run": "", "ended_s_ago": None}
+        self.run: dict[str, Any] = {"run": "", "ended_s_ago": None}
         self.lines: list[str] = []
         self.log = self.lines.append
 
     def request(self, path: str, body: dict[str, Any] | None = None) -> Any:
         """See `Outside`."""
         if path == "watch/run":
-            if self.run is None:
-                raise RequestFailed("no such route", 404)
             return self.run
         if body is None:
             return {"rows": {name: row for name, row in self.rows.items() if name.startswith(path.partition("=")[2])}}

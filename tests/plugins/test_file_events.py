@@ -225,14 +225,6 @@ def test_a_change_before_the_end_of_a_files_run_is_reported_before_it_settles(ru
     assert len(inbox.shelf.lines) == warned
 
 
-def test_an_agent_of_the_previous_release_costs_only_that_warning() -> None:
-    inbox = Inbox()
-    inbox.shelf.run = None
-    for tag in "ab":
-        inbox.put("a", tag)
-        assert (inbox.check(), inbox.warned()) == (["a"], {})
-
-
 def test_the_rename_of_a_temporary_file_is_not_reported_as_a_move() -> None:
     inbox = Inbox()
     inbox.put("s3://drop/a.partial")

@@ -193,10 +193,8 @@ def test_the_pods_of_a_team_reach_the_port_for_tasks_and_no_other_port_of_an_age
     policies = {one["metadata"]["name"]: one for folder in files for one in documents(folder / "network.yaml")}
     policies["team"]["metadata"]["namespace"] = "prime-pay"
     task = Pod("prime-pay", {}, documents(PODS / "team" / "namespace.yaml")[0]["metadata"]["labels"])
-    (policies["older"],) = documents(PODS / "older-agents.yaml")
     workloads = (*documents(DEPLOY / "kubernetes" / "statefulset.yaml"), *documents(EPHEMERAL / "deployment.yaml"))
     agent, ephemeral = (Pod("prime", one["spec"]["template"]["metadata"]["labels"]) for one in workloads)
-    assert 40000 in open_ports(policies.values(), task, Pod("prime", {"app.kubernetes.io/name": "prime"}))  # of 0.22.0
     assert open_ports(policies.values(), task, agent) == {9102}
     assert open_ports(policies.values(), task, ephemeral) == set()
     assert open_ports(policies.values(), Pod("jobs", {}), agent) == set()

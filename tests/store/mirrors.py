@@ -102,8 +102,8 @@ def mirrored(url: str) -> list[tuple[Any, ...]]:
     return query(url, "SELECT log_index, ordinal, run_id FROM prime_runs ORDER BY log_index, ordinal")
 
 
-def writer(*, cluster="c1", generation=1, generation_ms=-1, term=1, may_migrate=True) -> Writer:
-    return Writer(Owner(cluster, generation_ms), generation, term, may_migrate)
+def writer(*, cluster="c1", generation=1, generation_ms=-1, term=1) -> Writer:
+    return Writer(Owner(cluster, generation_ms), generation, term)
 
 
 def step_all(mirror: Mirror, history: History, *, generation: int = 1, term: int = 1, batch: int = 200) -> int:

@@ -11,8 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from agent.store import blobs as blob_store
 from agent.store.blobs import YOUNG_MS, BlobStore, SweptBlobs
 from agent.store.errors import BlobDamaged, BlobError, BlobMissing, BlobTooLarge
+
+
+@pytest.fixture(autouse=True)
+def _only_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Store every blob like a large one. `test_packs.py` covers the small ones."""
+    monkeypatch.setattr(blob_store, "SMALL_BYTES", -1)
 
 
 @pytest.fixture

@@ -42,8 +42,8 @@ def named_by(rows: Iterable[HistoryRow]) -> Names:
     return {one for row in rows for root in roots_of(row) for one in (root[1], *within(root))}
 
 
-def opened(history: History, folder: Path, *, lasting: bool = True) -> FinishedBlobs:
-    return FinishedBlobs(history, BlobStore(folder / "blobs", packs=lambda: lasting), roots_of)
+def opened(history: History, folder: Path) -> FinishedBlobs:
+    return FinishedBlobs(history, BlobStore(folder / "blobs"), roots_of)
 
 
 class Blobs:
@@ -74,13 +74,10 @@ def histories() -> Iterator[tuple[Path, History, History]]:
 @settings(max_examples=40, deadline=None)
 @given(
     st.lists(st.sampled_from(["end", "end", "miss", "fill", "fill", "prune", "read", "restart"]), max_size=40),
-    st.booleans(),
 )
-def test_p4_whatever_is_missed_filled_and_pruned_every_blob_that_is_named_is_known(
-    steps: list[str], lasting: bool
-) -> None:
+def test_p4_whatever_is_missed_filled_and_pruned_every_blob_that_is_named_is_known(steps: list[str]) -> None:
     with histories() as (folder, history, other):
-        names, blobs, index = opened(history, folder, lasting=lasting), Blobs(), 0
+        names, blobs, index = opened(history, folder), Blobs(), 0
         for step in [*steps, "read"]:
             if step == "end" and index < LAST:
                 index += 1
@@ -96,7 +93,7 @@ def test_p4_whatever_is_missed_filled_and_pruned_every_blob_that_is_named_is_kno
                 history.prune(rows[-1].finished_at_ms if rows else 0, 0)
             elif step == "restart":
                 names.close()
-                names = opened(history, folder, lasting=lasting)
+                names = opened(history, folder)
             elif step == "read":
                 names.read(blobs.look)
                 there = named_by(history.after(*START, 10 * LAST))
@@ -109,7 +106,7 @@ def test_p4_whatever_is_missed_filled_and_pruned_every_blob_that_is_named_is_kno
                 assert not any(one in names for one in sorted(gone - last - there))
                 assert there <= names.compare()[0] <= there | last  # the store is empty
         names.close()
-        assert [one.name for one in folder.rglob("named*")] == (["named.db"] if lasting else [])
+        assert [one.name for one in folder.rglob("named*")] == ["named.db"]
 
 
 def test_a_run_is_read_once_and_a_few_old_ones_again_each_time(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -181,7 +178,7 @@ def test_p9_an_index_that_cannot_be_trusted_is_begun_anew(fault: str) -> None:
 def test_each_sweep_compares_another_part_of_the_blobs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(finished_blobs, "COMPARED", 100)
     with histories() as (folder, history, _other):
-        store = BlobStore(folder / "blobs", packs=lambda: True)
+        store = BlobStore(folder / "blobs")
         every = set(store.put_all(b"%d" % number for number in range(400)))
         names = FinishedBlobs(history, store, roots_of)
         parts = [names.compare()[1] for _ in range(4)]
@@ -191,7 +188,7 @@ def test_each_sweep_compares_another_part_of_the_blobs(monkeypatch: pytest.Monke
 
 def test_p12_the_limit_of_the_history_counts_the_blobs_that_only_it_keeps() -> None:
     with histories() as (folder, history, _other):
-        store = BlobStore(folder / "blobs", packs=lambda: True)
+        store = BlobStore(folder / "blobs")
         digests = store.put_all(random.Random(number).randbytes(100_000) for number in range(11))
         history.append([ended(index) for index in range(1, 11)])
         names = FinishedBlobs(history, store, lambda row: [("outputs", digests[row.index]), ("outputs", digests[0])])

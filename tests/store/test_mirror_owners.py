@@ -28,8 +28,11 @@ def history_of(tmp_path):
         yield create
 
 
-def step(url, history, **fields):
-    return Mirror(url, decode).step(history, writer(**fields)).mirrored
+def step(url, history, *, may_migrate=True, **fields):
+    """Write a batch. Without `may_migrate`, it leaves the first schema, like a role that cannot alter tables."""
+    mirror = Mirror(url, decode)
+    mirror._may_alter = may_migrate
+    return mirror.step(history, writer(**fields)).mirrored
 
 
 def watermark(url, **fields):
@@ -90,7 +93,7 @@ def test_p5_runs_pruned_before_a_takeover_are_recorded_as_a_gap(url, history_of)
 
 
 @pytest.mark.parametrize("leader_has", ["all runs", "pruned them", "a gap"])
-def test_the_migration_waits_for_all_agents_and_keeps_rows_and_watermark(url, history_of, leader_has):
+def test_the_migration_keeps_rows_and_watermark(url, history_of, leader_has):
     history = history_of("a", 2)
     step(url, history, may_migrate=False)
     rows = query(url, "SELECT * FROM prime_runs")

@@ -20,6 +20,7 @@ from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, LogsError, is_full
 from agent.store.logs import LogRef, LogStore
 from agent.store.packs import pack_file
+from agent.store.packs.blob_pack import BlobPack
 from executors.base import Stream
 from tests.framework.blobs import damage, grow_old, stored
 from tests.framework.logs import read, texts, write, writing
@@ -35,12 +36,12 @@ LARGE = 1000
 @pytest.fixture
 def logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LogStore:
     monkeypatch.setattr(log_store, "SMALL_BYTES", LARGE)
-    return LogStore(tmp_path / "logs", packs=lambda: True)
+    return LogStore(tmp_path / "logs")
 
 
 @pytest.fixture
 def blobs(tmp_path: Path) -> BlobStore:
-    return BlobStore(tmp_path / "blobs", packs=lambda: True)
+    return BlobStore(tmp_path / "blobs")
 
 
 async def all_ended(found: list[LogRef]) -> list[LogRef]:
@@ -72,21 +73,24 @@ def overwrite_page(path: Path, holding: bytes) -> None:
         file.write(b"\xff" * 4096)
 
 
-def test_below_the_level_everything_stays_a_file_and_then_it_moves(tmp_path: Path) -> None:
-    is_allowed = False
-    blobs = BlobStore(tmp_path / "blobs", packs=lambda: is_allowed)
-    logs = LogStore(tmp_path / "logs", packs=lambda: is_allowed)
-    small, large, broken = blobs.put_all([b"small", bytes(blob_store.SMALL_BYTES + 1), b"broken"])
+def test_small_files_from_before_the_packs_move_into_them(
+    blobs: BlobStore, logs: LogStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    contents = [b"small", bytes(blob_store.SMALL_BYTES + 1), b"broken"]
+    with monkeypatch.context() as only_files:
+        only_files.setattr(blob_store, "SMALL_BYTES", -1)
+        small, large, broken = blobs.put_all(contents)
     damage(blobs.root, broken)
     write(logs, "one")
-    for is_allowed in (False, True):
-        pack(logs)
-        for prefix in PREFIXES:
-            blobs.pack_files(prefix)
-        assert len(list(tmp_path.rglob("pack.db"))) == 2 * is_allowed
-        assert [blobs.path(digest).exists() for digest in (small, large, broken)] == [not is_allowed, True, True]
-        assert (files(tmp_path / "logs") == []) is is_allowed
-        assert (blobs.get(small), texts(read(logs, *KEY))) == (b"small", ["one"])
+    assert list(tmp_path.rglob("pack.db")) == []
+    assert (blobs.get(small), texts(read(logs, *KEY))) == (b"small", ["one"])
+
+    pack(logs)
+    for prefix in PREFIXES:
+        blobs.pack_files(prefix)
+    assert [blobs.path(digest).exists() for digest in (small, large, broken)] == [False, True, True]
+    assert files(tmp_path / "logs") == []
+    assert (blobs.get(small), texts(read(logs, *KEY))) == (b"small", ["one"])
     assert blobs.get(blobs.put(b"broken")) == b"broken"
     assert {path.stat().st_mode & 0o777 for path in tmp_path.rglob("pack.db*")} == {0o600}
 
@@ -130,15 +134,19 @@ def test_renewing_keeps_whole_blobs_from_a_sweep_and_reports_the_others(blobs: B
     assert stored(blobs.root).keys() == {small, large}
 
 
-def test_a_blob_that_is_swept_between_its_check_and_its_renewal_is_stored_again_p1(blobs: BlobStore) -> None:
-    def sweep_first() -> bool:
-        blobs.packs = lambda: True
+def test_a_blob_that_is_swept_between_its_check_and_its_renewal_is_stored_again_p1(
+    blobs: BlobStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    renew = BlobPack.renew
+
+    def sweep_first(pack: BlobPack, digests: list[str]) -> int:
+        monkeypatch.setattr(BlobPack, "renew", renew)
         assert blobs.sweep({kept}, time.time_ns() // 10**6).count == 1
-        return True
+        return renew(pack, digests)
 
     kept, swept = blobs.put_all([b"kept", b"swept"])
     grow_old(blobs.root)
-    blobs.packs = sweep_first  # the store asks just before it writes
+    monkeypatch.setattr(BlobPack, "renew", sweep_first)
     assert blobs.renew([kept, swept]) == []
     assert stored(blobs.root) == {kept: b"kept", swept: b"swept"}
 
@@ -173,7 +181,7 @@ def test_p9_a_damaged_page_costs_only_its_blobs_and_storing_goes_on(blobs: BlobS
 
 def test_p9_a_pack_that_is_no_database_is_set_aside(blobs: BlobStore) -> None:
     (blobs.root / "pack.db").write_bytes(b"?" * 8192)
-    blobs = BlobStore(blobs.root, packs=lambda: True)
+    blobs = BlobStore(blobs.root)
     digest = blobs.put(b"x")
     blobs.repair()
     blobs.pack_files(digest[:2])
@@ -233,14 +241,14 @@ def test_p1_a_crash_at_any_step_of_a_move_loses_nothing(logs: LogStore, tmp_path
 
     for allowed in range(100):
         root, steps = tmp_path / str(allowed), allowed
-        logs = LogStore(root, packs=lambda: True)
+        logs = LogStore(root)
         write(logs, "small")
         write(logs, "x" * LARGE, attempt=2)
         with pytest.MonkeyPatch.context() as patch, suppress(Killed):
             for name in ("unlink", "rmdir", "rename", "mkdir"):
                 patch.setattr(os, name, deadly(getattr(os, name)))
             pack(logs)
-        logs = LogStore(root, packs=lambda: True)
+        logs = LogStore(root)
         for _ in ("after the crash", "after the next move"):
             assert [texts(read(logs, "RUN", "task", number)) for number in (1, 2)] == [["small"], ["x" * LARGE]]
             pack(logs)
@@ -275,7 +283,7 @@ def test_p9_large_logs_get_their_rows_again_after_damage(logs: LogStore, tmp_pat
 
 def test_a_full_disk_refuses_blobs_and_moves_no_log_and_both_go_on_afterwards(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", 8) as disk:
-        blobs, logs = BlobStore(disk / "blobs", packs=lambda: True), LogStore(disk / "logs", packs=lambda: True)
+        blobs, logs = BlobStore(disk / "blobs"), LogStore(disk / "logs")
         first = blobs.put(b"first")
         write(logs, "packed")
         pack(logs)
@@ -300,7 +308,7 @@ def test_p12_removed_logs_give_their_space_back_on_a_disk_that_counts_as_full(
 ) -> None:
     monkeypatch.setattr(pack_file, "_SPARE_PAGES", 0)
     with small_disk(tmp_path / "disk", 40) as disk:
-        logs = LogStore(disk / "logs", packs=lambda: True)
+        logs = LogStore(disk / "logs")
         for attempt, data in enumerate(noise(16, 900_000), 1):
             logs.directory("RUN", "task", attempt).mkdir(parents=True)
             (logs.directory("RUN", "task", attempt) / "000001.log").write_bytes(data)
@@ -322,7 +330,7 @@ def test_p12_the_write_ahead_log_of_a_quiet_pack_stops_growing_between_sweeps(bl
 
 
 def test_a_sweep_succeeds_on_a_disk_that_is_too_full_for_a_checkpoint(tmp_path: Path) -> None:
-    with small_disk(tmp_path / "disk", 4) as disk, closing(BlobStore(disk, packs=lambda: True)) as store:
+    with small_disk(tmp_path / "disk", 4) as disk, closing(BlobStore(disk)) as store:
         digests = store.put_all(noise(200))
         fill(disk)
         assert store.sweep(digests, 0).count == 0

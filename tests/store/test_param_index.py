@@ -45,7 +45,7 @@ class Disk:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.blobs = BlobStore(folder / "blobs", packs=lambda: True)
+        self.blobs = BlobStore(folder / "blobs")
         self.bundles: dict[str, tuple[dict[str, ParamSpec], dict[str, Any]]] = {}
         self.withheld: dict[str, bytes] = {}
         self.log_index = 0

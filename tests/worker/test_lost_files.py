@@ -97,7 +97,7 @@ def test_state_in_the_wrong_file_gets_the_right_place_as_advice(attempt, path):
     about_state, about_rows = with_state.result().warnings
     assert (path in about_state, "$JOB_DIR/out/outputs.json" in about_state, path in about_rows) == (True, True, False)
     assert reported(without) == [f"{path}, rows.csv"]
-    assert (about_state in with_state.result().logged and DELETED_WITH_WORKDIR in about_state) == bool(attempt.workdir)
+    assert (DELETED_WITH_WORKDIR in about_state) == bool(attempt.workdir)
 
 
 def test_a_restarted_agent_reports_the_same_files(attempt):

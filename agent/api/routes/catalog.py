@@ -291,10 +291,8 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
         await catch_up(service.context.replica)
     settings = service.catalog.planned_project(project, config=sent.config, presets=_presets(sent.presets))
     plan = WarningPlan(service.context, service.catalog, project, caller(request))
-    found = await plan.warnings(
-        sent.previews, settings, applied=sent.applied, unchanged=sent.unchanged, downstream_of=sent.downstream_of
-    )
-    return c.WarningPlanView(views.problems(found.warnings), found.notes, found.downstreams)
+    found = await plan.warnings(sent.previews, settings, applied=sent.applied, unchanged=sent.unchanged)
+    return c.WarningPlanView(views.problems(found.warnings), found.notes)
 
 
 @ROUTES.add("DELETE", f"{_N}/jobs/{{job}}", "deleteJob", Role.USER, Within.JOB)

@@ -82,7 +82,7 @@ class WarningPlanBody(Request, frozen=True):
     - `config`, `presets`: the project's planned settings; null keeps the applied ones.
     - `applied`: the names of jobs that were just applied.
     - `unchanged`: the names of jobs that `findUnchangedJobs` returned.
-    - `downstream_of`: the names of jobs whose direct dependents to list.
+    - `downstream_of`: ignored. The 0.30.0 CLI sends it.
     """
 
     previews: list[bytes] = []
@@ -164,11 +164,11 @@ class JobsAppliedView(AppliedView, frozen=True):
 
 
 class WarningPlanView(View, frozen=True):
-    """The warnings for a set of jobs. `downstreams` lists the direct dependents of each job in `downstream_of`."""
+    """The warnings for a set of jobs. `downstreams` is always empty; the 0.30.0 CLI requires it."""
 
     warnings: list[ProblemView]
     notes: list[str]
-    downstreams: dict[str, list[str]]
+    downstreams: dict[str, list[str]] = {}
 
 
 class PlanView(View, frozen=True):

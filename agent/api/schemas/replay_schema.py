@@ -36,7 +36,7 @@ class ReplayBody(Request, frozen=True):
       did not succeed (`failed`), or run all of them again (`completed`).
     - `downstream`: also run all jobs that depend on this one, for the ticks that the replayed ticks affect.
     - `check_dependencies`: whether the runs also wait for dependencies outside the replay.
-    - `config`, `params`: as in `RunBody`, for `job` only.
+    - `config`, `params`: as in `JobRunBody`, for `job` only.
     - `reason`: why, for the audit log of the replay.
     """
 

@@ -129,7 +129,7 @@ class RetryBody(Request, frozen=True):
       missing downstream ticks, and without `only_failed` the successful ones too.
     - `latest`: create a new run for the same time, with the job, plugins and variables that are applied now. It takes
       the place of this run, and the ticks that this run has held up follow.
-    - `params`, `config`: with `latest`, values to change, as in `RunBody`. The others are those of this run.
+    - `params`, `config`: with `latest`, values to change, as in `JobRunBody`. The others are those of this run.
     """
 
     only_failed: bool = True

@@ -10,7 +10,6 @@ from typing import Any, Final
 import msgspec
 
 from agent.api.schemas import schema as s
-from agent.api.schemas.run_schema import RunBody
 from agent.api.server.routing import Route
 
 REF: Final = "#/components/schemas/{name}"
@@ -21,7 +20,7 @@ _PARAMETER = re.compile(r"\{(\w+)\}")
 def document(routes: Iterable[Route], version: str) -> dict[str, Any]:
     """Return the whole document."""
     routes = tuple(routes)
-    kinds: list[type] = [s.ProblemDetails, RunBody]  # no route has RunBody itself, but it is a released name
+    kinds: list[type] = [s.ProblemDetails]
     for route in routes:
         kinds += [kind for _name, kind in route.events]
         kinds += [kind for kind in (route.response, route.body) if kind not in (None, msgspec.Raw)]

@@ -70,7 +70,7 @@ def _policy_lines(one: api.NamespacePolicyView) -> dict[str, object]:
         "Kubernetes namespace": one["kubernetes_namespace"] or None,
         "service accounts": names(one["service_accounts"]) if has_pods else None,
         "pod templates": names(one["pod_templates"]) if has_pods else None,
-        "Docker volumes": ", ".join(one.get("docker_volumes", ())) or None,
+        "Docker volumes": ", ".join(one["docker_volumes"]) or None,
         "slots": f"{one['slots_taken']}{limit(one['slots'])}; {ready} waiting to start",
         "unfinished runs": f"{one['runs']}{limit(one['unfinished_runs'])}",
         "max_priority": one["max_priority"],

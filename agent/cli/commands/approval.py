@@ -57,7 +57,7 @@ def _show_list(response: api.ApprovalsAnswer) -> None:
         (
             one["run"],
             f"{one['project']}/{one['job']}",
-            formatting.tick(one["scheduled_at"], one.get("data")),
+            formatting.tick(one["scheduled_at"], one["data"]),
             one["instance"],
             listed(one["by"]) or "any operator",
             one["until"],

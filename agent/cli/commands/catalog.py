@@ -72,7 +72,7 @@ def show(client: api.Client, project: str | None) -> None:
 
 
 def _show_project(response: api.ProjectView) -> None:
-    environment = response.get("environment")  # older agents do not send it
+    environment = response["environment"]
     click.echo(f"project {response['name']}" + (f", environment {environment}" if environment else ""))
     rows: list[tuple[str, str | None, str | None]] = []
     scopes: dict[str, api.ProjectView | api.NamespaceBody] = {"": response, **response["namespaces"]}
@@ -162,7 +162,7 @@ def _show_plugins(response: api.PluginsView) -> None:
             plugin["hook_type"] if plugin["kind"] != "task" else None,
             plugin["executor"] or None,
             plugin["image"] or None,
-            "built in" if plugin["built_in"] else "shipped" if plugin.get("shipped") else "project",
+            "built in" if plugin["built_in"] else "shipped" if plugin["shipped"] else "project",
             plugin["description"],
         )
         for plugin in response["plugins"]
@@ -207,7 +207,7 @@ def set_secret(
     click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}")
     _note_short_secret(name, value.strip())
     secrets = client.get(("projects", project, "secrets"))
-    if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets.get("external", ())):
+    if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets["external"]):
         formatting.note(f"note: agents read {name} from `secret-sources`, which overrides this value")
     for row in secrets["secrets"]:
         if row["namespace"] == namespace and row["name"] != name and row["name"].upper() == name.upper():
@@ -261,7 +261,8 @@ def import_secrets(
     _create_if_missing(client, project, namespace)
     for number, (name, value) in enumerate(values.items()):
         try:
-            _put_secret(client, project, name, {"value": value, "namespace": namespace}, keys.get(name, ""))
+            body: api.SecretBody = {"value": value, "namespace": namespace, "key": keys.get(name, "")}
+            client.put(("projects", project, "secrets", name), body)
         except ClientError:
             formatting.note(f"only {number} of {len(values)} secrets were set; repeat the import to set the rest")
             raise
@@ -283,16 +284,6 @@ def _note_overridden(client: api.Client, project: str, names: Collection[str]) -
                 "have saved a newer position in it. If it is left over from a trial, discard it with "
                 f"`prime secret delete {row['name']} --namespace {row['namespace']}`"
             )
-
-
-def _put_secret(client: api.Client, project: str, name: str, body: api.SecretBody, key: str) -> None:
-    """Set a secret, with the key of its Variable or Connection if it has one."""
-    try:
-        client.put(("projects", project, "secrets", name), {**body, "key": key} if key else body)
-    except Refused as error:
-        if not key or error.code != "invalid":  # an agent of 0.23.0 takes no key
-            raise
-        client.put(("projects", project, "secrets", name), body)
 
 
 def secrets_in(file: IO[bytes]) -> dict[str, str]:
@@ -441,7 +432,7 @@ def list_secrets(client: api.Client, project: str | None) -> None:
 def _show_secrets(response: api.SecretsView) -> None:
     rows: list[tuple[str | None, ...]] = [
         *((one["name"], one["namespace"] or None, one["updated_at"], "prime") for one in response["secrets"]),
-        *((one["name"], one["namespace"] or None, None, one["source"]) for one in response.get("external", ())),
+        *((one["name"], one["namespace"] or None, None, one["source"]) for one in response["external"]),
     ]
     formatting.table(["NAME", "NAMESPACE", "UPDATED", "SOURCE"], rows)
 

@@ -22,19 +22,13 @@ def clock(client: api.Client, accept: bool, yes: bool) -> None:  # noqa: FBT001 
     The cluster accepts a clock jump automatically after five minutes, but only --accept can rewind the run table's
     time. Correct the clocks first. Ticks that ran early keep their runs and are not rerun automatically.
     """
-    state = _state(client)
+    state = client.get(("cluster",))["clock"]
     if accept:
         if not yes:
             _confirm(state)
         client.post(("cluster", "clock", "accept"))
-        state = _state(client)
+        state = client.get(("cluster",))["clock"]
     formatting.output({"clock": state}, lambda _: _show(state))
-
-
-def _state(client: api.Client) -> api.ClockView:
-    if "clock" not in (cluster := client.get(("cluster",))):
-        fail("this agent's release does not report its time; upgrade it, or use another agent", RUN_FAILED)
-    return cluster["clock"]
 
 
 def _confirm(state: api.ClockView) -> None:

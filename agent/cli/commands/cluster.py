@@ -86,19 +86,19 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
             f"Running tasks continue until their lease expires, {cluster_state['leases']['ttl']:g} s after the last "
             "contact with a leader.\nIf most of the voters are permanently lost: `prime cluster recover --help`"
         )
-    if cluster_state.get("paused_since"):  # older agents do not send it
+    if cluster_state["paused_since"]:
         formatting.advice(
             f"PAUSED after a restore at {formatting.cell(cluster_state['paused_since'])}: nothing is started, sent, "
             "mirrored or deleted until `prime cluster resume`"
         )
-    has_memory = any(agent.get("memory") for agent in cluster_state["agents"])  # older agents do not send it
+    has_memory = any(agent["memory"] for agent in cluster_state["agents"])
     rows = [
         (
             agent["id"],
             agent["role"],
             agent["state"] + _clock(agent["clock_ahead"]),
             agent["http"],
-            f"{agent.get('slots_used', agent['running'])}/{agent['slots']}",  # older agents do not send it
+            f"{agent['slots_used']}/{agent['slots']}",
             *([_memory(agent)] if has_memory else []),
             ",".join(agent["executors"]) or None,
             ",".join(f"{name}={value}" for name, value in sorted(agent["labels"].items())) or None,
@@ -112,15 +112,14 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
     capacity = ["SLOTS", "MEMORY"] if has_memory else ["SLOTS"]
     formatting.table(["AGENT", "ROLE", "STATE", "HTTP", *capacity, "EXECUTORS", "LABELS", "LAG", "VERSION"], rows)
     for agent in cluster_state["agents"]:
-        if without_slot := agent["running"] - agent.get("slots_used", agent["running"]):
+        if without_slot := agent["running"] - agent["slots_used"]:
             tasks = count(without_slot, "task")
             formatting.note(f"note: {agent['id']} is also running {tasks} without a slot (waiting tasks and watchers)")
-    if "clock" in cluster_state:  # older agents do not report it
-        show_troubles(cluster_state["clock"])
+    show_troubles(cluster_state["clock"])
     mirror = cluster_state["mirror"]
     if mirror is not None:
         click.echo(f"database: {mirror['error'] or _completeness(mirror['behind'])}")
-    if backup := cluster_state.get("backup"):  # older agents do not send it
+    if backup := cluster_state["backup"]:
         _show_backup(backup, paused=bool(cluster_state["paused_since"]))
 
 
@@ -230,7 +229,7 @@ def leave(
     """
     from agent.cli.commands import drain_warnings as warnings
 
-    ephemeral = any(row["id"] == agent and row.get("ephemeral") for row in client.get(("cluster",))["agents"])
+    ephemeral = any(row["id"] == agent and row["ephemeral"] for row in client.get(("cluster",))["agents"])
     if ephemeral and not assume_stopped:
         fail(f"{agent} is ephemeral and would rejoin; stop it with SIGTERM to make it leave", REFUSED)
     warnings.check_kept_folders(client, agent, refuse=not assume_stopped)

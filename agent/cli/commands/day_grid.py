@@ -68,10 +68,10 @@ def days(
     if partitions:
         query["partitions"] = ",".join(partitions)
     response = _read(client, query, limit)
-    families = {row.get("family") for row in response["jobs"]} - {None}  # agents before 0.28.0 have none
+    families = {row["family"] for row in response["jobs"]} - {None}
     if families and not partitions and families.isdisjoint(words) and formatting.groups_families():
         response = _read(client, query | {"grouped": True}, limit)
-    if family := next((row["family"] for row in response["jobs"] if row.get("family") in words), None):
+    if family := next((row["family"] for row in response["jobs"] if row["family"] in words), None):
         search = " ".join(word for word in words if word != family)
         response = _read(client, query | {"family": family, "search": search}, limit)
     jobs = response["jobs"]
@@ -122,7 +122,7 @@ def _period(first: date | None, last: date | None) -> tuple[date, date]:
 def _show(columns: Sequence[api.Day], jobs: Sequence[api.JobDays]) -> None:
     has_projects = len({row["project"] for row in jobs}) > 1
     rows = {f"{row['project']}/{row['job']}" if has_projects else row["job"]: row for row in jobs}
-    families = {name: keys for name, row in rows.items() if (keys := row.get("keys"))}
+    families = {name: keys for name, row in rows.items() if (keys := row["keys"])}
     width = max(map(len, families), default=0)
     titles = {name: f"{name:<{width}}  {job_groups.health(keys)}" for name, keys in families.items()}
     states_by_job = {titles.get(name, name): [_state(cell) for cell in row["cells"]] for name, row in rows.items()}
@@ -140,4 +140,4 @@ def _show(columns: Sequence[api.Day], jobs: Sequence[api.JobDays]) -> None:
 
 def _state(cell: api.DayCell) -> str:
     """Return the state that a cell shows. Agents before 0.27 send no summary."""
-    return cell.get("shown_as") or cell.get("data") or cell["state"]
+    return cell["shown_as"] or cell["data"] or cell["state"]

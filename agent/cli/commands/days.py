@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from agent.cli.common import REFUSED, USAGE, F, exit_on, fail
+from agent.cli.common import USAGE, F, exit_on, fail
 from agent.cli.option_types import DAY, Day, Time, Zones, moment, now, read_moment, resolved
 from agent.cli.terminal import formatting
-from agent.client.errors import Refused
 from agent.jobspec.job_patterns import matches
 
 if TYPE_CHECKING:
@@ -80,7 +79,7 @@ def note_period(period: Mapping[str, object]) -> None:
 
 def note_data(selected: Iterable[formatting.WithData]) -> None:
     """Do as `note_period` for some runs or ticks. Without a window they have no days."""
-    if days := [data for one in selected if (data := one.get("data"))]:
+    if days := [data for one in selected if (data := one["data"])]:
         note_period({"from": min(data["from"] for data in days), "to": max(data["to"] for data in days)})
 
 
@@ -95,7 +94,7 @@ def applied_time(client: api.Client, project: str, job: str, at: Time | None, da
     day = resolved(day, zones_of_job(client, project, job))
     response = client.get(("projects", project, "jobs", job, "ticks"), day=day.isoformat(), limit=1, next=0)
     found = response["of_day"]
-    if not found and response["schedule"] is None and "on_demand_at" in {*response}:  # older agents do not send it
+    if not found and response["schedule"] is None:
         scheduled_at = response["on_demand_at"] or fail(no_window_for(job, day), USAGE)
         if datetime.fromisoformat(scheduled_at) > now():
             formatting.note(f"note: the window of {day} may still be open, so its data may be incomplete")
@@ -170,15 +169,10 @@ def _jobs_with_zones(client: api.Client, project: str | None, patterns: Sequence
     if not all(projects):
         projects = {one["name"] for one in client.get(("projects",))["projects"]}
     for name in filter(None, projects):
-        try:
-            jobs = client.get(("projects", name, "jobs"), zones=True)["jobs"]
-        except Refused as error:
-            if error.code != "invalid" or "unknown field `zones`" not in error.detail:
-                raise
-            fail("this agent is too old to report time zones for `today` and `yesterday`; give a date", REFUSED)
+        jobs = client.get(("projects", name, "jobs"), zones=True)["jobs"]
         yield from (job for job in jobs if job["zones"] and _is_among(job, patterns or ["*"]))
 
 
 def _is_among(job: api.JobView, patterns: Sequence[str]) -> bool:
     names = (pattern.removeprefix(f"{job['project']}/") for pattern in patterns)
-    return any(name == job["name"] or matches(name, job.get("family") or job["name"]) for name in names)
+    return any(name == job["name"] or matches(name, job["family"] or job["name"]) for name in names)

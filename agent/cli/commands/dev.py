@@ -433,7 +433,7 @@ def _job_to_try(applier: Applier) -> str:
     if warned:
         with suppress(ClientError):
             jobs = applier.client.get(("projects", applier.project, "jobs"))["jobs"]
-            defined = {job["name"]: job.get("family") or job["name"] for job in jobs}  # a family itself cannot run
+            defined = {job["name"]: job["family"] or job["name"] for job in jobs}  # a family itself cannot run
             warned = {name: warned[definition] for name, definition in defined.items() if definition in warned}
             scheduled = {job["name"] for job in jobs if job["interval"]}
     return min(warned, key=lambda job: (warned[job], job not in scheduled), default="")

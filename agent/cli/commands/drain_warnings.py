@@ -33,9 +33,7 @@ def warn_of_votes(client: api.Client, agent: str) -> None:
     """Warn if the cluster has a single voter without this agent, because its loss can lose accepted runs."""
     from agent.cluster.autopilot import voter_count
 
-    others = [
-        row["id"] for row in client.get(("cluster",))["agents"] if row["id"] != agent and not row.get("ephemeral")
-    ]
+    others = [row["id"] for row in client.get(("cluster",))["agents"] if row["id"] != agent and not row["ephemeral"]]
     if others and voter_count(len(others)) == 1:
         formatting.note(
             f"warning: without {agent} the cluster has only 1 voter left. If that agent is lost, accepted runs can be "
@@ -63,12 +61,12 @@ def wait_until_idle(client: api.Client, agent: str) -> None:
     notes = formatting.WaitNotes(QUIET_S)
     while True:
         row = next((row for row in client.get(("cluster",))["agents"] if row["id"] == agent), None)
-        if row is None or not (row["running"] or row.get("workspaces")):  # older agents report no workspaces
+        if row is None or not (row["running"] or row["workspaces"]):
             return
         if row["state"] == "lost":
             formatting.note(f"warning: {agent} is lost, and {count(row['running'], 'attempt')} may be running there")
             return
-        runs = f" and {count(row['workspaces'], 'run')} with a workspace" if row.get("workspaces") else ""
+        runs = f" and {count(row['workspaces'], 'run')} with a workspace" if row["workspaces"] else ""
         remedy = f", which is unresponsive; if its host is down: prime cluster declare-lost {agent} --assume-stopped"
         silent = remedy if row["state"] == "silent" else ""
         notes.show(f"waiting for {count(row['running'], 'attempt')}{runs} on {agent}{silent}")
@@ -83,13 +81,7 @@ def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force:
     end_s = time.monotonic() + limit_s
     notes = formatting.WaitNotes()
     while True:
-        try:
-            state = client.post(("cluster", "agents", agent, "hand-over"))
-        except Refused as error:
-            if error.status != 404 or error.code == "unknown_agent":
-                raise
-            formatting.note("warning: the agents run an older release, which cannot hand over votes and data")
-            return
+        state = client.post(("cluster", "agents", agent, "hand-over"))
         waits = "; ".join(state["waits"])
         if force or not waits:
             force_warnings = [f"--force does not wait for {waits}"] if waits else ()

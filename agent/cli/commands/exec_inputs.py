@@ -56,7 +56,7 @@ class SourceRun:
         """Its window, if that has a length."""
         from agent.jobspec.timing.window import Interval
 
-        window = self.detail.get("window")
+        window = self.detail["window"]
         found = window and Interval(datetime.fromisoformat(window["start"]), datetime.fromisoformat(window["end"]))
         return found if found and found.start < found.end else None
 

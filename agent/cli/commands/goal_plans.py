@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -32,7 +31,6 @@ _BATCHES: Final = {  # by what they do with the rows that a reload has removed
     "kept": "the rows of these days are merged, and removed rows remain; set REPLACE_BATCHES to delete them",
 }
 _UNKNOWN_BATCHES: Final = "these days are rebuilt, but removed rows may remain"
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 
 class _Line(NamedTuple):
@@ -50,12 +48,12 @@ class _Line(NamedTuple):
     @property
     def family(self) -> str:
         """Its job's family, or else the job."""
-        key = self.tick.get("partition")
+        key = self.tick["partition"]
         return self.job.removesuffix(f".{key}") if key else self.job
 
     def without_key(self, text: str) -> str:
         """Return a text with the members for its key replaced by their families, for comparison with other keys."""
-        key = self.tick.get("partition")
+        key = self.tick["partition"]
         return text.replace(f".{key}", "") if key else text
 
     @property
@@ -71,14 +69,9 @@ class RiskWords:
         projects = {job.partition("/")[0] for risk in plan["risks"] for job in risk["jobs"]}
         self._prefix = f"{projects.pop()}/" if len(projects) == 1 else ""
 
-    @staticmethod
-    def description(risk: api.RiskView) -> str:
-        """Return what can go wrong. Agents before 0.27.0 send no description."""
-        return risk.get("description") or risk["risk"]
-
     def jobs(self, risk: api.RiskView) -> str:
         """Return the first jobs that have a risk."""
-        if groups := risk.get("grouped_jobs"):
+        if groups := risk["grouped_jobs"]:
             return job_groups.names_of(groups, len(risk["jobs"]), self._prefix.removesuffix("/"))
         names = [job.removeprefix(self._prefix) for job in risk["jobs"][:RISKY_JOBS_MAX]]
         more = len(risk["jobs"]) - len(names)
@@ -86,10 +79,8 @@ class RiskWords:
 
     def needs(self, risk: api.RiskView) -> str:
         """Return the options that accept a risk, or "" if the plan has its runs."""
-        arguments = [
-            Argument(one["option"], one["value"].removeprefix(self._prefix)) for one in risk.get("arguments", ())
-        ]
-        options = " ".join(map(str, arguments)) or risk["needs"]  # agents before 0.28.0 send only the text
+        arguments = [Argument(one["option"], one["value"].removeprefix(self._prefix)) for one in risk["arguments"]]
+        options = " ".join(map(str, arguments))
         more = risk["tick_count"] - len(risk["ticks"])
         return f"{options} and {more} more" if more else options
 
@@ -98,16 +89,16 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     """Print a plan. It shows the days of the data, and the times of ticks that have none."""
     ticks = [*plan["ticks"]]
     left_out = [tick for tick in all_left_out(plan) if not tick["under_way"]]
-    for more in plan.get("more_ticks", ()):
+    for more in plan["more_ticks"]:
         ticks += [*[more["first"]] * (more["count"] - 1), more["last"]]
     _table("JOB", "WHAT", [_Line(tick, _what(tick), topic=_what(tick)) for tick in ticks])
     if plan["ticks"] and left_out:
         click.echo()
-    _table("LEFT OUT", "WHY", [_Line(tick, tick["why"], _topic(tick)) for tick in left_out])
-    _show_models(plan.get("models", []), is_first=not ticks and not left_out)
-    _show_risks(plan, is_first=not ticks and not left_out and not plan.get("models"))
+    _table("LEFT OUT", "WHY", [_Line(tick, tick["why"], tick["topic"]) for tick in left_out])
+    _show_models(plan["models"], is_first=not ticks and not left_out)
+    _show_risks(plan, is_first=not ticks and not left_out and not plan["models"])
     formatting.note(_summary(plan, kind))
-    if plan.get("done_total"):
+    if plan["done_total"]:
         formatting.note(f"already loaded: {count(plan['done_total'], 'run')}; use --again to rerun them")
     if plan["under_way_total"]:
         formatting.note(f"already in progress, and not part of this {kind}: {count(plan['under_way_total'], 'run')}")
@@ -117,7 +108,7 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
 def all_left_out(plan: api.RepairPlanView) -> list[api.LeftOutTickView]:
     """Return an entry for each left-out tick. Within a range, the first tick stands for all but the last."""
     ticks = [*plan["left_out"]]
-    for more in plan.get("more_left_out", ()):
+    for more in plan["more_left_out"]:
         ticks += [*[more["first"]] * (more["count"] - 1), more["last"]]
     return ticks
 
@@ -143,7 +134,7 @@ def _summary(plan: api.RepairPlanView, kind: str) -> str:
     left_out = count(excluded(plan), "run")
     if plan["total"]:
         left = f"; {excluded(plan)} left out" if excluded(plan) else ""
-        executions = formatting.in_executions(plan.get("executions"), plan["total"])
+        executions = formatting.in_executions(plan["executions"], plan["total"])
         return f"{count(plan['total'], 'run')} of {count(plan['jobs'], 'job')} planned{executions}{left}"
     if plan["open_total"] or (kind == "backfill" and excluded(plan)):
         return f"nothing to run: the plan leaves out {left_out}"
@@ -173,19 +164,19 @@ def _show_models(models: Sequence[api.PlannedModelView], *, is_first: bool) -> N
 
 def _show_risks(plan: api.RepairPlanView, *, is_first: bool) -> None:
     """Print the risks of `repair --all`, each with the option that it needs. is_first: no table precedes them."""
-    if not plan.get("risks"):  # agents before 0.26.0 do not send the key
+    if not plan["risks"]:
         return
     if not is_first:
         click.echo()
     words = RiskWords(plan)
-    rows = [(words.description(risk), words.jobs(risk), words.needs(risk) or None) for risk in plan["risks"]]
+    rows = [(risk["description"], words.jobs(risk), words.needs(risk) or None) for risk in plan["risks"]]
     formatting.table(["RISK", "JOBS", "NEEDS"], rows)
 
 
 def _what_of_model(model: api.PlannedModelView) -> str:
     """Return what a plan does for a model and why, or else what the user can do."""
     if model["action"] == "batches":
-        return _BATCHES.get(model.get("removed_rows") or "", _UNKNOWN_BATCHES)  # agents before 0.26.0 lack the key
+        return _BATCHES.get(model["removed_rows"] or "", _UNKNOWN_BATCHES)
     cause = _CAUSES.get(model["cause"] or "", model["cause"])
     if model["action"] == "refresh":
         return f"full refresh: {cause}"
@@ -193,11 +184,6 @@ def _what_of_model(model: api.PlannedModelView) -> str:
     if not model["refreshable"]:
         cure = "it or an upstream model has `full_refresh: false`, is built by several steps, or runs on dbt 2"
     return f"stays out of date: {cause}; {cure}"
-
-
-def _topic(tick: api.LeftOutTickView) -> str:
-    """Return why a tick is left out, apart from any day. Agents before 0.25.0 send only the whole sentence."""
-    return tick.get("topic") or _TIME.sub("", tick["why"])
 
 
 def _table(first: str, last: str, lines: Sequence[_Line]) -> None:
@@ -212,7 +198,7 @@ def _table(first: str, last: str, lines: Sequence[_Line]) -> None:
 def _groups(lines: Sequence[_Line]) -> list[list[_Line]]:
     """Return the successive ticks of each job and topic. With many rows or several keys, group all of a family."""
     groups = [list(group) for _kind, group in groupby(lines, key=lambda line: (line.job, line.topic))]
-    keys = {line.tick.get("partition") for line in lines} - {None}
+    keys = {line.tick["partition"] for line in lines} - {None}
     if len(groups) <= ROWS_MAX and len(keys) <= 1:
         return groups
     return job_groups.grouped(lines, lambda line: (line.family, line.without_key(line.topic)))
@@ -224,7 +210,7 @@ def _row(group: Sequence[_Line]) -> tuple[object, ...]:
     text = first.text
     if any(line.text != text for line in group):
         text += " (likewise for the others)"
-    keys = [line.tick.get("partition") for line in group]
+    keys = [line.tick["partition"] for line in group]
     name = job_groups.label(first.job, keys)
     if len(group) == len(set(keys)) and first.tick.get("covers_all_days"):
         return name, len(group), "all days", None, text

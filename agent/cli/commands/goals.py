@@ -115,10 +115,7 @@ def run(
         ask: asks in a terminal about the ticks that a plan leaves out, and returns the plan with the answers.
     """
     body |= {"stale": stale, "older": older, "parallel": parallel}
-    if full_refresh:  # agents before 0.25.0 refuse the key
-        body["full_refresh"] = True
-    if batch_size:  # agents before 0.28.0 refuse the key
-        body["batch_size"] = batch_size
+    body |= {"full_refresh": full_refresh, "batch_size": batch_size}
     shown = None
     kind = "backfill" if "backfill" in body else "repair"
     wait_for_dev(client)
@@ -153,7 +150,7 @@ def _without_runs(client: api.Client, body: api.RepairBody, plan: api.RepairPlan
     """Finish a command that has started nothing. A backfill fails if it lacks loads of which prime has no runs."""
     if wait and not _wait_for_others(client, body, plan):
         return Outcome(plan, has_failed=True)
-    if plan.get("unloaded_total"):
+    if plan["unloaded_total"]:
         formatting.note("nothing was started, because prime does not know whether the upstream data exists")
         return Outcome(plan, has_failed=True)
     return Outcome(plan)
@@ -182,7 +179,7 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
     unasked = dict(_QUESTIONS)
     while flag := next((flag for flag in unasked if _left_out(planned["plan"], flag)), None):
         plan = planned["plan"]
-        jobs = dict.fromkeys(tick["job"] for tick in all_left_out(plan) if _is_included_by(tick, flag))
+        jobs = dict.fromkeys(tick["job"] for tick in all_left_out(plan) if flag in tick["options"])
         text = unasked.pop(flag).format(runs=count(_left_out(plan, flag), "run"), jobs=listed(list(jobs)))
         formatting.note(click.wrap_text(text, 100))
         option = flag.replace("_", "-")
@@ -192,18 +189,11 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
     return planned
 
 
-def _is_included_by(tick: api.LeftOutTickView, flag: str) -> bool:
-    """Return whether a left-out tick needs an option. Agents before 0.25.0 list all options only in their sentence."""
-    if tick.get("cause"):
-        return flag in tick["options"]
-    return f"--{flag}" in tick["why"]
-
-
 def _left_out(plan: api.RepairPlanView, flag: str) -> int:
     """Return the number of left-out ticks that need an option."""
     if flag == "full_refresh":
-        return sum(_is_included_by(tick, flag) for tick in all_left_out(plan))
-    return plan.get("older_total", 0) if flag == "older" else plan.get("stale_total", 0)
+        return sum(flag in tick["options"] for tick in all_left_out(plan))
+    return plan["older_total"] if flag == "older" else plan["stale_total"]
 
 
 def _confirmed(plan: api.RepairPlanView, kind: str) -> api.RepairPlanView:
@@ -231,7 +221,7 @@ def _show(response: api.StartedRepairAnswer) -> None:
     click.echo(_result(started))
     replay.show_warnings(started)
     if not response["duplicate"]:
-        note_left_out(response["plan"], is_backfill=bool(started.get("backfill")))
+        note_left_out(response["plan"], is_backfill=bool(started["backfill"]))
 
 
 def _result(ended: api.RepairView | api.ReplayView) -> str:
@@ -243,7 +233,7 @@ def _result(ended: api.RepairView | api.ReplayView) -> str:
         outcome = f"{sum(ended['counts'].values())} of {runs} done{saved}"
     else:
         outcome = f"{ended['counts'].get('success', 0)} of {runs} succeeded"
-    outcome += formatting.in_executions(ended.get("executions"), ended["made"])
+    outcome += formatting.in_executions(ended["executions"], ended["made"])
     return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {completed(ended['why'])}"
 
 

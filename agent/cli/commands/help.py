@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 from pathlib import Path
-from typing import Final
 
 import click
 
@@ -13,8 +12,6 @@ import agent
 from agent.cli.common import USAGE, fail
 from agent.cli.lazy import Command
 from agent.cli.terminal import formatting
-
-_MOVED: Final = {"recipes/on-demand": "on-demand"}  # topics of earlier releases, and the pages that now cover them
 
 
 @click.command("help", cls=Command)
@@ -29,7 +26,6 @@ def show_help(context: click.Context, topic: tuple[str, ...]) -> None:
 
     pages = _pages()
     name = re.sub(r"^(\./)?docs/|(\.md)?(#.*)?$", "", "/".join(topic))
-    name = _MOVED.get(name, name)
     root = context.find_root()
     assert isinstance(root.command, click.Group)
     if not topic:

@@ -60,7 +60,7 @@ def import_run(
 
 def _show_imported(response: api.AcceptedAnswer, job: str, state: str) -> None:
     run = response["run"]
-    tick = formatting.tick(run["scheduled_at"], run["data"]) if run.get("data") else f"at {run['scheduled_at']}"
+    tick = formatting.tick(run["scheduled_at"], run["data"]) if run["data"] else f"at {run['scheduled_at']}"
     click.echo(f"{run['id']} imported for {job} {tick}: {state}")
     if response["duplicate"]:
         formatting.note("note: this result was already imported")

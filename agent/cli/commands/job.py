@@ -209,9 +209,9 @@ def run(
 ) -> None:
     """Run a job on demand, alone or in a pipeline. Prints the ID and exits, unless you pass --wait or --follow."""
     from agent.cli.commands import pipeline as pipelines
-    from agent.cli.project.apply import post_jobs
     from agent.cli.project.project_settings import settings_of
     from agent.cli.project.unapplied import note_difference, wait_for_dev
+    from agent.project.requests import send_jobs
 
     name, file = _name_or_spec(name, file)
     refuse_with_day(day and (at or since))
@@ -245,7 +245,7 @@ def run(
         body["spec"]["assets"] |= body.pop("assets", {})
         body["config"] = config_of(config, "--config", names_of_config(adhoc))
         url: Final = ("projects", project, "namespaces", namespace or adhoc.namespace or ADHOC, "runs")
-        started = submit_once(lambda key: post_jobs(lambda sent: client.post(url, sent, key=key), body), request_id)
+        started = submit_once(lambda key: send_jobs(lambda sent: client.post(url, sent, key=key), body), request_id)
         note_data([started["run"]] if "window" in body else [])
         _after_submit(client, started["run"], wait=wait, follow=follow)
         return
@@ -368,24 +368,24 @@ def list_jobs(client: api.Client, project: str | None, *, watchers: bool, **opti
 
 
 def _state_of(job: api.JobView) -> str | None:
-    state = job.get("schedule", "none")  # older agents do not send it
-    if state == "none" and job.get("dag"):
-        return "disabled" if job.get("paused") else "enabled"
+    state = job["schedule"]
+    if state == "none" and job["dag"]:
+        return "disabled" if job["paused"] else "enabled"
     return None if state == "none" else state
 
 
 def _show_jobs(client: api.Client, response: api.JobsView, namespace: str | None, named: Sequence[str]) -> None:
     listed = {job["name"] for job in response["jobs"]}
-    jobs = [job for job in response["jobs"] if job.get("watcher_of") not in listed]  # a watcher is part of its job
+    jobs = [job for job in response["jobs"] if job["watcher_of"] not in listed]  # a watcher is part of its job
     watchers = triggers.watchers_of(client, jobs)
 
     def likeness(job: api.JobView) -> tuple[str, str | None]:
-        is_grouped = formatting.groups_families() and job.get("family") not in named
-        return (is_grouped and job.get("family")) or job["name"], _state_of(job)
+        is_grouped = formatting.groups_families() and job["family"] not in named
+        return (is_grouped and job["family"]) or job["name"], _state_of(job)
 
     rows = [
         (
-            job_groups.label(job["name"], [one.get("partition") for one in (job, *alike)]),
+            job_groups.label(job["name"], [one["partition"] for one in (job, *alike)]),
             job["namespace"],
             job["task"],
             triggers.schedule_of(job, watchers),
@@ -398,7 +398,7 @@ def _show_jobs(client: api.Client, response: api.JobsView, namespace: str | None
     show_applied(response)
     if any(watcher["state"] in ("blocked", "failing") for watcher in watchers.values()):
         formatting.note("some watchers are blocked or failing; see `prime job list --watchers`")
-    if not rows and not response.get("notes"):
+    if not rows and not response["notes"]:
         formatting.note("no jobs are applied" + (f" in namespace {namespace!r}" if namespace else ""))
 
 
@@ -426,24 +426,24 @@ def _show_job(client: api.Client, response: api.JobDetailView) -> None:
     click.echo(
         f"# {response['job']['project']}/{response['job']['namespace']}, applied {response['job']['updated_at']}"
     )
-    if status := response.get("schedule"):  # older agents do not send it
-        data = status.get("next_data")
+    if status := response["schedule"]:
+        data = status["next_data"]
         more = (
             reason_of(status) or f"next {'data' if data else worded('tick')} {formatting.tick(next_of(status), data)}"
         )
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
-    if pause := response["job"].get("paused"):
+    if pause := response["job"]["paused"]:
         click.echo(f"# the DAG is paused: {reason_of(pause)}; it ignores assets, and requested runs wait")
     watchers = triggers.watchers_of(client, [response["job"]])
     for line in triggers.comments(response["job"], watchers):
         click.echo(f"# {formatting.cell(line)}")
     triggers.note_deliveries(watchers)
-    if peak := response.get("peak_memory_bytes"):
+    if peak := response["peak_memory_bytes"]:
         click.echo(f"# memory: recent peak {memory_text(peak)}, request {response['memory_request'] or 'none'}")
     formatting.exact(response["yaml"].rstrip())
     for asset, digest in response["assets"].items():
         click.echo(f"# asset {asset} {digest[:12]}")
-    for entry, digest in response.get("files", {}).items():  # older agents do not send it
+    for entry, digest in response["files"].items():
         click.echo(f"# files {entry} {digest[:12]}")
 
 
@@ -564,8 +564,8 @@ def graph(
     if form == "json":
         formatting.show_json(response)
         return
-    members = {node["id"] for node in response["nodes"] if node.get("partition")}
-    if any(node.get("family") for node in response["nodes"]) and f"{project}/{name}" not in members:
+    members = {node["id"] for node in response["nodes"] if node["partition"]}
+    if any(node["family"] for node in response["nodes"]) and f"{project}/{name}" not in members:
         response = client.get(url, job=name, upstream=upstream, downstream=downstream, grouped=True)
     try:
         shown = drawings.folded(response, project, fold)
@@ -779,7 +779,7 @@ def next_(name: str, after: Time | None, number: int) -> None:
             why = "has no schedule.interval: its trigger starts it"
         click.echo(f"the job {name} {why}")
     else:
-        if sys.stdout.isatty():  # scripts read the times
+        if sys.stdout.isatty():  # a pipe gets one plain time per line
             with suppress(SpecError, ValueError):  # the ticks of a job are known also if it lacks its plugin
                 bundle = bundle_of(folder, job, spec, {})
                 ticks = [formatting.tick(rfc3339(tick), local_data(bundle, tick)) for tick in moments]

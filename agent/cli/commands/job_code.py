@@ -102,7 +102,7 @@ def _show_codes(found: api.JobCodesAnswer) -> None:
     if found["command"]:
         old = found["old"]
         formatting.note(f"to rerun {count(old['ticks'], old['unit'])} written by old code: {found['command']}")
-    for days in found.get("overridden", ()):  # agents before 0.27.0 lack the key
+    for days in found["overridden"]:
         which = days["label"] or count(days["ticks"], days["unit"])
         formatting.note(f"{which} ran with overridden {', '.join(days['keys'])}; to reload: {days['command']}")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
 from typing import Any, Final, cast
 
@@ -57,7 +56,7 @@ def _show_limits(response: api.LimitsAnswer) -> None:
         for name, value in response["limits"].items()
     ]
     formatting.table(["LIMIT", "IS", "USED", "OF"], rows)
-    if sys.stdout.isatty() and response.get("storage"):  # an older agent does not send it
+    if response["storage"]:
         _show_storage(response["storage"])
     formatting.show_audit(response["audit"])
 

@@ -24,7 +24,7 @@ def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView
     skips = Counter[tuple[str, str]]()
     try:
         for run in _runs(client, ended["id"]):
-            job = run.get("family") or run["job"]
+            job = run["family"] or run["job"]
             skips.update((job, one["name"]) for one in run["instances"] if _is_conditional_skip(one))
             for instance in run["instances"]:
                 warnings = formatting.lost_work(instance)
@@ -67,7 +67,7 @@ def _unlogged_warnings(instance: api.InstanceView) -> list[str]:
 
 def _is_conditional_skip(instance: api.InstanceView) -> bool:
     """Return whether `when` skipped a step or a hook. Its approval and items do not count separately."""
-    is_part = instance["hook_type"] == "approval" or instance.get("item_of")
+    is_part = instance["hook_type"] == "approval" or instance["item_of"]
     return (instance["state"], instance["reason"]) == ("skipped", "condition") and not is_part
 
 

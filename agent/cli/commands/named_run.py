@@ -150,7 +150,7 @@ def _latest(client: api.Client, text: str, default_project: str | None) -> api.R
     response = client.get(("runs",), job=name, project=project or None, limit=1 if project else SEARCHED)
     runs = response["runs"]
     _refuse_ambiguous(runs, name)
-    if not runs and not _PREFIX.fullmatch(text) and "notes" in response:  # older agents send no notes
+    if not runs and not _PREFIX.fullmatch(text):
         none = f"job {name} has no recorded runs; `prime job run {name}` starts one"
         fail("; ".join(response["notes"]) or none, REFUSED)
     return runs[0] if runs else None

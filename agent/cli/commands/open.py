@@ -11,7 +11,6 @@ import click
 from agent.cli import api
 from agent.cli.common import USAGE, fail, online
 from agent.cli.completion import applied_jobs
-from agent.client.errors import suppress_refused
 
 
 @click.command("open")
@@ -40,19 +39,14 @@ def _screen(client: api.Client, name: str, project: str | None) -> str:
         return ""
     if name.startswith("r-"):
         return f"replays/{client.get(('replays', name))['replay']['id']}"
-    jobs = client.get(("jobs",), job=name, project=project)["jobs"] or _families(client, name, project)
+    jobs = client.get(("jobs",), job=name, project=project)["jobs"]
+    if not jobs:  # it may be the name of a partitioned job
+        jobs = client.get(("jobs",), job=name, project=project, grouped=True)["jobs"]
     if len(jobs) > 1:
         fail(f"job {name} is in several projects: {', '.join(job['project'] for job in jobs)}; use --project", USAGE)
     if jobs:
         return f"jobs/{quote(jobs[0]['project'], safe='')}/{quote(name, safe='')}"
     return f"runs/{client.get(('runs', name.lower()))['run']['id']}"
-
-
-def _families(client: api.Client, name: str, project: str | None) -> list[api.JobStateView]:
-    """Return the partitioned jobs with a name."""
-    with suppress_refused("invalid"):  # agents before 0.28.0 have no families
-        return client.get(("jobs",), job=name, project=project, grouped=True)["jobs"]
-    return []
 
 
 def has_display() -> bool:

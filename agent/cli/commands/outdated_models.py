@@ -25,14 +25,14 @@ _LATE_FOR_ALL_DAYS: Final = "its input changed for all days, for example through
 
 def lines_of(response: api.ProblemsAnswer, effects: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield a paragraph for each command that mends some models. effects: lines on what waits for each command."""
-    models = response.get("outdated_models", [])  # older agents do not send them
+    models = response["outdated_models"]
     by_command: dict[str, list[api.OutdatedModelView]] = {}
     for model in models:
-        by_command.setdefault(model.get("refresh_command") or model["command"], []).append(model)
+        by_command.setdefault(model["refresh_command"] or model["command"], []).append(model)
     for command, group in by_command.items():
         yield ""
         yield from _paragraph(group, effects.get(command, ()))
-    if more := response.get("outdated_model_count", 0) - len(models):
+    if more := response["outdated_model_count"] - len(models):
         yield f"\n{count(more, 'more model')} out of date; `prime table list --problems` lists all"
 
 
@@ -54,7 +54,7 @@ def _paragraph(models: Sequence[api.OutdatedModelView], effects: Sequence[str]) 
         yield "  note      a full refresh drops any rows that are no longer in the source; the plan lists the models"
         if effects:
             yield "  note      afterwards, `prime problems` shows whether anything is left to repair"
-    elif refresh := first.get("refresh_command"):  # agents before 0.29.0 lack the key
+    elif refresh := first["refresh_command"]:
         yield f"  refresh   {completed(formatting.cell(refresh))}"
         yield "  note      a full refresh drops any rows that are no longer in the source"
         yield "  note      afterwards, `prime problems` shows which downstream jobs to repair"

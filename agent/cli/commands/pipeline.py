@@ -145,7 +145,7 @@ def logs(client: api.Client, pipeline: str, selection: api.InstanceLogsQuery, *,
         f"{names[run['id']]}/{instance['name']}": (run["id"], instance["name"])
         for run in current["runs"]
         for instance in run["instances"]
-        if instance["attempts"] and not instance.get("items")  # its items have the output
+        if instance["attempts"] and not instance["items"]  # its items have the output
     }
     merged_logs.show(client, started, selection, times=times)
 
@@ -183,7 +183,7 @@ def _show(pipeline: api.PipelineView) -> None:
 
 
 def _note_forgotten(pipeline: api.PipelineView) -> None:
-    forgotten = pipeline.get("forgotten", ())
+    forgotten = pipeline["forgotten"]
     if forgotten:
         formatting.note(f"not shown: {count(len(forgotten), 'run')} whose records were pruned: {listed(forgotten)}")
 
@@ -234,7 +234,7 @@ def show_gates(gates: list[api.GateExplanationView]) -> None:
         ticks = [(one["job"], one["scheduled_at"], one["state"], one["run"], formatting.day(one)) for one in open_]
         formatting.table(["JOB", "TICK", "STATE", "RUN", "DATA"], ticks)
     for gate in gates:
-        if command := gate.get("command"):  # older agents do not send it
+        if command := gate["command"]:
             job = gate["awaited"][0]["job"]
             elsewhere = "If another scheduler runs it, use `prime run import`"
             formatting.note(f"{job} has not run yet; run it with `{command}`. {elsewhere}")

@@ -14,7 +14,6 @@ import click
 
 from agent.cli.commands import outdated_models
 from agent.cli.commands.days import note_period, one_day_option, period_options, take_period, zones_of_choice
-from agent.cli.commands.findings import findings_of
 from agent.cli.commands.job_choice import as_query, choice_options, repair_all_command, take_choice
 from agent.cli.common import (
     RUN_FAILED,
@@ -119,14 +118,14 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool, strict:
     note_period(period)
     response = listed(client, selection | as_query(choice) | period)
     formatting.output(response, lambda _: show(response, whole=selection["problem"] is not None))
-    if response.get("offers_repair_all") and not formatting.wants_document():  # older agents do not send it
+    if response["offers_repair_all"] and not formatting.wants_document():
         click.echo()
         for command in _commands_for_all(response, asked):
             formatting.advice(f"repair all   {command}")
-    if cause := response.get("backup_failure"):  # older agents do not send it
+    if cause := response["backup_failure"]:
         formatting.note(f"note: backups are failing ({cause}); run `prime cluster status` to see the error")
     _note_old_defaults(response)
-    findings = findings_of(response)
+    findings = response["findings"]
     fails_check = any(finding["fails_check"] for finding in findings)
     if strict and findings:
         raise SystemExit(RUN_FAILED)
@@ -179,39 +178,39 @@ def show_unrepairable(response: api.ProblemsAnswer) -> None:
 
 
 def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]:
-    """Yield a paragraph for each problem that has no tick. Older agents send none."""
-    for deadlock in response.get("deadlocks", []):
+    """Yield a paragraph for each problem that has no tick."""
+    for deadlock in response["deadlocks"]:
         yield from ("", f"{first_of(deadlock['jobs'], NAMES_MAX)}: {deadlock['why']}")
         yield from (_line("note", advice) for advice in deadlock["advice"])
-    for failing in response.get("failing_jobs", []):
+    for failing in response["failing_jobs"]:
         yield from ("", *_failing_job(failing, names))
-    for event in response.get("failed_events", []):
+    for event in response["failed_events"]:
         yield from ("", *_event(event, names))
-    for job, number in Counter(f"{one['project']}/{one['job']}" for one in response.get("failed_events", [])).items():
+    for job, number in Counter(f"{one['project']}/{one['job']}" for one in response["failed_events"]).items():
         if number > 1:
             yield from ("", f"to retry all failed events of {job}: {completed(f'prime run retry {job} --events')}")
-    for callback in response.get("failed_callbacks", []):
+    for callback in response["failed_callbacks"]:
         yield from ("", *_callback(callback, names))
-    for ending in response.get("ending_schedules", []):
+    for ending in response["ending_schedules"]:
         yield from ("", f"{names.one(ending)}: {ending['why']}", _line("note", ending["advice"]))
 
 
 def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     """Print a report. whole: it is about one problem, whose jobs are all listed."""
     lines = [] if whole else [summary(response)]
-    grouped = response.get("grouped_stale", [])  # older agents do not send it
+    grouped = response["grouped_stale"]
     if grouped and (sys.stdout.isatty() or any(entry["grouped_roots"] for entry in grouped)):
         response = _with_grouped_revisions(response)
     entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
     entries += [entry for group in response["stale"] for entry in group["ticks"]]
     names = _Names(with_project=len({entry["project"] for entry in entries}) > 1)
     lines += _groups_and_models(response, names, whole=whole)
-    events = response.get("failed_events", [])  # older agents do not send them
-    ending = response.get("ending_schedules", [])
-    doubts = response.get("grouped_doubtful") or response.get("doubtful_ticks", [])
-    callbacks = response.get("failed_callbacks", [])
-    uncovered = response.get("grouped_uncovered") or response.get("uncovered", [])
-    failing = response.get("failing_jobs", [])
+    events = response["failed_events"]
+    ending = response["ending_schedules"]
+    doubts = response["grouped_doubtful"] or response["doubtful_ticks"]
+    callbacks = response["failed_callbacks"]
+    uncovered = response["grouped_uncovered"] or response["uncovered"]
+    failing = response["failing_jobs"]
     everything: list[OfJob] = [*entries, *failing, *events, *ending, *doubts, *callbacks, *uncovered]
     names = _Names(with_project=len({entry["project"] for entry in everything}) > 1)
     for entry in uncovered:
@@ -220,8 +219,6 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
         lines += ["", *_doubt(doubt, names)]
     lines += _without_ticks(response, names)
     click.echo("\n".join(lines).strip("\n"))
-    if not sys.stdout.isatty():  # scripts read the piped lines
-        _note_event_details(events)
     if whole:
         click.echo()
         _table(entries)
@@ -229,9 +226,9 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
         if more := every + sum(group["stale_jobs"] for group in response["stale"]) - len(entries):
             formatting.note(f"{count(more, 'more job')} not shown")
     # The paragraphs of dbt models name their own rest.
-    left_out = sum(finding["left_out"] for finding in findings_of(response) if finding["kind"] != "outdated_models")
-    left_out -= _job_count(doubts) - len(response.get("doubtful_ticks", []))
-    left_out -= _job_count(uncovered) - len(response.get("uncovered", []))
+    left_out = sum(finding["left_out"] for finding in response["findings"] if finding["kind"] != "outdated_models")
+    left_out -= _job_count(doubts) - len(response["doubtful_ticks"])
+    left_out -= _job_count(uncovered) - len(response["uncovered"])
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
@@ -239,22 +236,13 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     show_applied(response)
 
 
-def _note_event_details(events: Sequence[api.FailedEventView]) -> None:
-    """Print to stderr what a terminal shows in the paragraphs of failed events."""
-    for event in events:
-        if event.get("later_run"):
-            formatting.note(f"note: {formatting.cell(event['event'])}: {_resend_note(event)}")
-        if key := event.get("partition_key"):
-            formatting.note(f"note: run {event['run']} of {event['job']} is for the partition {formatting.cell(key)}")
-
-
 def _job_count(entries: Sequence[api.DoubtfulTickView | api.UncoveredView]) -> int:
     """Return how many entries these would be without the grouping of families."""
-    return sum(len(entry.get("members", ())) or 1 for entry in entries)
+    return sum(len(entry["members"]) or 1 for entry in entries)
 
 
 def _keys(entry: api.DoubtfulTickView | api.UncoveredView) -> Iterator[str]:
-    if keys := [job.removeprefix(f"{entry['job']}.") for job in entry.get("members", ())]:
+    if keys := [job.removeprefix(f"{entry['job']}.") for job in entry["members"]]:
         yield _line("keys", first_of(keys, NAMES_MAX))
 
 
@@ -270,18 +258,18 @@ def _with_grouped_revisions(response: api.ProblemsAnswer) -> api.ProblemsAnswer:
 
 def _groups_and_models(response: api.ProblemsAnswer, names: _Names, *, whole: bool) -> Iterator[str]:
     """Yield a paragraph for each cause. Days that only wait for the refresh of dbt models stand with these models."""
-    models = [] if whole else response.get("outdated_models", [])  # older agents do not send them
+    models = [] if whole else response["outdated_models"]
     effects: dict[str, list[str]] = {model["command"]: [] for model in models if model["refreshable"]}
     for problem in response["problems"]:
         only_waits = problem["kind"] == "blocked" and not problem["deadlines"]
-        if only_waits and problem.get("first_command") in effects:
+        if only_waits and problem["first_command"] in effects:
             jobs = names.some([*problem["roots"], *problem["blocks"]], problem["root_jobs"] + problem["blocked_jobs"])
             line = _line("blocks", f"{jobs} ({_period(problem)}); id {problem['id']}")
             effects[problem["first_command"]].append(line)
         else:
             yield from ("", *_problem(problem, names))
     for stale in response["stale"]:
-        if not stale.get("revision") and stale.get("first_command") in effects:
+        if not stale["revision"] and stale["first_command"] in effects:
             jobs = names.some(stale["ticks"], stale["stale_jobs"])
             line = _line("stale", f"{jobs} ({_stale_period(stale)}); id {stale['id']}")
             effects[stale["first_command"]].append(line)
@@ -321,7 +309,7 @@ def _unit(entries: Sequence[api.JobTicksView], number: int) -> str:
 
 def _is_daily(entry: api.JobTicksView) -> bool:
     """Return whether each tick of an entry has the data of one whole day."""
-    data = entry.get("data")
+    data = entry["data"]
     if not data or ":" in data["label"]:  # the label of a shorter window has its hour
         return False
     of_data = datetime.fromisoformat(data["to"]) - datetime.fromisoformat(data["from"])
@@ -343,15 +331,15 @@ def _period(problem: api.ProblemGroupView) -> str:
 
 
 def summary(response: api.ProblemsAnswer) -> str:
-    """Return the first line, with the totals. When piped, scripts can rely on its beginning `no missing ticks`."""
+    """Return the first line, with the totals."""
     parts = [_missing_total(response)]
-    for finding in findings_of(response):
+    for finding in response["findings"]:
         if finding["kind"] in {"missing", "notes"} or not finding["count"]:  # notes go to stderr
             continue
         parts.append(_stale_total(response) if finding["kind"] == "stale" else finding["words"])
     if sys.stdout.isatty() and not response["open_ticks"]:
         parts = parts[1:] or parts  # bad news should not begin like good news
-    if asking := response.get("asking_runs"):
+    if asking := response["asking_runs"]:
         parts.append(f"{count(asking, 'run')} {formatting.ASKING}, see `prime approval list`")
     return "; ".join(parts)
 
@@ -371,8 +359,7 @@ def _stale_total(response: api.ProblemsAnswer) -> str:
     entries = [entry for group in response["stale"] for entry in group["ticks"]]
     unit = _unit(entries, response["stale_ticks"])
     total = count(response["stale_ticks"], f"stale {unit}")
-    listed_jobs = {(entry["project"], entry["job"]) for entry in entries}
-    jobs = response.get("stale_jobs", len(listed_jobs))  # older agents do not send it
+    jobs = response["stale_jobs"]
     is_sum_of_days = unit == "day" and jobs > 1
     return f"{total} in {jobs} jobs" if is_sum_of_days else total
 
@@ -385,10 +372,10 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     if error := formatting.error_line(problem):
         yield f"  {formatting.cell(error)}"
     if not alone:
-        roots = names.grouped(problem.get("grouped_roots"), problem["root_jobs"])
+        roots = names.grouped(problem["grouped_roots"], problem["root_jobs"])
         yield _line("jobs", roots or names.some(problem["roots"], problem["root_jobs"]))
     if problem["blocks"]:
-        blocked = names.grouped(problem.get("grouped_blocks"), problem["blocked_jobs"])
+        blocked = names.grouped(problem["grouped_blocks"], problem["blocked_jobs"])
         yield _line("blocks", blocked or names.some(problem["blocks"], problem["blocked_jobs"], problem["roots"]))
     yield from _models(problem)
     yield from _tables(problem, "" if names.with_project else first["project"])
@@ -413,28 +400,28 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
 
 def _stale_period(stale: api.StaleGroupView) -> str:
     """Return the first and the last stale day. Jobs without a window have only a number of runs."""
-    data = stale.get("data")
+    data = stale["data"]
     return data["label"] if data else count(stale["stale_ticks"], "run")
 
 
 def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.ProblemGroupView]) -> Iterator[str]:
-    revised = stale.get("revised_job_count", 0)
-    families = names.grouped(stale.get("grouped_roots"), revised)
+    revised = stale["revised_job_count"]
+    families = names.grouped(stale["grouped_roots"], revised)
     if revised > 1 and families:
         why = f"written before the new revision of {families}"
     elif revised > 1:
         why = f"written before the new revisions of {revised} jobs"
-    elif stale.get("revision"):
+    elif stale["revision"]:
         why = f"written before revision {stale['revision']} of {names.one(stale)}"
-    elif stale.get("lookback"):
+    elif stale["lookback"]:
         why = f"{families or names.one(stale)} reloads these days (lookback)"
-    elif stale.get("forgotten_key"):
+    elif stale["forgotten_key"]:
         why = f"{families or names.one(stale)} read a partition key that was later forgotten"
     else:
         why = f"the input from {families or names.one(stale)} was rerun or marked as failed afterwards"
     alone = stale["stale_jobs"] == 1
     number = stale["stale_jobs"]
-    jobs = names.grouped(stale.get("grouped_jobs"), number) or names.some(stale["ticks"], number)
+    jobs = names.grouped(stale["grouped_jobs"], number) or names.some(stale["ticks"], number)
     subject = jobs if alone else count(stale["stale_jobs"], "job")
     yield headline(f"{subject} ({_stale_period(stale)})", "stale", why)
     if revised > 1 and not families:
@@ -444,7 +431,7 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
         yield _line("jobs", jobs)
     yield from _tables(stale, "" if names.with_project else stale["project"])
     yield from _repair(stale)
-    yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it
+    yield from (_line("note", text) for text in stale["advice"])
     roots = (root for problem in problems for root in problem["roots"] if names.one(root) == names.one(stale))
     if any(root["first"] <= ticks["last"] for root in roots for ticks in stale["ticks"]):
         yield _line("", f"repair {names.one(stale)}'s problem first, because it may block these days")
@@ -503,13 +490,13 @@ def _failing_job(job: api.FailingJobView, names: _Names) -> Iterator[str]:
 
 
 def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
-    key = event.get("partition_key") if sys.stdout.isatty() else None
+    key = event["partition_key"]
     what = f"partition {key}" if key else event["event"]
     subject = f"{names.one(event)} ({formatting.cell(what)}, {when(event['received_at'])})"
     yield headline(subject, "failed", formatting.cause(event))
     if error := formatting.error_line(event):
         yield f"  {formatting.cell(error)}"
-    if event.get("later_run") and sys.stdout.isatty():
+    if event["later_run"]:
         yield _line("note", _resend_note(event))
     yield _line("look", f"prime run {'logs' if event['output'] else 'explain'} {event['run']}")
     yield _line("retry", event["command"])
@@ -539,29 +526,29 @@ def _first_day(view: api.ProblemGroupView | api.JobTicksView) -> str:
 
 def _why(cause: api.ProblemGroupView | api.RootCauseView) -> str:
     why = str(cause.get("exclusion") or formatting.cause(cause))
-    failed = {"hook": cause.get("hook"), "step": cause.get("step")}
+    failed = {"hook": cause["hook"], "step": cause["step"]}
     return "".join(f"{kind} {name}: " for kind, name in failed.items() if name) + why
 
 
 def _models(problem: api.ProblemGroupView) -> Iterator[str]:
-    models = problem.get("models", [])  # older agents do not send them
+    models = problem["models"]
     failed = [one["id"] for one in models if one["result"] == "failed"]
     if failed := [*failed, *{test: None for one in models for test in one["failed_tests"]}]:
         yield _line("failed", formatting.cell(", ".join(failed[:NAMES_MAX])) + " and more" * (len(failed) > NAMES_MAX))
 
 
 def _tables(group: Group, project: str) -> Iterator[str]:
-    shown = [formatting.cell(short_name(name, project)) for name in group.get("tables", ())[:NAMES_MAX]]
-    if shown:  # older agents do not send them
+    shown = [formatting.cell(short_name(name, project)) for name in group["tables"][:NAMES_MAX]]
+    if shown:
         more = group["table_count"] - len(shown)
         yield _line("tables", ", ".join(shown) + (f" and {more} more" if more else ""))
 
 
 def _repair(group: Group) -> Iterator[str]:
-    if first_command := group.get("first_command"):  # older agents do not send it
+    if first_command := group["first_command"]:
         yield _line("first", formatting.cell(first_command))
     yield _line("repair", group["command"])
-    if group.get("narrowed"):  # older agents do not send it
+    if group["narrowed"]:
         yield _line("", f"this covers only the selected jobs; for all: `prime problems --problem {group['id']}`")
 
 
@@ -623,14 +610,14 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
         formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):
         formatting.advice(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
-    first_commands = (root.get("first_command") for root in outlook["roots"])  # older agents do not send it
+    first_commands = (root["first_command"] for root in outlook["roots"])
     for command in dict.fromkeys(filter(None, first_commands)):
         formatting.advice(f"first: {formatting.cell(command)}")
     for command in dict.fromkeys(root["command"] for root in outlook["roots"] if root["command"]):
         formatting.advice(f"repair: {command}")
-    for text in dict.fromkeys(text for root in outlook["roots"] for text in root.get("advice", ())):
+    for text in dict.fromkeys(text for root in outlook["roots"] for text in root["advice"]):
         formatting.advice(f"note: {formatting.cell(text)}")
-    if others := outlook.get("other_open_ticks"):
+    if others := outlook["other_open_ticks"]:
         job = _Names(with_project=True).one(others)
         missing = count(others["count"], f"missing {_unit([others], others['count'])}")
         formatting.advice(f"this job has {missing}: `prime problems --job {job}`")
@@ -686,21 +673,17 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     period |= take_period(options, zones_of_choice(client, project or job_of("")[0], chosen))
     if ids and (jobs or period):
         fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
-    events = {key: value for key in ("runs", "events") if (value := options.pop(key))}  # older agents refuse the keys
-    for key in ("doubtful", "models", "uncovered", "callbacks"):
-        if not options[key]:
-            del options[key]  # older agents refuse the key
-    if not any((ids, jobs, period, options["namespace"], "runs" in events)):
+    if not any((ids, jobs, period, options["namespace"], options["runs"])):
         fail("expected --problem ID, --run RUN, jobs, --namespace or a period", USAGE)
-    by_id = ids or ("runs" in events and not jobs)
-    selection = {**({"problems": ids, "project": project} if by_id else _jobs(jobs, project)), **period, **events}
+    by_id = ids or (options["runs"] and not jobs)
+    selection = {**({"problems": ids, "project": project} if by_id else _jobs(jobs, project)), **period}
     response = client.post(("problems", "dismiss"), cast("api.DismissBody", options | selection), read_s=READ_S)
-    show = _show_dismissed_events if events else _show_dismissed
-    if "callbacks" in options:
+    show = _show_dismissed_events if options["runs"] or options["events"] else _show_dismissed
+    if options["callbacks"]:
         show = _show_dismissed_callbacks
-    if "uncovered" in options:
+    if options["uncovered"]:
         show = _show_dismissed_gaps
-    if "models" in options:
+    if options["models"]:
         show = outdated_models.show_dismissed
     formatting.output(response, lambda _: show(response, dry_run=options["dry_run"]))
 
@@ -741,7 +724,7 @@ def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
         (f"{one['project']}/{one['job']}", one["kind"], one["count"], one["first"], one["last"], formatting.day(one))
         for one in response["dismissed"]
     ]
-    if families := _Names(with_project=True).grouped(response.get("grouped_jobs"), response["jobs"]):
+    if families := _Names(with_project=True).grouped(response["grouped_jobs"], response["jobs"]):
         click.echo(f"jobs: {families}")
         rows = rows[:DISMISSED_MAX]
     formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST", "DATA"], rows)

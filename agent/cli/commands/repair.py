@@ -82,10 +82,10 @@ def repair(
     }
     note_period(body)
     if old_code:
-        body["old_code"] = True  # agents before 0.26.0 refuse the key
+        body["old_code"] = True
         options["stale"] = True
     if all_listed:
-        body["all"] = True  # agents before 0.26.0 refuse the key
+        body["all"] = True
         repair_all.start(client, body, **options)
     else:
         goals.start(client, body, **options)

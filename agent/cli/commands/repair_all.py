@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from agent.cli.commands import goals, problems
-from agent.cli.commands.findings import findings_of
 from agent.cli.commands.goal_plans import RiskWords
 from agent.cli.commands.job_choice import as_query, repair_all_command
 from agent.cli.common import RUN_FAILED, count
@@ -32,7 +31,7 @@ def start(client: api.Client, body: api.RepairBody, **options: Any) -> None:
     has_waited = options["wait"] and not options["dry_run"]
     selection = {key: value for key, value in body.items() if key in _SELECTING and value}
     listed = problems.listed(client, as_query(selection))
-    if has_waited and findings_of(listed):
+    if has_waited and listed["findings"]:
         _show_rest(listed)
         raise SystemExit(RUN_FAILED)
     if not formatting.wants_document():
@@ -56,7 +55,7 @@ def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairP
     while risk := _first_unasked(planned["plan"], asked):
         asked.add((risk["risk"], risk["needs"]))
         words = RiskWords(planned["plan"])
-        formatting.note(f"Left out for {words.jobs(risk)}: {words.description(risk)}.")
+        formatting.note(f"Left out for {words.jobs(risk)}: {risk['description']}.")
         if click.confirm(f"Add {words.needs(risk)}?", default=False, err=True):
             _accept(body, risk)
             planned = goals.plan_for(client, body)

@@ -235,7 +235,7 @@ def _jobs(replay: api.ReplayView) -> str:
 
 def _days(replay: api.ReplayView) -> str:
     """Return the days of a backfill, "" for another replay."""
-    days = replay.get("backfill")
+    days = replay["backfill"]
     return "..".join(dict.fromkeys((days["from"], days["to"]))) if days else ""
 
 
@@ -320,7 +320,7 @@ def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, lat
 
 def _wants_latest(client: api.Client, replay_id: str) -> bool:
     """Ask which version of its jobs a replay is to use, if they have changed."""
-    changed = client.get(("replays", replay_id)).get("changed")  # older agents do not send it
+    changed = client.get(("replays", replay_id))["changed"]
     if not changed:
         return False
     formatting.note(f"these jobs have changed since {replay_id} began: {listed(changed)}")
@@ -352,14 +352,14 @@ def whole_of(client: api.Client, replay: api.ReplayView) -> api.ReplayView | api
 
 def kind_of(replay: api.ReplayView | api.RepairView) -> str:
     """Return what to call a replay, or the whole of a repair."""
-    if replay.get("backfill"):
+    if replay["backfill"]:
         return "backfill"
     return "repair" if "replays" in replay or replay["repair"] else "replay"
 
 
 def show_warnings(repair: api.RepairView) -> None:
     """Print the warnings of a finished repair or backfill."""
-    for warning in repair.get("warnings", []):  # older agents do not send them
+    for warning in repair["warnings"]:
         formatting.note(f"warning: {formatting.cell(warning)}")
 
 
@@ -370,7 +370,7 @@ def _show_id(replay: api.ReplayView) -> None:
 
 
 def _status(replay: api.ReplayView | api.RepairView) -> str:
-    executions = formatting.in_executions(replay.get("executions"), replay["made"])
+    executions = formatting.in_executions(replay["executions"], replay["made"])
     return f"{replay['made']} started{executions}; {replay['why']}" if executions else replay["why"]
 
 
@@ -402,11 +402,11 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
 
 
 def _needs_grouping(replay: api.ReplayView) -> bool:
-    return formatting.groups_families() and any(job.get("family") for job in replay["jobs"])
+    return formatting.groups_families() and any(job["family"] for job in replay["jobs"])
 
 
 def _name(job: api.ReplayedJobView) -> str:
-    keys = job.get("keys")
+    keys = job["keys"]
     return f"{job['project']}/{job['job']}" + (f" ({keys['total']} keys)" if keys else "")
 
 
@@ -423,11 +423,11 @@ def _show(client: api.Client, replay: api.ReplayView) -> None:
     else:
         _show_jobs_of_replay(replay)
     for job in replay["jobs"]:
-        if (keys := job.get("keys")) and keys["attention"]:
+        if (keys := job["keys"]) and keys["attention"]:
             click.echo(f"{job['job']} failed for {job_groups.attention(keys)}")
-    if executions := formatting.in_executions(replay.get("executions"), replay["made"]):
+    if executions := formatting.in_executions(replay["executions"], replay["made"]):
         click.echo(f"started: {replay['made']} runs{executions}")
-    asking = replay.get("asking", [])  # older agents do not send it
+    asking = replay["asking"]
     running = ", ".join(run_id for run_id in replay["runs"] if run_id not in asking) or "none"
     waiting = f"; {formatting.ASKING}: {', '.join(asking)}" if asking else ""
     click.echo(f"ended: {_counted(replay) or 'none yet'}; running: {running}{waiting}")
@@ -440,16 +440,15 @@ def _show(client: api.Client, replay: api.ReplayView) -> None:
     if replay["repair"] and (replay["repair"] != replay["id"] or len(replay["jobs"]) >= PART_JOBS):
         click.echo(f"this is one part of the {kind_of(replay)} {replay['repair']}; cancel and resume act on all parts")
     formatting.show_audit(_with_kind(entry, kind_of(replay)) for entry in replay["audit"])
-    if replay["repair"] and replay["finished_at"] and replay.get("executions"):
+    if replay["repair"] and replay["finished_at"] and replay["executions"]:
         show_warnings(client.get(("repairs", replay["id"]))["repair"])
 
 
 def _with_kind(entry: api.AuditView, kind: str) -> api.AuditView:
     """Return an audit entry that names a backfill as such, although it is stored as a repair."""
-    action, _colon, reason = entry["what"].partition(": ")  # for agents before 0.28.0, which send no parts
-    if entry.get("action", action) != "repair":
+    if entry["action"] != "repair":
         return entry
-    reason = entry.get("argument", reason)
+    reason = entry["argument"]
     return {**entry, "what": f"{kind}: {reason}" if reason else kind}
 
 

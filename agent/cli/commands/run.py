@@ -139,10 +139,10 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     response = _search(client, query) if selection["param"] else client.get(("runs",), **query)
     if not response["runs"] and selection["project"]:  # an unknown project is an error, not an empty list
         client.get(("projects", selection["project"]))
-    if response.get("notes"):  # older agents send no notes
+    if response["notes"]:
         fail("; ".join(response["notes"]), REFUSED)
     formatting.output(response, lambda _: _show_runs(response, selection, newest_only=newest_only))
-    if not response["runs"] and (searched := response.get("searched")):  # older agents do not report it
+    if not response["runs"] and (searched := response["searched"]):
         formatting.note(f"note: {_reach(searched)}")
     if not response["runs"] and selection["project"] and selection["job"] and not formatting.wants_document():
         triggers.note_missing_event(client, selection["project"], selection["job"], selection["param"])
@@ -190,7 +190,7 @@ def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_on
             f"{run['project']}/{run['job']}",
             formatting.state_of(run),
             run["reason"],
-            (sys.stdout.isatty() and run.get("replay_kind")) or run["origin"],  # scripts read a backfill as `replay`
+            run["replay_kind"] or run["origin"],
             run["scheduled_at"],
             run["created_at"],
             formatting.duration(run["started_at"], run["finished_at"]) or None,
@@ -248,7 +248,7 @@ def _show_reruns(client: api.Client, run: api.RunView) -> None:
 
 def _show_error(client: api.Client, run_id: str) -> None:
     explained = client.get(("runs", run_id, "explain"))
-    if error := explained.get("error_text") or explained.get("error"):  # older agents send no text
+    if error := explained["error_text"]:
         formatting.sentence(f"cause: {formatting.cell(error)}")
 
 
@@ -259,17 +259,16 @@ def _show_children(run_id: str, children: list[api.ChildRunView]) -> None:
 
 
 def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
-    formatting.show_run(response["run"], response["params"], response.get("window"), show_usage)
+    formatting.show_run(response["run"], response["params"], response["window"], show_usage)
     _show_reruns(client, response["run"])
     if response["run"]["state"] == "failed":
         _show_error(client, response["run"]["id"])
-    _show_children(response["run"]["id"], response.get("children", []))  # older agents send none
+    _show_children(response["run"]["id"], response["children"])
     if any(attempt["outputs"] for instance in response["run"]["instances"] for attempt in instance["attempts"]):
         try:
             show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])
         except Refused as error:
-            if error.code != "invalid":  # an older agent has no values
-                formatting.note(f"note: cannot show this run's values: {error}")
+            formatting.note(f"note: cannot show this run's values: {error}")
     show_unlogged_warnings(response["run"])
     formatting.note_artifacts(response["run"])
     formatting.show_notifications(response)
@@ -318,7 +317,7 @@ def logs(
         pipelines.logs(client, run_id, query, follow=follow, times=timestamps)
         return
     run = client.get(("runs", run_id))["run"]
-    if lead := run.get("batch"):
+    if lead := run["batch"]:
         run = client.get(("runs", lead))["run"]
     instance, task, members = _with_output(run, instance, attempt, follow=follow)
     names = [member["name"] for member in members]
@@ -362,14 +361,12 @@ def _with_output(
     if not run["instances"]:
         fail(f"run {run['id']} has no output: another scheduler ran it, and it was only imported", REFUSED)
     if instance is None and attempt is not None:
-        instance, *others = (
-            one["name"] for one in run["instances"] if one["type"] == "task" and not one.get("item_of")
-        )
+        instance, *others = (one["name"] for one in run["instances"] if one["type"] == "task" and not one["item_of"])
         if others:
             fail(f"the run has steps; choose one for --attempt {attempt}, as in --instance {instance}", USAGE)
-    chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
-    members = [member for member in chosen if not member.get("items") and (instance or not _has_no_process(member))]
-    if not any(member.get("for_each") or member.get("items") for member in chosen):
+    chosen = [member for member in run["instances"] if instance in (None, member["name"], member["item_of"])]
+    members = [member for member in chosen if not member["items"] and (instance or not _has_no_process(member))]
+    if not any(member["for_each"] or member["items"] for member in chosen):
         return members[0]["name"] if len(members) == 1 else instance, None, members
     if attempt is not None:
         members = [member for member in members if any(each["number"] == attempt for each in member["attempts"])]
@@ -423,10 +420,10 @@ def cancel(
         pipelines.show_change(client.post(("pipelines", run_id, "cancel"), body), "is being cancelled")
         return
     response = client.post(("runs", run_id, "cancel"), body)
-    others = " with its whole batch" if response["run"].get("batch") else ""
+    others = " with its whole batch" if response["run"]["batch"] else ""
     _after(response, f"is being cancelled{others}")
     if not formatting.wants_document():
-        _show_children(response["run"]["id"], client.get(("runs", run_id)).get("children", []))
+        _show_children(response["run"]["id"], client.get(("runs", run_id))["children"])
 
 
 def _cancel_with_children(client: api.Client, run_id: str, body: api.CancelBody) -> list[api.RunView]:
@@ -440,8 +437,6 @@ def _cancel_with_children(client: api.Client, run_id: str, body: api.CancelBody)
             if error.code != "run_final":
                 raise
         detail = client.get(("runs", one), consistent=True)
-        if "children" not in detail:
-            fail("this agent's release cannot list child runs; cancel them by ID, or ask an upgraded agent", REFUSED)
         pending += [child["id"] for child in detail["children"]]
     return cancelled
 
@@ -650,9 +645,12 @@ def mark(
     If a run with bad data is still active, or has failed or been cancelled, add --discard-steps.
     """
     pipelines.only_runs(run_id, "mark")
-    body: api.MarkBody = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
-    if discard_steps:  # older agents reject the key
-        body["discard_steps"] = True
+    body: api.MarkBody = {
+        "instance": instance,
+        "state": state,
+        "assume_stopped": assume_stopped,
+        "discard_steps": discard_steps,
+    }
     response = client.post(("runs", run_id, "mark"), with_reason(body, reason))
     _after(response, f"has {instance} marked {state}" if instance else f"is marked {state}")
 
@@ -773,9 +771,9 @@ def _show_assets(response: api.AssetsAnswer, run_id: str) -> None:
         click.echo(f"=== {rendered['instance']}, attempt {rendered['attempt']}{covered}")
         for key, value in {**shown_variables(rendered["envs"]), **rendered["secrets"]}.items():
             formatting.exact(f"{key}={value}")
-        for name, reason in rendered.get("left_out", {}).items():
+        for name, reason in rendered["left_out"].items():
             click.echo(f"--- {name}: left out: {reason}")
-        for entry, digest in rendered.get("files", {}).items():
+        for entry, digest in rendered["files"].items():
             click.echo(f"--- files {entry}: not rendered; archive {digest[:12]}")
         for name, text in rendered["assets"].items():
             first = shown.setdefault((name, text), rendered["instance"])
@@ -832,19 +830,19 @@ def _show_explained(response: api.ExplainAnswer) -> None:
     from agent.cli.commands.follow import warn_if_function_skipped
     from agent.cli.commands.problems import show_outlook
 
-    outlook = response.get("outlook")  # older agents send none
+    outlook = response["outlook"]
     show_outlook(outlook)
-    if trigger := response.get("trigger"):
+    if trigger := response["trigger"]:
         click.echo(f"started by {formatting.cell(trigger)}")
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported its result")
     formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], formatting.explained(response))
-    root_causes = [root.get("exception") for root in outlook["roots"]] if outlook else []
+    root_causes = [root["exception"] for root in outlook["roots"]] if outlook else []
     for text in formatting.exceptions(response, without=root_causes):
         click.echo(text)
     warn_if_function_skipped(response["run"])
     formatting.note_failed_logs(response["run"])
-    pipelines.show_gates(response.get("grouped_gates") or response["gates"])
+    pipelines.show_gates(response["grouped_gates"] or response["gates"])
     formatting.show_notifications(response)
 
 

@@ -61,7 +61,7 @@ def list_schedules(client: api.Client, due: float | None, limit: int, **selectio
         response = client.get(("schedules",), **selection, due_within=due, limit=size, cursor=cursor or None)
         found += response["schedules"]
         cursor = response["next_cursor"]
-        reads_all |= formatting.groups_families() and any(one.get("family") for one in response["schedules"])
+        reads_all |= formatting.groups_families() and any(one["family"] for one in response["schedules"])
     if due is not None:
         found.sort(key=lambda one: datetime.fromisoformat(one["due_tick"] or str(one["next_tick"])))
     filtered = due is not None or any(selection.values())
@@ -87,14 +87,14 @@ def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool
 
 def _likeness(status: api.ScheduleView) -> tuple[object, ...]:
     """Return what the members of a family must have in common to share a row."""
-    name = (formatting.groups_families() and status.get("family")) or status["job"]
+    name = (formatting.groups_families() and status["family"]) or status["job"]
     return status["project"], name, status["reason"], status["next_tick"], status["late_s"] >= 1
 
 
 def _row(group: Sequence[api.ScheduleView]) -> list[object]:
     status = group[0]
-    job = job_groups.label(f"{status['project']}/{status['job']}", [one.get("partition") for one in group])
-    days = [data and data["label"] for data in (status.get("last_data"), status.get("next_data"))]
+    job = job_groups.label(f"{status['project']}/{status['job']}", [one["partition"] for one in group])
+    days = [data and data["label"] for data in (status["last_data"], status["next_data"])]
     return [job, status["state"], status["last_tick"], next_of(status), _late(status), *days, reason_of(status) or None]
 
 
@@ -129,7 +129,7 @@ def show_ticks(response: api.TicksAnswer) -> None:
         (
             _ticks_of(tick),
             tick["run"],
-            formatting.ASKING if tick.get("asking") else tick["state"],
+            formatting.ASKING if tick["asking"] else tick["state"],
             formatting.day(tick),
             ": ".join(filter(None, (tick["reason"], tick["message"]))) or None,
         )
@@ -143,12 +143,12 @@ def show_ticks(response: api.TicksAnswer) -> None:
     if status["due_tick"] is not None and status["late_s"] >= 1:
         why = f": {status['message']}" if status["message"] else ""
         formatting.advice(
-            f"due since {formatting.tick(status['due_tick'], status.get('due_data'))}, {_late(status)} late{why}"
+            f"due since {formatting.tick(status['due_tick'], status['due_data'])}, {_late(status)} late{why}"
         )
     if status["state"] == "disabled":
         click.echo(f"disabled: {reason_of(status)}")
     else:
-        ticks = starmap(formatting.tick, zip_longest(response["next"], response.get("next_data", ())))
+        ticks = starmap(formatting.tick, zip_longest(response["next"], response["next_data"]))
         following = ", ".join(ticks) or formatting.cell(next_of(status) or "no more ticks")
         why = f"; {status['message']}" if status["message"] and status["due_tick"] is None else ""
         formatting.advice(f"next: {following}{why}")
@@ -180,7 +180,7 @@ def _show_record(response: api.RecordAnswer) -> None:
     rows = []
     for each in response["ranges"]:
         flags = ["stale"] * each["stale"] + ["dismissed"] * each["dismissed"]
-        state = ", ".join((formatting.ASKING if each.get("asking") == each["count"] else each["state"], *flags))
+        state = ", ".join((formatting.ASKING if each["asking"] == each["count"] else each["state"], *flags))
         rows.append((_ticks_of(each), state, each["run"], formatting.day(each), each["why"] or None))
     formatting.table(["TICKS", "STATE", "RUN", "DATA", "WHY"], rows)
     if not rows:
@@ -275,8 +275,8 @@ def _selected(
     for family in applied_families(client, project):  # new keys inherit their family's state
         if namespace in (None, family["namespace"]):
             jobs.append(client.get(("projects", project, "jobs", family["name"]))["job"])
-    switched = (job for job in jobs if job["interval"] or job.get("dag") or job.get("trigger"))
-    return tuple(job["name"] for job in switched if not job.get("watcher_of"))
+    switched = (job for job in jobs if job["interval"] or job["dag"] or job["trigger"])
+    return tuple(job["name"] for job in switched if not job["watcher_of"])
 
 
 def _change(verb: str, names: Sequence[str], send: Callable[[Sequence[str]], api.AppliedView]) -> None:

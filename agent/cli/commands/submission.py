@@ -123,7 +123,7 @@ def selection_of(options: tuple[str, ...], *, full_refresh: bool, is_alone: bool
     if not all(map(str.split, options)):
         fail("--select: expected the name of a model, got nothing", USAGE)
     body = {"select": [word for option in options for word in option.split()], "full_refresh": full_refresh}
-    return {key: value for key, value in body.items() if value}  # older agents refuse the keys
+    return {key: value for key, value in body.items() if value}  # other routes do not accept these keys
 
 
 def submit_once(send: Callable[[str], Accepted], request_id: str | None, kind: str = "run") -> Accepted:
@@ -157,8 +157,6 @@ def applied_names(job: api.JobDetailView) -> ConfigNames:
     """Return the names by which a run can override the config of an applied job."""
     from agent.jobspec.render.config_names import ConfigNames, reads_more
 
-    if "config_names" not in {*job}:  # an agent of 0.1.0
-        return ConfigNames(frozenset(job["spec"]["task"]["config"]), None)
     more = any(reads_more(task["name"]) for task in job["spec"].get("steps") or [job["spec"]["task"]])
     return ConfigNames(frozenset(job["config_names"]), frozenset(job["variables"]), more)
 

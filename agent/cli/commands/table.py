@@ -124,12 +124,12 @@ def _state(one: Table | api.TableLinkView | api.LineageTableView) -> str:
 
 def _state_with_gaps(one: Table) -> str:
     """Return the state of a table, and since when it lacks time that no run has covered."""
-    day = one.get("uncovered_day")  # older agents do not send it
+    day = one["uncovered_day"]
     return f"{_state(one)}, gaps since {day}" if day else _state(one)
 
 
 def _through(one: Table) -> str | None:
-    if data := one.get("complete_data"):
+    if data := one["complete_data"]:
         return data["label"].rpartition("..")[2]
     return one["complete_day"] or one["complete_until"] or one["complete_through"]
 
@@ -140,34 +140,34 @@ def _rows(one: Table | api.TableTickView | api.ModelBuildView) -> str | None:
 
 def _size(one: Table) -> str | None:
     """Return the size of a dbt model's table. Of other tables, only the rows of the newest tick are known."""
-    if not one.get("kind"):  # older agents do not send it
+    if not one["kind"]:
         return _rows(one)
     return None if one["total_rows"] is None else f"{one['total_rows']:,}"
 
 
 def _written(one: Table) -> str | None:
     """Return the rows of a model's last build, unless each build writes all."""
-    return None if one.get("kind") in (None, "table", "seed") else _rows(one)
+    return None if one["kind"] in (None, "table", "seed") else _rows(one)
 
 
 def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
     names = _Names(tables, project)
-    more: dict[str, list[str | None]] = {  # older agents do not send them
-        "MODEL": [one.get("result") for one in tables],
-        "KIND": [one.get("kind") for one in tables],
+    more: dict[str, list[str | None]] = {
+        "MODEL": [one["result"] for one in tables],
+        "KIND": [one["kind"] for one in tables],
         "WRITTEN": [_written(one) for one in tables],
-        "OUT OF DATE": [one.get("outdated") for one in tables],
-        "COLUMNS": [", ".join(one.get("matched_columns", ())) or None for one in tables],
+        "OUT OF DATE": [one["outdated"] for one in tables],
+        "COLUMNS": [", ".join(one["matched_columns"]) or None for one in tables],
     }
     more = {title: cells for title, cells in more.items() if any(cells)}
     rows = [
         (
             names.table(one["name"]),
-            names.jobs(one["writers"], one.get("grouped_writers"), NAMES_MAX),
+            names.jobs(one["writers"], one["grouped_writers"], NAMES_MAX),
             _state_with_gaps(one),
             _through(one),
             _size(one),
-            names.jobs(one["readers"], one.get("grouped_readers"), NAMES_MAX),
+            names.jobs(one["readers"], one["grouped_readers"], NAMES_MAX),
             *(cells[place] for cells in more.values()),
         )
         for place, one in enumerate(tables)
@@ -180,24 +180,24 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
     model = found["model"]
     facts = {
         "table": found["name"],
-        **({"description": " ".join(text.split())} if (text := found.get("description")) else {}),
+        **({"description": " ".join(text.split())} if (text := found["description"]) else {}),
         "state": _state_with_gaps(found),
         "complete through": _through(found),
         "rows": _size(found),
-        "writers": names.jobs(found["writers"], found.get("grouped_writers")),
-        "readers": names.jobs(found["readers"], found.get("grouped_readers")),
+        "writers": names.jobs(found["writers"], found["grouped_writers"]),
+        "readers": names.jobs(found["readers"], found["grouped_readers"]),
         "upstream": _neighbours(found["upstream"], found["above"], names),
         "downstream": _neighbours(found["downstream"], found["below"], names),
     }
-    if found.get("grouped_causes"):
+    if found["grouped_causes"]:
         facts["held back by"] = names.jobs(found["causes"], found["grouped_causes"])
     if model is not None:
         facts |= {
             "model": f"{model['id']} ({model['result']})",
             "failed tests": ", ".join(model["failed_tests"]) or None,
         }
-        more = {"kind": found.get("kind"), "written": _written(found), "out of date": found.get("outdated")}
-        if model.get("old_code"):  # agents before 0.26.0 lack the key
+        more = {"kind": found["kind"], "written": _written(found), "out of date": found["outdated"]}
+        if model["old_code"]:
             project_of_job, _slash, job_name = model["job"].partition("/")
             more["old code"] = f"a macro or parent model changed; see `prime job code {job_name} -p {project_of_job}`"
         facts |= {label: value for label, value in more.items() if value}
@@ -206,28 +206,28 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
     _show_parts(found, names)
     if found["ticks"]:
         click.echo()
-        _show_ticks(found["ticks"], names, of_family=bool(found.get("grouped_writers")))
+        _show_ticks(found["ticks"], names, of_family=bool(found["grouped_writers"]))
     lacking = [job["job"] for job in found["jobs"] if job["state"] in ("open", "stale")]
-    causes = [f"{group['project']}/{group['job']}" for group in found.get("grouped_causes", ())]
-    for path in causes or [path for path in lacking if path in found.get("causes", found["writers"])]:
+    causes = [f"{group['project']}/{group['job']}" for group in found["grouped_causes"]]
+    for path in causes or [path for path in lacking if path in found["causes"]]:
         formatting.note(f"\n`prime problems --job {path}` shows the cause and how to repair it")
-    if found.get("uncovered_since"):
+    if found["uncovered_since"]:
         writers = " ".join(f"--job {path}" for path in found["writers"][:NAMES_MAX])
         formatting.note(f"\n`prime problems {writers}` shows the gaps and how to fill them")
 
 
 def _show_parts(found: api.TableAnswer, names: _Names) -> None:
-    """Print the columns, tests, last builds and lineage of a table. Older agents send none of them."""
+    """Print the columns, tests, last builds and lineage of a table."""
     model = found["model"]
-    lineage = found.get("lineage")
-    columns = ((one["name"], one["type"], " ".join(one["description"].split())) for one in found.get("columns", ()))
+    lineage = found["lineage"]
+    columns = ((one["name"], one["type"], " ".join(one["description"].split())) for one in found["columns"])
     _part(["COLUMN", "TYPE", "DESCRIPTION"], [[cell or None for cell in one] for one in columns])
-    if found.get("columns_cut"):
+    if found["columns_cut"]:
         formatting.note("some of the table's columns are not shown")
     if model is not None:
-        tests = [(one["id"], one["result"], one["failures"]) for one in model.get("tests", ())]
+        tests = [(one["id"], one["result"], one["failures"]) for one in model["tests"]]
         _part(["TEST", "RESULT", "FAILURES"], tests)
-        builds = model.get("builds", [])[:BUILDS_MAX]
+        builds = model["builds"][:BUILDS_MAX]
         rows = [(one["finished_at"], one["result"], one["seconds"], _rows(one), one["run"]) for one in builds]
         _part(["BUILD", "RESULT", "SECONDS", "WRITTEN", "RUN"], rows)
     if lineage is not None:
@@ -258,7 +258,7 @@ def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names, *, of_family:
             tick["scheduled_at"],
             *([names.jobs([tick["job"]])] if several else []),
             formatting.day(tick) or tick["day"] or tick["until"],
-            formatting.ASKING if tick.get("asking") else "stale" if tick["cell"] == "stale" else tick["state"],
+            formatting.ASKING if tick["asking"] else "stale" if tick["cell"] == "stale" else tick["state"],
             _rows(tick),
             tick["run"],
             ": ".join(filter(None, (formatting.cause(tick), formatting.error_line(tick)))) or None,

@@ -49,9 +49,7 @@ def new(
     """Create a token. It is shown only once, because only a hash of it is stored."""
     if role is None and not grants:
         fail("a token requires --role ROLE or --grant ROLE@PROJECT/NAMESPACE", USAGE)
-    sent: api.TokenBody = {"name": name, "role": role, "expires_in": expires}
-    if grants:  # older agents refuse the key
-        sent["grants"] = grants
+    sent: api.TokenBody = {"name": name, "role": role, "grants": grants, "expires_in": expires}
     if out is not None:
         _reserve(out)
     try:
@@ -61,7 +59,7 @@ def new(
             out.unlink()
         raise
     show_applied(response)
-    has = f"with {_grants(response)}" if grants else f"with role {role}"
+    has = f"with {','.join(response['grants'])}" if grants else f"with role {role}"
     if out is not None:
         out.write_text(f"{response['token']}\n")
         formatting.note(f"wrote token {name} {has} to {out}")
@@ -88,15 +86,11 @@ def _show_tokens(response: api.TokensAnswer) -> None:
             token["created_at"],
             token["created_by"],
             "expired" if token["expired"] else token["expires_at"],
-            _grants(token),
+            ",".join(token["grants"]),
         )
         for token in response["tokens"]
     ]
     formatting.table(["TOKEN", "ROLE", "ENDS IN", "CREATED", "BY", "UNTIL", "GRANTS"], rows)
-
-
-def _grants(token: api.TokenView | api.NewTokenAnswer) -> str:
-    return ",".join(token.get("grants") or [f"{token['role']}@*"])  # older agents send no grants
 
 
 @token.command()

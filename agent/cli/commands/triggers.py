@@ -18,7 +18,7 @@ _FILE_FIELDS: Final = frozenset({"path", "size", "modified"})  # those of a file
 
 def watchers_of(client: api.Client, jobs: Sequence[api.JobView]) -> Watchers:
     """Return the watchers of some jobs of one project. Without any, it sends no request."""
-    watched = [job["name"] for job in jobs if (trigger := job.get("trigger")) and trigger["watcher"]]
+    watched = [job["name"] for job in jobs if (trigger := job["trigger"]) and trigger["watcher"]]
     if not watched:
         return {}
     only = watched[0] if len(watched) == 1 else None
@@ -28,7 +28,7 @@ def watchers_of(client: api.Client, jobs: Sequence[api.JobView]) -> Watchers:
 
 def schedule_of(job: api.JobView, watchers: Watchers) -> str | None:
     """Return what starts a job, other than a request."""
-    trigger = job.get("trigger")  # older agents do not send it
+    trigger = job["trigger"]
     if not trigger:
         return job["interval"] or None
     if job["name"] in watchers:
@@ -40,7 +40,7 @@ def schedule_of(job: api.JobView, watchers: Watchers) -> str | None:
 
 def state_of(job: api.JobView, watchers: Watchers) -> str | None:
     """Return the state of a job's watcher, or whether its trigger is enabled. None if it has no trigger."""
-    trigger = job.get("trigger")
+    trigger = job["trigger"]
     if not trigger:
         return None
     if job["name"] in watchers:
@@ -63,9 +63,9 @@ def show_watchers(watchers: Watchers) -> None:
 def note_deliveries(watchers: Watchers) -> None:
     """Print to stderr how many files each watcher has waiting, and its warnings."""
     for job, watcher in watchers.items():
-        if waiting := watcher.get("waiting"):  # older agents send neither
+        if waiting := watcher["waiting"]:
             formatting.note(f"{job}: {waiting:,} {'file is' if waiting == 1 else 'files are'} waiting for a run")
-        for warning in watcher.get("warnings", ()):
+        for warning in watcher["warnings"]:
             formatting.note(f"warning: {job}: {cell(warning['message'])}")
 
 
@@ -87,7 +87,7 @@ def note_missing_event(client: api.Client, project: str, job: str, filters: Sequ
 
 
 def _reasons_for_no_run(watcher: api.WatcherView, fields: set[str]) -> Iterator[str]:
-    waiting = watcher.get("waiting")
+    waiting = watcher["waiting"]
     lists_files = waiting is not None
     if lists_files and (unknown := sorted(fields - _FILE_FIELDS)):
         yield f"a file's event has no field {unknown[0]!r}; to find a file's runs, use `--param event.path=NAME`"
@@ -111,8 +111,8 @@ def comments(job: api.JobView, watchers: Watchers) -> Iterator[str]:
     """Yield the lines about a job's trigger for `job show`."""
     from agent.cli.commands.schedule import reason_of
 
-    trigger = job.get("trigger")
-    if target := job.get("watcher_of"):
+    trigger = job["trigger"]
+    if target := job["watcher_of"]:
         yield f"generated as the watcher of {target}; to change it, change that job"
     if trigger and trigger["disabled"]:
         yield f"disabled: {reason_of(trigger['disabled'])}"

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from agent.cli import api
-from agent.client.errors import suppress_refused
 
 WRITERS: Final = frozenset({"user", "admin"})
 
@@ -19,17 +18,10 @@ def own_namespaces(client: api.Client, project: str) -> Own:
     """
     changed = set[str]()
     read = set[str]()
-    for grant in _grants(client):
+    for grant in client.get(("me",))["grants"]:
         role, _at, scope = grant.partition("@")
         granted, _slash, namespace = scope.partition("/")
         if granted in {"*", project}:
             (changed if role in WRITERS else read).add(namespace)
     names = changed or read
     return frozenset(names) if names and "" not in names else None
-
-
-def _grants(client: api.Client) -> list[str]:
-    """Return the caller's grants. Agents of 0.4.0 send none, and those of 0.1.0 lack the route."""
-    with suppress_refused(404):
-        return list(client.get(("me",)).get("grants", ()))
-    return []

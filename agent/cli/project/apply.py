@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 
-from agent.cli.common import count, listed, problem_view, show_applied
+from agent.cli.common import count, listed, show_applied
 from agent.cli.families import applied_families
 from agent.cli.project.environment import refuse_other, show_unexpanded
 from agent.cli.project.positions import names_by_position
@@ -15,7 +15,7 @@ from agent.cli.project.project_settings import Change, applied_settings, changes
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import Refused, suppress_refused
-from agent.project.requests import APPLY_S, EXECUTABLE, JOBS_MAX, archives_of, job_body, send_jobs
+from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, job_body, send_jobs
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -38,7 +38,6 @@ def apply_jobs(
     accept_defaults: give this release's defaults to jobs that an earlier one has stored.
     """
     from agent.cli.project.plugin_files import refuse_unapplied
-    from agent.cli.project.skip_warnings import applied_downstreams, skip_warnings
     from agent.cli.project.warnings import missing_input_warnings, recheck_across_requests
 
     folder = selection.folder
@@ -48,7 +47,7 @@ def apply_jobs(
     options = {"move": True} if move else {}
     if accept_defaults:
         options["accept_defaults"] = True
-    if prune and unlisted_members(client, selection):  # older agents refuse the key
+    if prune and unlisted_members(client, selection):
         options["prune_partitions"] = True
     responses = []
     with Progress("applying jobs", len(jobs)) as progress:
@@ -62,10 +61,7 @@ def apply_jobs(
     _drop_settled_tables(client, responses)
     recheck_across_requests(client, selection, responses)
     if responses:
-        last = responses[-1]
-        last["warnings"] += missing_input_warnings(selection)
-        downstreams = applied_downstreams(client, selection, last["index"])
-        last["warnings"] += map(problem_view, skip_warnings(selection, downstreams))
+        responses[-1]["warnings"] += missing_input_warnings(selection)
     return responses
 
 
@@ -102,7 +98,7 @@ def _post(
     """Send the changed ones among some jobs of one namespace."""
     url: Final = ("projects", selection.folder.valid_project.name, "namespaces", jobs[0].namespace, "jobs")
     specs = [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
-    return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
+    return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
 
 
 def _drop_settled_tables(client: api.Client, responses: Sequence[api.JobsAppliedView]) -> None:
@@ -152,27 +148,13 @@ def _with_other_problems(
     return Refused(error.status, error.code, error.detail, problems)
 
 
-def post_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:
-    """Send a body with jobs. An agent of an older release, as during an upgrade, gets them without execute bits."""
-    try:
-        response = send_jobs(post, body)
-    except Refused as error:
-        if error.code != "invalid" or f"`{EXECUTABLE}`" not in error.detail:
-            raise
-        for job in (*body.get("specs", ()), body.get("spec", {})):
-            job.pop(EXECUTABLE, None)
-        response = send_jobs(post, body)
-        formatting.note("note: this agent is older than the CLI, so assets will lose their execute bits")
-    return response
-
-
 def plan_jobs(
     client: api.Client, project: str, jobs: Sequence[FolderJob], settings: Mapping[str, object]
 ) -> list[api.PlannedJobView]:
     """Return what an apply would change about some jobs of one namespace, in a project with these settings."""
     url: Final = ("projects", project, "namespaces", jobs[0].namespace, "plan")
     specs = list(map(job_body, jobs))
-    return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **settings})["jobs"]
+    return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **settings})["jobs"]
 
 
 def batches_of(jobs: Sequence[FolderJob], unsent: Container[str] = ()) -> list[tuple[str, list[FolderJob]]]:
@@ -313,7 +295,7 @@ def _is_deleted_by_agent(job: api.JobView) -> bool:
     """Return whether a job is a family's member, a watcher, or the publisher of an Airflow asset watcher."""
     from prime._dag_contract import trigger_digest
 
-    return bool(job.get("family") or job.get("watcher_of") or (job.get("trigger") and trigger_digest(job["name"])))
+    return bool(job["family"] or job["watcher_of"] or (job["trigger"] and trigger_digest(job["name"])))
 
 
 def unlisted_members(client: api.Client, selection: Selection) -> list[str]:
@@ -350,8 +332,9 @@ def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch
     settings = own_settings(folder, own)
     environment = {"environment": folder.environment} if folder.environment else {}
     if own is None:
-        replaces = before is not None and before.get("environment", "") not in ("", folder.environment)
-        responses = [_put(client, project, settings | environment | ({"switch_environment": True} if replaces else {}))]
+        replaces = before is not None and before["environment"] not in ("", folder.environment)
+        body = settings | environment | ({"switch_environment": True} if replaces else {})
+        responses = [client.put(("projects", project), cast("api.ProjectBody", body))]
     else:
         responses = [
             client.put(("projects", project, "namespaces", name), scope | environment)
@@ -366,13 +349,3 @@ def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch
     for response in responses:
         show_applied(response)
     return changes
-
-
-def _put(client: api.Client, project: str, settings: Any) -> api.AppliedView:
-    try:
-        return client.put(("projects", project), settings)
-    except Refused as error:
-        if error.code != "invalid" or "unknown field `environment`" not in error.detail:
-            raise
-        text = "this agent is too old for --environment; upgrade all agents in the cluster first"
-        raise Refused(409, "feature_level", text) from error

@@ -20,7 +20,6 @@ from agent.util.text import listed
 from prime._dag_assets import holds, names_in, names_of
 from prime._dag_contract import ALIAS, job_name
 
-_OF_OLDER_AGENTS: Final = ("not_found", "feature_level")
 _SUBJECTS: Final = {
     "state": "the state of the asset {}",
     "history": "the past events of {}",
@@ -51,7 +50,6 @@ class AssetImport:
         self._used_states: set[str] = set()
         self._declared: set[str] = set()  # the URIs and aliases in the applied DAGs
         self._seen_dags: set[str] = set()
-        self._is_supported = True
         self.outcomes: list[dict[str, Any]] = []
         self.left_behind: list[str] = []
         self.has_failed = False
@@ -66,11 +64,6 @@ class AssetImport:
                 with suppress_refused("not_a_dag"):  # it was rewritten for prime, so `unused` names its assets
                     self._of_dag(dag_id, dag)
             except Refused as refusal:
-                if refusal.code in _OF_OLDER_AGENTS:
-                    cure = "upgrade all agents, and repeat this import before you enable the jobs"
-                    self._leave(f"no asset state or events were imported, because an agent is too old; {cure}")
-                    self._is_supported = False
-                    break
                 refused.setdefault(refusal.detail, []).append(dag_id)
         for reason, dag_ids in refused.items():
             self._leave(f"the assets of {listed(dag_ids, 20)} were not all imported: {reason}")
@@ -79,9 +72,8 @@ class AssetImport:
     def unused(self) -> Iterator[str]:
         """Yield a sentence for what no applied DAG could take, after all of them were imported."""
         yield from self._unmatched(self._assets.states, self._assets.histories, "no applied DAG")
-        if self._is_supported:
-            for dag_id in sorted(self._assets.consumers.keys() - self._seen_dags):
-                yield f"the events that wait for {dag_id} were not imported; apply that DAG, and repeat this import"
+        for dag_id in sorted(self._assets.consumers.keys() - self._seen_dags):
+            yield f"the events that wait for {dag_id} were not imported; apply that DAG, and repeat this import"
 
     def unused_by(self, dag_id: str) -> Iterator[str]:
         """Yield a sentence for the assets that the only imported DAG updated in Airflow, but lacks in prime."""
@@ -96,8 +88,6 @@ class AssetImport:
 
     def _unmatched(self, states: Iterable[str], histories: Iterable[str], nobody: str) -> Iterator[str]:
         """Yield a sentence for those of some captured states and histories that the imported DAGs do not declare."""
-        if not self._is_supported:
-            return
         cure = "apply the DAGs as they were in Airflow, and repeat this import"
         if names := sorted({*states} - self._used_states):
             yield f"the asset state of {listed(names, 20)} was not imported, because {nobody} uses that name; {cure}"

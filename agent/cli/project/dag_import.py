@@ -64,7 +64,7 @@ def _secrets(client: api.Client, project: str, namespace: str) -> tuple[dict[str
         if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
             raise
         return None, error.detail if error.status == HTTPStatus.FORBIDDEN else ""
-    places = [(one["namespace"], one["name"], "") for one in found.get("external", ())]
+    places = [(one["namespace"], one["name"], "") for one in found["external"]]
     places += [(one["namespace"], one["name"], one.get("key", "")) for one in found["secrets"]]
     return {name: key for own, name, key in sorted(places) if own in ("", namespace)}, ""
 

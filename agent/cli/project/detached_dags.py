@@ -32,7 +32,7 @@ def _detached(client: api.Client, project: str, namespace: str, folder: DagFolde
     accepted = {job.path.rpartition("#")[2] for job, _parents in folder.jobs}
     with suppress_refused(HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
         jobs = client.get(("projects", project, "namespaces", namespace, "jobs"))["jobs"]
-        left_out = [job["name"] for job in jobs if job.get("dag") and job["name"] not in accepted]
+        left_out = [job["name"] for job in jobs if job["dag"] and job["name"] not in accepted]
         return [name for name in left_out if _uses_assets(client.get(("projects", project, "jobs", name))["spec"])]
     return []
 

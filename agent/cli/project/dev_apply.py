@@ -144,7 +144,7 @@ class Applier:
     def _job_names(self) -> set[str]:
         jobs = self.client.get(("projects", self.project, "jobs"), consistent=True)["jobs"]
         families = {family["name"] for family in applied_families(self.client, self.project)}
-        return families.union(job["name"] for job in jobs if not (job.get("family") or job.get("watcher_of")))
+        return families.union(job["name"] for job in jobs if not (job["family"] or job["watcher_of"]))
 
     def _enter_environment(self, folder: Folder) -> Sequence[Problem]:
         """Give the folder the variables of the environment. Return the problems of its file."""

@@ -86,7 +86,7 @@ def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
 def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:
     """Exit with the code of a refusal if an apply would change the project's environment and may not (as agents do)."""
     project = folder.valid_project.name
-    theirs = applied.get("environment", "") if applied else ""
+    theirs = applied["environment"] if applied else ""
     ours = folder.environment
     if theirs == ours:
         return
@@ -101,7 +101,7 @@ def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, s
 def refuse_run(applied: api.ProjectView | None) -> None:
     """Exit with the code of a refusal if a run would get other values than those of the command's environment."""
     name = environment_name()
-    if applied is not None and (theirs := applied.get("environment", "")) != name:
+    if applied is not None and (theirs := applied["environment"]) != name:
         cure = "choose the right cluster" if theirs else f"first run `prime job apply --environment {name}`"
         fail(f"{_differing(applied['name'], theirs, name)}; {cure}", REFUSED)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob
 
 OF_OPTIMUS: Final = frozenset({"storage_path", "scheduler_host"})  # Optimus needs them in the config of every project
-NO_ROUTE: Final = frozenset({403, 404, 405})  # from an agent of 0.4.0 or older; 403 is for a viewer
 
 
 @dataclass(slots=True)
@@ -207,7 +207,7 @@ def _unchanged(
             try:
                 found = client.post(("projects", project, "namespaces", namespace, "unchanged"), body, read_s=APPLY_S)
             except Refused as error:
-                if error.status not in NO_ROUTE:
+                if error.status != HTTPStatus.FORBIDDEN:  # a viewer may plan, but not ask this
                     raise
                 return
             yield from ((by_digest[job["digest"]], job) for job in found["jobs"])

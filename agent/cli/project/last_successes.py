@@ -107,5 +107,5 @@ def _warnings(dags: Mapping[str, CapturedDag], applied: Mapping[str, api.JobView
 
 
 def _is_continuous(job: api.JobView) -> bool:
-    trigger = job.get("trigger")
+    trigger = job["trigger"]
     return trigger is not None and trigger["continuous"]

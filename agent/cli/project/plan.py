@@ -47,7 +47,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.streams import plain
 from agent.cli.terminal.suggestions import completed
-from agent.client.errors import Refused, suppress_refused
+from agent.client.errors import suppress_refused
 from agent.jobspec.job_patterns import is_pattern
 from agent.project.folder import Folder
 from agent.project.requests import APPLY_S
@@ -117,7 +117,7 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
         steps = last_steps(capture, dags["active"])
     gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
     formatting.output(
-        {**view, "missing": gone, "dependencies": between["dependencies"], "restates": between.get("restates", [])},
+        {**view, "missing": gone, "dependencies": between["dependencies"], "restates": between["restates"]},
         lambda _: _show(folder, [*notes, *_lines(project, settings, planned, missing, between, prune=prune)]),
     )
     for step in steps:
@@ -130,8 +130,8 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
 def unused_state_in(
     responses: Iterable[api.PlannedJobView | api.DependencyPlanView | api.JobsAppliedView],
 ) -> list[api.UnusedStateView]:
-    """Return the stored state that goes out of use. An agent of 0.24.0 reports none."""
-    return [one for response in responses for one in response.get("unused_state", [])]
+    """Return the stored state that goes out of use."""
+    return [one for response in responses for one in response["unused_state"]]
 
 
 def _check(client: api.Client, selection: Selection) -> None:
@@ -155,13 +155,7 @@ def _planned(client: api.Client, selection: Selection) -> list[api.PlannedJobVie
     found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
         for _namespace, batch in batches_of(jobs):
-            try:
-                found += plan_jobs(client, project, batch, settings)
-            except Refused as error:
-                if error.code != "invalid" or "`variables`" not in error.detail:
-                    raise
-                settings = {"config": settings["config"]}  # an agent of 0.4.0 knows no others
-                found += plan_jobs(client, project, batch, settings)
+            found += plan_jobs(client, project, batch, settings)
             progress.done += len(batch)
     return found
 
@@ -193,9 +187,9 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
 
 
 def _old_code(project: str, jobs: Iterable[api.PlannedJobView]) -> Iterator[dict[str, object]]:
-    """Yield the jobs whose code changes, and that then have ticks or dbt models of other code. 0.25.0 reports none."""
+    """Yield the jobs whose code changes, and that then have ticks or dbt models of other code."""
     for job in jobs:
-        code = job.get("code")
+        code = job["code"]
         if code and code["old"]:
             yield {
                 "job": f"{project}/{job['name']}",
@@ -204,7 +198,7 @@ def _old_code(project: str, jobs: Iterable[api.PlannedJobView]) -> Iterator[dict
                 "readers": code["readers"],
                 "command": code["command"],
             }
-        elif old := job.get("old_models"):
+        elif old := job["old_models"]:
             yield {
                 "job": f"{project}/{job['name']}",
                 "code": None,
@@ -219,16 +213,13 @@ def _between_jobs(
     client: api.Client, project: str, jobs: Sequence[api.PlannedJobView], deleted: Mapping[str, Sequence[str]]
 ) -> api.DependencyPlanView:
     """Return the inferred and matched dependencies that would begin or end, and the ticks that would become stale."""
-    if not all(job.get("draft") for job in jobs):
-        formatting.note("note: this agent is older than the CLI, so the plan omits inferred dependencies")
-        return {"dependencies": [], "warnings": [], "revisions": [], "restates": [], "unused_state": []}
     drafts = [job["draft"] for job in jobs]
     gone = [name for names in deleted.values() for name in names]
     url: Final = ("projects", project, "dependencies", "plan")
     response = client.post(url, {"drafts": drafts, "deleted": gone}, read_s=APPLY_S)
-    matched = [edge for job in jobs for edge in job.get("dependencies", ())]
+    matched = [edge for job in jobs for edge in job["dependencies"]]
     edges = {(edge["job"], edge["on"], edge["effect"]): edge for edge in (*response["dependencies"], *matched)}
-    return {**response, "dependencies": list(edges.values()), "revisions": response.get("revisions", [])}
+    return {**response, "dependencies": list(edges.values())}
 
 
 def _not_among(texts: Sequence[str], warnings: Sequence[api.ProblemView]) -> list[str]:
@@ -337,7 +328,7 @@ def _lines(
 
 def _job_lines(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) -> Iterator[str]:
     """Yield the lines of a job. It has none if it is unchanged, or only gets files that are not its code."""
-    is_affected = job["next_tick"] or job.get("window") or job.get("code")  # also by the settings of its project
+    is_affected = job["next_tick"] or job["window"] or job["code"]  # also by the settings of its project
     if job["effect"] == "unchanged" and not is_affected:
         return
     details = list(_details(job, revision))
@@ -347,23 +338,22 @@ def _job_lines(job: api.PlannedJobView, revision: api.PlannedRevisionView | None
 
 
 def _details(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) -> Iterator[str]:
-    values = [one for one in job["changes"] if one["what"] not in job["texts"]]
-    if "code" in job:  # the code says what new files mean for the job, and their hashes would not
-        values = [one for one in values if not _is_of_files(one)]
+    # The code says what new files mean for the job, and their hashes would not.
+    values = [one for one in job["changes"] if one["what"] not in job["texts"] and not _is_of_files(one)]
     yield from _values(values)
     for text in job.get("new_defaults", ()):  # 0.30.0 sends none
         yield f"    needs --accept-defaults: {plain(text)}"
-    if moved := job.get("window"):
+    if moved := job["window"]:
         yield f"    the window changes: tick {moved['tick']} will cover {moved['after']} instead of {moved['before']}"
-    if job.get("renamed_to"):
+    if job["renamed_to"]:
         yield f"    this job was renamed to {job['renamed_to']}: update its file, or it will run as a second job"
-    if schedule := job.get("schedule"):
-        for note in schedule["notes"]:  # an older agent sends none
+    if schedule := job["schedule"]:
+        for note in schedule["notes"]:
             yield f"    {completed(plain(note))}"
     yield from _texts(job["texts"])
     yield from _outdated_models(job)
     yield from _past_ticks(job, revision)
-    for text in job.get("warnings", ()):  # an older agent sends none
+    for text in job["warnings"]:
         yield f"    warning: {plain(text)}"
 
 
@@ -373,11 +363,11 @@ def _is_of_files(change: api.PlannedValueView) -> bool:
 
 
 def _keeps_code_with_new_files(job: api.PlannedJobView) -> bool:
-    return job.get("keeps_code", False) and any(map(_is_of_files, job["changes"]))
+    return job["keeps_code"] and any(map(_is_of_files, job["changes"]))
 
 
 def _outdated_models(job: api.PlannedJobView) -> Iterator[str]:
-    names = [model["id"].split(".", 2)[-1] for model in job.get("outdated_models", ())]  # older agents send none
+    names = [model["id"].split(".", 2)[-1] for model in job["outdated_models"]]
     if names:
         yield plain(f"    incremental models that keep their old rows until a full refresh: {', '.join(names)}")
 
@@ -395,12 +385,12 @@ def _texts(texts: Mapping[str, str]) -> Iterator[str]:
 
 def _past_ticks(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) -> Iterator[str]:
     """Yield the lines that say how the code of a job changes, which ticks keep their data, and which become stale."""
-    code = job.get("code")
+    code = job["code"]
     for line in code["lines"] if code else ():
         yield f"    {completed(plain(line))}"
     has_own_repair = code is not None and code["after"] is not None
-    kept = job.get("ticks_with_data")
-    if kept and not job.get("keeps_code") and not has_own_repair:
+    kept = job["ticks_with_data"]
+    if kept and not job["keeps_code"] and not has_own_repair:
         yield f"    {count(kept, 'past run')} wrote data; if that data is wrong, bump `revision` to mark it stale"
     if revision is not None:
         below = f", and {count(revision['ticks_below'], 'run')} of {count(revision['jobs_below'], 'downstream job')}"
@@ -422,8 +412,8 @@ def _short(value: object) -> str:
 def _ticks(tick: api.NextTickChangeView | None) -> str:
     if tick is None or tick["before"] is tick["after"] is None:  # it runs after another job, or has ended
         return ""
-    before = formatting.tick(tick["before"] or "none", tick.get("before_data"))
-    after = formatting.tick(tick["after"] or "none", tick.get("after_data"))
+    before = formatting.tick(tick["before"] or "none", tick["before_data"])
+    after = formatting.tick(tick["after"] or "none", tick["after_data"])
     change = after if before in ("none", after) else f"{before} -> {after}"
     return f", {worded('next tick')} {change}"
 

@@ -63,7 +63,7 @@ def unapplied_problems(
         return []
     with suppress_refused("unknown_project"):
         applied = client.get(("projects", project, "plugins"))["plugins"]
-        own -= {one["name"] for one in applied if not one.get("shipped")}
+        own -= {one["name"] for one in applied if not one["shipped"]}
     if not own:
         return []
     problems = []

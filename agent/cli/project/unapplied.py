@@ -48,7 +48,7 @@ def wait_for_dev(client: api.Client) -> None:
         return
     except (OSError, ValueError):  # it watches no folder, or it ends
         return
-    for text in answer.get("notes", ()):  # it may be of an older release
+    for text in answer["notes"]:
         formatting.note(f"note: {text}")
         click.get_current_context().meta[AWAITS_RENAME] = True
     folder = folder_here()

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import problem_view
 from agent.cli.project.project_settings import own_settings
-from agent.cli.project.skip_warnings import skip_warnings, skipping_jobs
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.client.errors import Refused
@@ -29,28 +28,23 @@ def planned_warnings(
     from agent.cli.project.plugin_files import with_plugin_advice
 
     warnings = list(missing_input_warnings(selection))
-    if not all("preview" in job for job in planned):
-        formatting.note("note: this agent is older than the CLI, so `job apply` may print more warnings")
-        return warnings, []
     settings = own_settings(selection.folder, selection.own)
     body: api.WarningPlanBody = {
         "previews": [job["preview"] for job in planned],
         "config": settings.get("config"),
         "presets": settings.get("presets"),
-        "downstream_of": list(skipping_jobs(selection)),
     }
     try:
         response = _request(client, selection, body)
     except Refused as error:
         return [*_rejections(error, selection.folder.project_file), *warnings], []
-    skips = skip_warnings(selection, response["downstreams"])
     of_agent = with_plugin_advice(response["warnings"], client, selection.folder, selection.changed)
-    return [*of_agent, *warnings, *map(problem_view, skips)], response["notes"]
+    return [*of_agent, *warnings], response["notes"]
 
 
 def recheck_across_requests(client: api.Client, selection: Selection, responses: Sequence[api.JobsAppliedView]) -> None:
     """Replace the cross-job warnings of an apply's responses, each of which saw a partly applied project."""
-    if len(responses) < 2 or not all("cross_job_warnings" in response for response in responses):
+    if len(responses) < 2:
         return
     try:
         final = _request(client, selection, {"applied": [selection.name_of(job) for job in selection.changed]})

@@ -172,8 +172,8 @@ def cell(value: object) -> str:
 
 
 def day(view: WithData) -> str | None:
-    """Return the day of a tick's data, or the days of some ticks. None: the job has no window, or the agent is old."""
-    return data["label"] if (data := view.get("data")) else None
+    """Return the day of a tick's data, or the days of some ticks. None: the job has no window."""
+    return data["label"] if (data := view["data"]) else None
 
 
 def tick(at: str | None, data: api.DataDays | None) -> str:
@@ -195,7 +195,7 @@ def exact(text: str, *, err: bool = False) -> None:
 
 
 def error_line(failure: Mapping[str, Any]) -> str:
-    """Return the exception of a failure, or else the last line of its output. Older agents send no exception."""
+    """Return the exception of a failure, or else the last line of its output."""
     exception = failure.get("exception")
     if exception and exception in failure.get("why", ""):  # such as a timeout
         return ""
@@ -203,13 +203,13 @@ def error_line(failure: Mapping[str, Any]) -> str:
 
 
 def message_of(row: api.InstanceView | api.AttemptView) -> str:
-    """Return the message of an instance or attempt for display. Older agents send only the stored wording."""
-    return row.get("message_text") or row.get("message", "")
+    """Return the message of an instance or attempt for display."""
+    return row["message_text"] or row["message"]
 
 
 def cause(failure: Mapping[str, Any]) -> str:
     """Return why something failed: the display text on a terminal, and in a pipe the wording that scripts match."""
-    text = failure.get("why_text") if sys.stdout.isatty() else None  # older agents do not send it
+    text = failure["why_text"] if sys.stdout.isatty() else None
     return str(text or failure["why"])
 
 
@@ -250,15 +250,15 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
     """
     groups: dict[object, list[api.ProblemView]] = {}
     for number, problem in enumerate(items):
-        alone = problem.get("severity", "error") == "error" or not problem["file"]
+        alone = problem["severity"] == "error" or not problem["file"]
         groups.setdefault(number if alone else _cause_of(problem), []).append(problem)
     for problem, *repeated in groups.values():
-        severity = problem.get("severity", "error")
+        severity = problem["severity"]
         key = f"{problem['key']}: " if problem["key"] else ""
         # A problem of a request has no position.
         position = f"{problem['file']}:{problem['line']}:{problem['column']}: " if problem["file"] else ""
         head = coloured(severity, "red" if severity == "error" else "yellow", sys.stderr)
-        message, _newline, hint = hinted(problem["message"], problem.get("hint", "")).partition("\nhint: ")
+        message, _newline, hint = hinted(problem["message"], problem["hint"]).partition("\nhint: ")
         note(f"{position}{head}: {key}{message}")
         _excerpt(problem, texts or {})
         if hint:
@@ -344,25 +344,25 @@ def show_run(
     click.echo(f"run {run['id']}  {run['project']}/{run['namespace'] or '-'}/{run['job']}  {state}{reason}")
     _show_name(run)
     _show_inputs(run)
-    origin = f"{run.get('replay_kind') or 'replay'} {run['replay']}" if run.get("replay") else run["origin"]
+    origin = f"{run['replay_kind'] or 'replay'} {run['replay']}" if run["replay"] else run["origin"]
     request = f"{origin} by {run['requested_by']} via {run['via']} at {cell(run['created_at'])}"
     took = duration(run["started_at"], run["finished_at"])
     data = f"data for {day(run)}, " if day(run) else ""
     sentence(f"{data}scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
-    if run.get("pipeline"):
+    if run["pipeline"]:
         click.echo(f"in pipeline {run['pipeline']}")
     if window and not hides_window(window):
         click.echo(f"window {cell(window['start'])} to {cell(window['end'])}")
-    if run.get("batch_size"):
+    if run["batch_size"]:
         click.echo(f"executes a batch of {run['batch_size']} runs")
-    elif run.get("batch"):
+    elif run["batch"]:
         click.echo(f"executed in a batch by run {run['batch']}")
-    if run.get("repeats"):
+    if run["repeats"]:
         click.echo(f"in place of run {run['repeats']}")
-    if run.get("unchanged"):
+    if run["unchanged"]:
         click.echo("data: unchanged")
-    unmet = [gate for gate in run.get("gates", ()) if gate["state"] != "open"]
-    keys = [gate for gate in unmet if gate.get("fan_in")]
+    unmet = [gate for gate in run["gates"] if gate["state"] != "open"]
+    keys = [gate for gate in unmet if gate["fan_in"]]
     for gate in unmet:
         if len(keys) <= 1 or not gate["fan_in"]:
             click.echo(f"{'waits for' if gate['state'] == 'waiting' else 'ended by'} {cell(gate['what'])}")
@@ -383,21 +383,19 @@ def show_run(
 
 
 def _show_inputs(run: api.RunView) -> None:
-    """Print the file or key of a run's event, and the original names of its uploads. Older agents send neither."""
-    if not sys.stdout.isatty():  # scripts rely on the lines
-        return
-    if path := run.get("event_file"):
+    """Print the file or key of a run's event, and the original names of its uploads."""
+    if path := run["event_file"]:
         click.echo(f"file: {cell(path)}")
-    if key := run.get("event_key"):
+    if key := run["event_key"]:
         click.echo(f"event: {cell(key)}")
-    if key := run.get("partition_key"):
+    if key := run["partition_key"]:
         click.echo(f"partition: {cell(key)}")
-    for param, name in run.get("original_names", {}).items():
+    for param, name in run["original_names"].items():
         click.echo(f"{param}: uploaded as {cell(name)}")
 
 
 def _show_name(run: api.RunView) -> None:
-    if name := run.get("name"):  # older agents send none
+    if name := run["name"]:
         click.echo(f"name: {cell(name)}")
 
 
@@ -406,7 +404,7 @@ def exceptions(response: api.ExplainAnswer, without: Container[str | None] = ())
     return [
         f"{one['instance']}: {cell(one['exception'])}"
         for one in response["explanations"]
-        if one.get("exception") and one["exception"] not in without and one["exception"] not in one["why"]
+        if one["exception"] and one["exception"] not in without and one["exception"] not in one["why"]
     ]
 
 
@@ -419,7 +417,7 @@ def note_artifacts(run: api.RunView) -> None:
 def note_failed_logs(run: api.RunView) -> None:
     """Print the command that shows the log of each instance that exited with an error."""
     for member in run["instances"]:
-        if (member["state"], member["reason"]) == ("failed", "exit_code") and not member.get("items"):
+        if (member["state"], member["reason"]) == ("failed", "exit_code") and not member["items"]:
             note(f"output of {member['name']}: `prime run logs {run['id']} --instance {member['name']}`")
 
 
@@ -432,9 +430,9 @@ def show_audit(audit: Iterable[api.AuditView]) -> None:
 
 def show_notifications(response: api.RunDetailAnswer | api.ExplainAnswer | api.ReplayAnswer) -> None:
     """Print the notifications about a run or a replay, if the response has them."""
-    if response.get("events_forgotten"):
+    if response["events_forgotten"]:
         click.echo("this run's completion notifications are no longer stored")
-    if response.get("events"):
+    if response["events"]:
         show_events(response["events"])
 
 
@@ -465,12 +463,12 @@ def _event_row(event: api.EventView, *, of_many: bool) -> list[object]:
 def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
     """Return a row for the instance and one for each attempt."""
     kind = instance["hook_type"] or "task"
-    value = instance.get("item")
-    if instance.get("item_of"):
+    value = instance["item"]
+    if instance["item_of"]:
         value = value["label"] if isinstance(value, dict) and value.keys() == {"position", "label", "hash"} else value
         kind = f"for {value if isinstance(value, str) else inline_json(value)}"
-        kind += ", dropped" if instance.get("dropped") else ""
-    elif not instance.get("decides", True):
+        kind += ", dropped" if instance["dropped"] else ""
+    elif not instance["decides"]:
         kind += ", does not affect the result"
     state, reason = (ASKING, None) if asks(instance) else (instance["state"], instance["reason"])
     own: list[object] = [instance["name"], kind, state, None, None, None, None, None, reason]
@@ -478,7 +476,7 @@ def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
 
 
 def _attempt_row(attempt: api.AttemptView) -> list[object]:
-    not_ready = attempt.get("waited", False)  # agents of an older release do not return it
+    not_ready = attempt["waited"]
     return [
         "",
         "",
@@ -516,7 +514,7 @@ def _remarks(instance: api.InstanceView) -> list[str]:
 
 def lost_work(instance: api.InstanceView) -> dict[str, str]:
     """Return the warnings about an instance's skip, or the files, processes and days that it lost, by their kind."""
-    if warning := instance.get("skip_warning"):  # older agents do not send it
+    if warning := instance["skip_warning"]:
         return {"skip": cell(warning)}
     killed = "background processes were killed when the task exited ({}); if they must finish, wait for them"
     facts = instance["attempts"][-1]["facts"] if instance["attempts"] else {}
@@ -525,5 +523,5 @@ def lost_work(instance: api.InstanceView) -> dict[str, str]:
 
 
 def in_executions(executions: int | None, runs: int) -> str:
-    """Return " in 3 executions" if some runs share batches, or else "". Older agents report no executions."""
+    """Return " in 3 executions" if some runs share batches, or else ""."""
     return f" in {executions} execution{'s' * (executions > 1)}" if executions and executions < runs else ""

@@ -114,12 +114,12 @@ def dot(graph: api.GraphAnswer) -> str:
 
 
 def _kind(edge: api.EdgeView) -> str:
-    """Return the kind of a dependency. Agents of older releases have written ones only."""
-    if edge.get("trigger"):
+    """Return the kind of a dependency."""
+    if edge["trigger"]:
         return TRIGGER
-    if not edge.get("awaited", True):
+    if not edge["awaited"]:
         return UNAWAITED
-    return INFERRED if edge.get("inferred") else WRITTEN
+    return INFERRED if edge["inferred"] else WRITTEN
 
 
 def _below(graph: api.GraphAnswer) -> dict[str, list[tuple[str, str]]]:
@@ -139,6 +139,6 @@ def _labels(graph: api.GraphAnswer) -> dict[str, str]:
 
 
 def _remark(node: api.NodeView) -> str:
-    if keys := node.get("keys"):
+    if keys := node["keys"]:
         return f"  {job_groups.health(keys)}" + (f", check {job_groups.attention(keys)}" if keys["attention"] else "")
     return "" if node["applied"] else MISSING

@@ -19,7 +19,7 @@ def with_names(head: list[str], rows: Sequence[Row], response: api.RunsAnswer) -
     """Return a table of runs with the column. In a pipe it comes last, and only for a job that sets `run_name`."""
     runs = response["runs"]
     if not sys.stdout.isatty():
-        if not response.get("named"):  # scripts rely on the columns
+        if not response["named"]:
             return head, rows
         return [*head, "NAME"], [(*row, run["name"]) for row, run in zip(rows, runs, strict=True)]
     title = _title(runs)
@@ -31,34 +31,34 @@ def with_names(head: list[str], rows: Sequence[Row], response: api.RunsAnswer) -
 
 
 def _title(runs: Sequence[api.RunView]) -> str:
-    if any(run.get("name") for run in runs):
+    if any(run["name"] for run in runs):
         return "NAME"
-    if all(run.get("partition_key") for run in runs):
+    if all(run["partition_key"] for run in runs):
         return "PARTITION"
     return "EVENT" if all(map(_event, runs)) else "PARAMS"
 
 
 def _label(run: api.RunView) -> str | None:
-    """Return a run's name, event or params. Older agents send none of them."""
-    partition = (key := run.get("partition_key")) and f"partition {key}"
-    if not (name := run.get("name")):
+    """Return a run's name, event or params."""
+    partition = (key := run["partition_key"]) and f"partition {key}"
+    if not (name := run["name"]):
         return partition or _event(run) or _params(run)
-    original_names = ", ".join(run.get("original_names", {}).values())  # `run_name` reads only the safe names
+    original_names = ", ".join(run["original_names"].values())  # `run_name` reads only the safe names
     detail = partition or original_names
     return f"{name} ({detail})" if detail else name
 
 
 def _event(run: api.RunView) -> str | None:
     """Return the file or key of a run's event. A long path keeps its end, which has the file's name."""
-    text = run.get("event_file") or run.get("event_key")
+    text = run["event_file"] or run["event_key"]
     return f"…{text[1 - PARAMS_WIDTH :]}" if text and len(text) > PARAMS_WIDTH else text
 
 
 def _params(run: api.RunView) -> str | None:
-    original_names = run.get("original_names", {})
-    params = {**original_names, **(run.get("params") or {}), **original_names}  # first, so that they are not cut off
+    original_names = run["original_names"]
+    params = {**original_names, **(run["params"] or {}), **original_names}  # first, so that they are not cut off
     pairs = [f"{name}={_value(value)}" for name, value in params.items()]
-    text = " ".join([*pairs, *(f"{name}=…" for name in run.get("params_omitted", ()))])
+    text = " ".join([*pairs, *(f"{name}=…" for name in run["params_omitted"])])
     return f"{text[: PARAMS_WIDTH - 1]}…" if len(text) > PARAMS_WIDTH else text or None
 
 

@@ -1,4 +1,4 @@
-"""The peak memory and CPU time of a run's attempts. Older agents report neither."""
+"""The peak memory and CPU time of a run's attempts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def show_usage(run: api.RunView) -> None:
     excesses = []
     for instance in run["instances"]:
         for attempt in instance["attempts"]:
-            if usage := attempt.get("usage"):
+            if usage := attempt["usage"]:
                 peak = usage["peak_memory_bytes"]
                 memory = f"{memory_text(peak)} ({usage['memory_source']})" if peak else None
                 cpu = f"{usage['cpu_ms'] / 1000:.2f}s ({usage['cpu_source']})"

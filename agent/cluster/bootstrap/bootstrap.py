@@ -48,7 +48,7 @@ class Join(Request, frozen=True):
 
 
 class JoinEphemeral(Join, frozen=True):
-    """Request to join as an ephemeral agent, in this epoch. Older releases, which would give it a vote, refuse it."""
+    """Request to join as an ephemeral agent, in this epoch."""
 
     epoch: int = 1
 

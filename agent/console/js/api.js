@@ -217,21 +217,16 @@ const plainAnswers = new WeakSet();
 /** Whether a response is about projects that have no use for ticks and windows. @param {object} answer */
 export const isPlain = (answer) => plainAnswers.has(answer);
 /**
- * Like `get`, but return null if the cluster's feature level or the agent's release does not have this yet.
+ * Like `get`, but return null while the cluster's feature level is too low for this.
  * @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>}
  */
 export const getNewer = (path, parameters) =>
-  get(path, parameters).catch((error) =>
-    ["feature_level", "not_found"].includes(error.code) ? null : Promise.reject(error),
-  );
+  get(path, parameters).catch((error) => (error.code === "feature_level" ? null : Promise.reject(error)));
 /**
- * Like `get`, but with one entry for each job family. Agents before 0.28.0 have no families, and reject the option.
+ * Like `get`, but with one entry for each job family.
  * @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>}
  */
-export const getGrouped = (path, parameters = {}, read = get) =>
-  read(path, { ...parameters, grouped: true }).catch((error) =>
-    error.status === 400 ? read(path, parameters) : Promise.reject(error),
-  );
+export const getGrouped = (path, parameters = {}, read = get) => read(path, { ...parameters, grouped: true });
 /** @param {string} path @param {unknown} [body] @returns {Promise<any>} */
 export const post = (path, body = {}) => call("POST", `/api/v1${path}`, body);
 /**

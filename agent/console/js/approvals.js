@@ -87,11 +87,9 @@ export function approvalList() {
 
 /** The latest decisions of a run, for an approver who comes too late. @param {Schemas["RunView"]} run */
 export function decisions({ audit }) {
-  const lines = audit.flatMap(({ at, who, what, ...parts }) => {
-    // Agents before 0.28.0 send only `what`.
-    const decision = parts.action ? parts : what.match(/^(?<action>decide) (?<instance>\S+) (?<argument>.*)/s)?.groups;
-    if (decision?.action !== "decide") return [];
-    return el("li", {}, el("b", {}, who), ` responded to ${decision.instance}, `, time(at), `. ${decision.argument}`);
+  const lines = audit.flatMap(({ at, who, action, instance, argument }) => {
+    if (action !== "decide") return [];
+    return el("li", {}, el("b", {}, who), ` responded to ${instance}, `, time(at), `. ${argument}`);
   });
   return lines.length > 0 && el("ul", { class: "soft reason", "aria-label": "Decisions" }, lines.slice(-FIRST));
 }

@@ -136,7 +136,7 @@ export function runArtifacts() {
       if (signature === asked) return;
       found = await get(`/runs/${run.id}/artifacts`, { all_attempts: allAttempts }).then(
         (answer) => answer.artifacts,
-        (error) => (error.code === "not_found" ? [] : error), // agents before 0.29.0 lack the route
+        (error) => error,
       );
       asked = found instanceof Error ? "" : signature;
     },

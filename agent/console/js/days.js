@@ -36,8 +36,6 @@ const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowD
 
 const KEYS_PER_PAGE = 20;
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
-/** An older agent sends no summary. @param {Cell} cell */
-export const stateOf = (cell) => cell.shown_as ?? cell.data ?? cell.state;
 /** The legend entries for the states in use. @param {string[]} states */
 export const legendOf = (states) =>
   Object.entries(CELLS)
@@ -67,7 +65,7 @@ function keyCount(row, keys) {
 }
 /** @param {Cell[]} cells */
 const legend = (cells) => [
-  legendOf(cells.map(stateOf)),
+  legendOf(cells.map((cell) => cell.shown_as)),
   cells.some((cell) => cell.old_code) &&
     el("span", {}, el("i", { class: "cell complete old-code", "aria-hidden": "true" }, CELLS.complete[0]), "old code"),
   cells.some((cell) => cell.code_change) &&
@@ -287,7 +285,7 @@ export default function days(expanded) {
     const names = days.map((one) => dated(one.day));
     /** @param {Row} row @param {Cell} one @param {number} place */
     const cell = (row, one, place) => {
-      const [state, { ticks, open, stale, unloaded }] = [stateOf(one), one];
+      const [state, { ticks, open, stale, unloaded }] = [one.shown_as, one];
       const counts = [
         ticks > 1 && count(ticks, "scheduled run"),
         open && `${open} missing`,

@@ -28,9 +28,8 @@ function newestGap({ gaps, zone }) {
 }
 
 /** Open the plan of the entry's command. @param {Entry} entry @param {string} name */
-function load({ project, data, command, remedy, ...entry }, name) {
-  // Agents before 0.28.0 send only the rendered command.
-  const upstream = remedy?.options?.some(({ option }) => option === "upstream") ?? command.includes(" --upstream");
+function load({ project, data, remedy, ...entry }, name) {
+  const upstream = remedy?.options.some(({ option }) => option === "upstream") ?? false;
   const jobs = jobsOfEntry(entry).map((job) => `${project}/${job}`);
   backfill(`Backfill ${name}`, { jobs, upstream }, [data.from, data.to]);
 }

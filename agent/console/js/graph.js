@@ -1,6 +1,6 @@
 // A project's jobs and dbt models as a graph, with their states now or at an earlier time, and their last days.
 import { get, getGrouped, getNewer, part } from "./api.js";
-import { CELLS, legendOf, stateOf } from "./days.js";
+import { CELLS, legendOf } from "./days.js";
 import { say } from "./dialogs.js";
 import {
   actionButton,
@@ -148,7 +148,7 @@ export default function graph() {
       const found = await getGrouped("/days", wanted, getNewer);
       if (!found) return;
       for (const row of found.jobs) {
-        const cells = row.cells.map(stateOf).map((kind, place) => ({
+        const cells = row.cells.map(({ shown_as: kind }, place) => ({
           kind,
           sign: CELLS[kind][0],
           told: `${dated(found.days[place].day)}: ${CELLS[kind][1]}`,

@@ -74,9 +74,6 @@ export const withItems = (instances, items) =>
 export const has = (item, wanted) =>
   `${item.name} ${item.item_of ? textOf(item) : ""}`.toLowerCase().includes(wanted.toLowerCase());
 
-/** Whether its failure fails the run. Older agents do not report that. @param {Instance} one */
-export const decides = (one) => one.decides !== false;
-
 /** Whether it is the generated instance that asks before a step. It has no process. @param {Instance} one */
 export const isApproval = (one) => one.hook_type === "approval";
 

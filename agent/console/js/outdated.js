@@ -128,8 +128,8 @@ function byRefresh(models) {
   return [...Map.groupBy(jobs, topOf).values()].map((some) => some.flat());
 }
 
-/** Return an entry for each refresh. Older agents send no models. @param {import("./problems.js").Problems} answer */
-export function outdatedLines({ outdated_models: models = [], index }) {
+/** Return an entry for each refresh. @param {import("./problems.js").Problems} answer */
+export function outdatedLines({ outdated_models: models, index }) {
   return byRefresh(models).map((some) => jobLine(some, index));
 }
 

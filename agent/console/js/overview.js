@@ -159,11 +159,7 @@ const others = (shown, all, click) =>
 
 /** The headline for the most urgent kind of problem, in the agent's words. @param {Problems | null} problems */
 function verdictOf(problems) {
-  const healthy = "All jobs are healthy";
-  if (!problems) return healthy;
-  if (problems.findings) return problems.findings[0]?.verdict ?? healthy;
-  const hasEntries = Object.values(problems).some((value) => Array.isArray(value) && value.length > 0);
-  return hasEntries ? "Some jobs need attention" : healthy; // an agent before 0.26.0 sends no findings
+  return problems?.findings[0]?.verdict ?? "All jobs are healthy";
 }
 
 /** The jobs with missing or stale data, counted as `prime problems` does. @param {Problems | null} problems */
@@ -216,9 +212,8 @@ function verdict(data, problems, all, more, paused) {
   const open = problems?.open_ticks
     ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, `missing ${missingUnit(problems)}`)}`
     : "";
-  const mendsAll = problems?.offers_repair_all || undefined; // a cluster with an older agent repairs only missing ticks
   const click = () =>
-    repair("Repair all problems", { project: session.project, all: mendsAll }, closedIds(problems?.problems ?? []));
+    repair("Repair all problems", { project: session.project, all: true }, closedIds(problems?.problems ?? []));
   return el(
     "section",
     { "aria-labelledby": "verdict" },
@@ -227,7 +222,7 @@ function verdict(data, problems, all, more, paused) {
       { class: "head" },
       el("h1", { id: "verdict" }, dataVerdict(problems) || attention || otherwise),
       el("span", { class: "quiet" }, open || rest.join(", ")),
-      (mendsAll || (problems?.problem_count ?? 0) > 1) &&
+      problems?.offers_repair_all &&
         guardedButton(lacks("operator", { project: session.project }), "Repair all", click, { class: "end" }),
     ),
     shown.length + failing.length + (problems?.problems.length ?? 0) > 0 &&

@@ -93,16 +93,16 @@ function staleUnit({ separate, stale_ticks }) {
 export function staleTitle(answer) {
   const unit = staleUnit(answer);
   const total = count(answer.stale_ticks, `stale ${unit}`);
-  const jobs = answer.stale_jobs; // older agents do not send it
+  const jobs = answer.stale_jobs;
   return jobs > 1 ? `${total} in ${jobs} jobs` : total;
 }
 /**
  * An entry's share of the number in the heading.
- * @param {{counted_ticks?: number}} one older agents do not send it @param {number} total @param {string} unit
+ * @param {{counted_ticks: number}} one @param {number} total @param {string} unit
  * @param {{project: string, job: string}[]} ticks the entry's listed ticks
  */
 function share(one, total, unit, ticks) {
-  const counted = one.counted_ticks ?? total;
+  const counted = one.counted_ticks;
   const jobs = new Set(ticks.map((each) => `${each.project}/${each.job}`));
   const isSumOfDays = unit === "day" && counted > 1 && jobs.size > 1;
   const scope = isSumOfDays && " across all affected jobs";
@@ -135,8 +135,8 @@ function firstJobs(all, jobs) {
     jobs > some.length && ` and ${count(jobs - some.length, "more job")}`,
   ];
 }
-/** The tables that a problem affects. Older agents send none. @param {{tables?: string[], table_count: number}} one */
-const tables = ({ tables: names = [], table_count }) =>
+/** The tables that a problem affects. @param {{tables: string[], table_count: number}} one */
+const tables = ({ tables: names, table_count }) =>
   names.length > 0 &&
   el(
     "p",

@@ -211,7 +211,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
       ticks,
       stale: chosen.has("stale"),
       older: chosen.has("older"),
-      full_refresh: refreshes || undefined, // an older agent refuses the key
+      full_refresh: refreshes,
       parallel: Number(form.parallel.value) || 1,
       batch_size: singly ? 1 : undefined,
     };

@@ -23,7 +23,7 @@ import {
   time,
   withCommands,
 } from "./format.js";
-import { decides, has, hasLog, isApproval, isPassenger, labels, urgentItems, withItems } from "./items.js";
+import { has, hasLog, isApproval, isPassenger, labels, urgentItems, withItems } from "./items.js";
 import { ALL, lastLine, lastOutput, logView } from "./log.js";
 import { paramsText } from "./params.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
@@ -86,7 +86,7 @@ export default function run(id) {
     const tried = items.length ? items : all;
     const named = tried.find((one) => one.name === name);
     const running = tried.filter((one) => one.state === "running");
-    const failed = tried.find((one) => one.state === "failed" && !one.dropped && (decides(one) || items.length));
+    const failed = tried.find((one) => one.state === "failed" && !one.dropped && (one.decides || items.length));
     const instance =
       named ??
       (failed?.item_of ? failed : null) ??
@@ -472,8 +472,8 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
     );
   }
   // A failed step that does not decide is trouble only if it has kept another one from starting.
-  const stops = run.instances.some((one) => decides(one) && one.state === "upstream_failed");
-  const decisive = run.instances.filter((one) => decides(one) && !one.dropped && one.state === "failed");
+  const stops = run.instances.some((one) => one.decides && one.state === "upstream_failed");
+  const decisive = run.instances.filter((one) => one.decides && !one.dropped && one.state === "failed");
   const blamed = decisive.length || !stops ? decisive : run.instances.filter((one) => !one.dropped);
   const counted = new Set(blamed.map((one) => one.name));
   const failed = explanations.filter((one) => one.state === "failed" && counted.has(one.instance));

@@ -84,8 +84,7 @@ let asking = null;
 export function signIn(why) {
   asking ??= anonymous("/login")
     .catch((error) => {
-      // A token works without the list. An agent of an older release has none, and responds with 401.
-      if (error.status !== 401) why ||= error.message;
+      why ||= error.message; // a token works without the list
       return { issuers: [] };
     })
     .then(({ issuers }) => ask(why, issuers))

@@ -114,8 +114,8 @@ export function tableContent() {
       showMore(() => (most[kind] += PAGE)),
     );
 
-  /** Older agents send no columns. @param {Table} table */
-  function columns({ columns: all = [], columns_cut }) {
+  /** @param {Table} table */
+  function columns({ columns: all, columns_cut }) {
     /** @param {Schemas["TableColumnView"]} column */
     const row = ({ name, type, description }) =>
       el(

@@ -103,7 +103,7 @@ export default function table() {
   function buttons() {
     const { model, state } = found;
     const lacksData = ["open", "stale"].includes(state);
-    if (!model?.builds) return lacksData && repairButton(); // older agents send no builds
+    if (!model) return lacksData && repairButton();
     return [
       model.builds.some((one) => one.result !== "skipped") &&
         !model.id.startsWith("seed.") &&
@@ -180,10 +180,7 @@ export default function table() {
   return {
     title: () => shortName(name),
     async read() {
-      const wanted = { name, project: session.project };
-      found = await get("/table", { ...wanted, lineage: true }).catch((error) =>
-        error.code === "invalid" ? get("/table", wanted) : Promise.reject(error),
-      ); // an older agent refuses the key
+      found = await get("/table", { name, project: session.project, lineage: true });
       for (const tick of found.ticks) {
         if (tick.asking && tick.cell === "running") tick.cell = "approval";
         if (tick.blocked) tick.cell = "blocked";

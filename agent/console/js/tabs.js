@@ -15,9 +15,8 @@ import { runPath } from "./states.js";
 /** @typedef {<T>(all: T[], name: (one: T) => string, show: (one: T) => Child) => Child} Pager */
 
 export const PAGE = 50; // entries that "Show more" adds
-/** The text of an operator's note. Agents before 0.28.0 send only `what`. @param {Schemas["AuditView"]} entry */
-const noteIn = ({ action, argument, what }) =>
-  action ? action === "note" && argument : what.match(/^note: (.*)/)?.[1];
+/** The text of an operator's note. @param {Schemas["AuditView"]} entry */
+const noteIn = ({ action, argument }) => action === "note" && argument;
 const TITLES = {
   log: "Log",
   code: "Code",

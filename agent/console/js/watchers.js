@@ -33,7 +33,7 @@ export async function readWatchers(jobs) {
 /** What a watcher is doing, for the list of jobs. @param {Watcher} watcher */
 export function watcherCell(watcher) {
   const hint = watcher.blocked ?? watcher.note;
-  const warnings = (watcher.warnings ?? []).map((warning) => warning.message); // older agents send none
+  const warnings = watcher.warnings.map((warning) => warning.message);
   return el(
     "td",
     { class: "next" },

@@ -1,7 +1,4 @@
-"""Checks that a job's templates, scripts, functions and SQL work for a window of several ticks.
-
-A job that an earlier release accepted must still apply, so `errors` may never find more than it does now.
-"""
+"""Checks that a job's templates, scripts, functions and SQL work for a window of several ticks."""
 
 from __future__ import annotations
 

@@ -14,7 +14,6 @@ from agent.jobspec.checks.dbt_checks import dbt2_problems
 from agent.jobspec.checks.environment_checks import environment_problems
 from agent.jobspec.checks.literal_config import literal_config
 from agent.jobspec.checks.memory_checks import memory_problems
-from agent.jobspec.checks.workdir_checks import outdated_plugins
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
 from agent.jobspec.file_archive import Listing, files_problems
 from agent.jobspec.files.asset_parsers import IN_FOLDER
@@ -35,14 +34,16 @@ from agent.jobspec.jobspec import (
     TriggerRule,
 )
 from agent.jobspec.limits import argument_problem, asset_problems
+from agent.jobspec.plugin_copies import Feature, why_too_old
 from agent.jobspec.project_files import asset_path
 from agent.jobspec.python_calls import has_typed_arguments, is_dag
 from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
+from agent.jobspec.watchers import function_plugin
 from agent.jobspec.yaml_document import Problems, nearest
 from agent.util.graphs import circle
-from prime._contract import BATCH, PLUGIN_FOLDER, STORE
+from prime._contract import PLUGIN_FOLDER, STORE
 
 _START: Final = (1, 1)
 _LASTING_STORE: Final = re.compile(r"[/~]|\{\{|[\w+.-]+://")  # an absolute path, a template or a URL
@@ -101,7 +102,7 @@ def check_job(
         report("hooks", f"found {len(job.hooks)} hooks, but a job can have at most {HOOKS_MAX}")
     for path, instance in written_instances(job):
         _check_instance(instance, path, known, assets, report)
-    unplaced = (*environment_problems(job, known), *outdated_plugins(job, known), *memory_problems(job))
+    unplaced = (*environment_problems(job, known), *memory_problems(job))
     problems.extend(relocate(problem, file, positions or {}) for problem in unplaced)
     seen = set(tasks_of(job))
     for index, hook in enumerate(job.hooks):
@@ -117,7 +118,7 @@ def check_job(
     _check_needs_ticks(job, presets, report)
     _check_schedulers(job, pools, queues, report)
     _check_scheduled_params(job, report)
-    _check_typed_arguments(job, known, report)
+    _check_plugin_copies(job, known, report)
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
     _check_store(job, report)
@@ -178,12 +179,22 @@ def _check_scheduled_params(job: JobSpec, report: _Report) -> None:
             report(f"params.{name}", message, Severity.WARNING)
 
 
-def _check_typed_arguments(job: JobSpec, plugins: Mapping[str, Plugin], report: _Report) -> None:
-    """Reject an old copy of the `python` plugin, which cannot pass the new param types to a function."""
-    names = {task.name for task in tasks_of(job).values()} if has_typed_arguments(job) else set()
-    for name in sorted(names & plugins.keys()):
-        if plugins[name].origin == "python" and "lib/prime/_typed.py" not in (plugins[name].programs or ()):
-            report("params", f"the project's {name} plugin predates `typed_params`; copy the plugin again")
+def _check_plugin_copies(job: JobSpec, plugins: Mapping[str, Plugin], report: _Report) -> None:
+    """Reject the keys that a project's copy of the `python` plugin is too old for."""
+    of_tasks = {task.name for task in tasks_of(job).values()}
+    uses: list[tuple[str, Feature, set[str]]] = []
+    if job.behavior.batch_size:
+        uses.append(("behavior.batch_size", Feature.BATCHES, of_tasks))
+    if has_typed_arguments(job):
+        uses.append(("params", Feature.TYPED_PARAMS, of_tasks))
+    if job.workdir:
+        uses.append(("workdir", Feature.WORKDIR, {spec.name for _path, spec in written_instances(job)}))
+    if job.trigger and job.trigger.files:
+        uses.append(("trigger.files", Feature.FILE_TRIGGERS, {function_plugin(job)}))
+    for key, feature, names in uses:
+        for name in sorted(names & plugins.keys()):
+            if plugins[name].origin == "python" and (message := why_too_old(plugins[name], feature)):
+                report(key, message)
 
 
 def _check_schedule(job: JobSpec, report: _Report) -> None:
@@ -253,20 +264,13 @@ def _check_limits(behavior: BehaviorSpec, report: _Report) -> None:
 
 
 def _check_tasks(job: JobSpec, known: Mapping[str, Plugin], assets: Collection[str] | None, report: _Report) -> None:
-    """Check the assets, partitions and batch size against the plugins of the task or the steps."""
+    """Check the assets and partitions against the plugins of the task or the steps."""
     for plugin in dict.fromkeys(task.name for task in tasks_of(job).values()):
         _check_assets(plugin, known, assets, report)
         if job.partitions and plugin in known and known[plugin].origin == "dbt":
             report("partitions", "a dbt task cannot be partitioned; remove this key, and the job waits for all keys")
-        if job.behavior.batch_size and plugin in known and ignores_batches(known[plugin]):
-            report("behavior.batch_size", f"the project's {plugin} plugin predates batches; copy the plugin again")
     for key, message in dbt2_problems(job, known):
         report(key, message)
-
-
-def ignores_batches(plugin: Plugin) -> bool:
-    """Return whether a plugin is an old copy of `python`, whose `run.day` would load only a batch's first day."""
-    return plugin.origin == "python" and not any(BATCH in text for text in (plugin.sources or {}).values())
 
 
 def _check_schedulers(

@@ -2,27 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from agent.jobspec.bundle import Bundle, executor_of
 from agent.jobspec.check_names import Check
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.files.workdir import KEY
 from agent.jobspec.instances import task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import JobSpec, StepSpec, TaskSpec
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.workdir import EXECUTORS, has_workdir, supports_workdir
-from prime._contract import WORKDIR
-
-
-def outdated_plugins(job: JobSpec, plugins: Mapping[str, Plugin]) -> Iterator[Problem]:
-    """Yield an error for each old copy of the `python` plugin, whose tasks would start in another folder."""
-    names = {spec.name for _path, spec in written_instances(job)} if job.workdir else set()
-    for name in sorted(names & plugins.keys()):
-        plugin = plugins[name]
-        if plugin.origin == "python" and not any(WORKDIR in text for text in (plugin.sources or {}).values()):
-            yield _problem(job, KEY, f"the project's {name} plugin predates `workdir`", "copy the plugin again")
 
 
 def workdir_problems(bundle: Bundle) -> Iterator[Problem]:

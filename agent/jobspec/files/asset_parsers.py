@@ -79,7 +79,7 @@ class AssetParser:
 def read_asset_parsers(node: Node | None) -> tuple[tuple[AssetParser, ...], tuple[Problem, ...]]:
     """Return the parsers in a plugin's `asset_parsers`, and warnings about those that are left out.
 
-    These are no errors, because earlier releases accepted anything here.
+    These are no errors, so that a plugin that was written for Optimus, or is already stored, still loads.
     """
     if node is None:
         return (), ()

@@ -88,8 +88,8 @@ def misuse_in(tree: Node, marks: Marks) -> str:
 def rejected_misuse(query: str, other: str, dialect: str) -> str:
     """Return the misuse of a window bound for which a batched job is rejected, or "".
 
-    A job that an earlier release accepted must still apply. So only a query that parses as a whole, in its configured
-    dialect, can be rejected. `other` is the query for another window, so the bounds are the values that differ.
+    Only a query that parses as a whole, in its configured dialect, is certain enough to be rejected. `other` is the
+    query for another window, so the bounds are the values that differ.
     """
     if max(len(query), len(other)) > QUERY_CHARACTERS_MAX:
         return ""

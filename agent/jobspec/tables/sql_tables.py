@@ -162,11 +162,6 @@ class _Level:
     inserting: bool = False
 
 
-def tables_read(text: str, dialect: str) -> frozenset[Table]:
-    """Return the tables of `reading_of`. Running agents of earlier releases import this function from new files."""
-    return reading_of(text, dialect).tables
-
-
 def reading_of(text: str, dialect: str) -> Reading:
     """Return the names of the tables that a text reads. Tables that it only writes are left out.
 

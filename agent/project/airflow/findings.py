@@ -106,8 +106,6 @@ def refusals(dag: Dag) -> Iterator[str]:
     for task_id, task in dag.tasks.items():
         if "SubDagOperator" in task.classes:
             yield f"{task_id}: SubDagOperator is not supported; use a TaskGroup"
-        if "LoopGateOperator" in task.classes and not task.loop:  # an earlier release has imported the DAG
-            yield f"{task_id}: LoopGateOperator is not supported by these agents; upgrade them to 0.29"
         if task.expansions > 1:
             yield f"{task_id}: mapping inside a mapped group is not supported; expand either the task or the group"
         elif task.length and "'unknown'" in str(task.length):

@@ -51,7 +51,7 @@ class _Draft(FrozenRow, frozen=True):
     name: str
     job: Job
     resources: JobResources | None
-    terms: ScheduleTerms | None = None
+    terms: ScheduleTerms | None
 
 
 _decoder: Final = msgspec.msgpack.Decoder(_Draft)
@@ -202,7 +202,7 @@ def pattern_changes(project: str, applied: JobBlob | None, planned: JobBlob) -> 
 
 
 def terms_in(drafts: Sequence[bytes]) -> dict[str, ScheduleTerms | None]:
-    """Return the schedules in some drafts by job; None = an older agent has made it. Raises Refusal("invalid")."""
+    """Return the schedules in some drafts by job; None = it has none. Raises Refusal("invalid")."""
     return {draft.name: draft.terms for draft in map(_decode, drafts)}
 
 

@@ -13,6 +13,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.plugin_copies import Feature, why_too_old
 from agent.jobspec.render.resources import listed_tasks
 from agent.jobspec.tables import dbt_models
 from agent.lineage.flag_parents import refresh_warnings
@@ -29,11 +30,7 @@ from prime._dbt_contract import DAYS, LISTING, NATIVE_REFRESH, OLD_CODE, REFRESH
 CONFIG_BYTES_MAX: Final = 120_000  # Linux starts no program with a variable beyond 128 KiB
 OLD_CODE_CONFIG: Final = {OLD_CODE: "true"}  # with it, `refresh_config` also applies to models with old code
 _NAMED_MAX: Final = 100
-_PROGRAMS: Final = {  # the file of the plugin that reads a config, and the feature
-    SELECT: ("programs/dbt/models.py", "--select"),
-    REFRESH: ("programs/dbt/incremental.py", "--full-refresh"),
-    DAYS: ("programs/dbt/incremental.py", "the INCREMENTAL setting"),
-}
+_FEATURES: Final = {SELECT: Feature.SELECT, REFRESH: Feature.FULL_REFRESH, DAYS: Feature.INCREMENTAL}  # by config
 
 
 class Selection(NamedTuple):
@@ -120,11 +117,9 @@ def check_refresh(caller: Caller, project: str, namespace: str) -> None:
 
 def refuse_old_plugins(bundle: Bundle) -> None:
     """Raise Refusal("no_models") if a copy of the plugin would ignore what a run is asked to do."""
-    for key in filter(bundle.overrides.__contains__, _PROGRAMS):
-        program, feature = _PROGRAMS[key]
+    for key in filter(bundle.overrides.__contains__, _FEATURES):
         for task in listed_tasks(bundle).values():
-            if program not in (bundle.plugins[task.name].programs or ()):
-                text = f"the project's plugin {task.name} predates {feature}; copy it again"
+            if text := why_too_old(bundle.plugins[task.name], _FEATURES[key]):
                 raise Refusal("no_models", text, 422)
 
 

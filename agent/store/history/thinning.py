@@ -1,7 +1,6 @@
 """The record of thinning: until when a job's runs may have been deleted by `History.thin_out`.
 
-A trigger writes it, so it also covers what an earlier release deletes after a rollback. That release ignores the table,
-and the file's version does not change.
+A trigger writes it, in the transaction that deletes the runs.
 
 Runs can also have been thinned out without a record: before the table existed, or on the disk from which a gap was
 filled. The table's row without a job says until when. Thinning's thresholds then often rule that out.

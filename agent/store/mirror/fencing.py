@@ -35,12 +35,11 @@ class Owner(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Writer:
-    """An agent that uses the mirror. may_migrate: all agents of its cluster support the schema with an owner."""
+    """An agent that uses the mirror."""
 
     owner: Owner
     generation: int
     term: int
-    may_migrate: bool
 
 
 class Claim(NamedTuple):

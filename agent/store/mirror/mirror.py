@@ -196,7 +196,7 @@ class Mirror:
             with self._database.connection_context():
                 schema = self._migrate(tables.FIRST_SCHEMA)
                 with self._exclusive():  # a rejected writer must not migrate the database of an older cluster
-                    if writer.may_migrate and schema < tables.OWNER_SCHEMA:
+                    if schema < tables.OWNER_SCHEMA:
                         schema = self._add_owner()
                     claim = Fencing(self._database, writer, schema).claim(history)
                     mark, progress = self._write_batch(history, claim, batch)

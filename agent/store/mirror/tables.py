@@ -175,7 +175,7 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
     ),
 )
 FIRST_SCHEMA: Final = 1
-OWNER_SCHEMA: Final = 2  # agents before 0.27.0 reject it
+OWNER_SCHEMA: Final = 2
 
 
 TRIAL_WRITES: Final = (

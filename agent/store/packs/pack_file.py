@@ -1,6 +1,6 @@
 """A pack's SQLite file: its format number, its connections, and its repair.
 
-The first write creates the file, so an agent that packs nothing leaves nothing that an earlier release cannot read.
+The first write creates the file.
 Writer and reader have separate connections, so a read never waits for a sync. Errors are raised as OSError, like those
 of the files that a pack replaces.
 """

@@ -2,7 +2,7 @@
 
 Only the task knows what it wrote and read. Its log is the one channel that every executor has, and secrets are
 already masked there, so the worker copies the warnings from the log to the attempt's facts. It adds its own warnings
-about a shared `workdir` to the log first.
+about lost files to the log first.
 """
 
 from __future__ import annotations

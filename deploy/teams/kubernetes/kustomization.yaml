@@ -4,7 +4,6 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - ../../kubernetes
-  - older-agents.yaml
   - pay  # one folder for each team
   - ads
 patches:

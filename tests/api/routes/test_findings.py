@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from agent.cli.commands.findings import findings_of
 from agent.cli.commands.problems import summary
 from agent.days.findings import Found, Kind, counted
 from tests.api.harness import Prime, in_loop, prime
@@ -39,12 +38,6 @@ async def typed(agent: Prime, *words: str) -> Any:
 async def exit_codes(agent: Prime, *words: str) -> tuple[int, int]:
     """Return the exit codes with `--check` and with `--strict`."""
     return (await typed(agent, *words, "--check")).code, (await typed(agent, *words, "--strict")).code
-
-
-def as_from_older_agent(response: Any) -> list[Any]:
-    """Return the findings that the command derives if the agent sends none."""
-    older = {key: value for key, value in response.items() if key not in {"counts", "findings"}}
-    return findings_of(older)
 
 
 @in_loop
@@ -90,7 +83,6 @@ async def test_strict_fails_for_stale_ticks_also_if_only_their_root_is_selected(
         await settle(house, job("broken", days=2, query="broken"), ticks=5)
         report = await agent.ok("GET", PROBLEMS)
         assert report["counts"] == NOTHING | {"missing": 2, "stale": 1}
-        assert as_from_older_agent(report) == [finding | {"verdict": ""} for finding in report["findings"]]
         assert await exit_codes(agent) == (1, 1)
 
 
@@ -106,5 +98,4 @@ async def test_a_list_of_times_fails_strict_before_its_end_and_check_after_it(
         await house.apply(job("close", schedule=schedule, behavior={}))
         report = await agent.ok("GET", PROBLEMS)
         assert report["counts"] == NOTHING | {"ending_schedules": 1}
-        assert as_from_older_agent(report) == [finding | {"verdict": ""} for finding in report["findings"]]
         assert await exit_codes(agent) == (check, 1)

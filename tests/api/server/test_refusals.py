@@ -23,6 +23,7 @@ from agent.api.server import routing
 from agent.api.server.http_server import Runner
 from agent.api.server.problems import response as problem
 from agent.errors import Refusal
+from agent.store import blobs
 from tests.api.asking import JOBS, MIB, answered, send
 from tests.api.harness import in_loop, job_yaml, prime, refusal
 
@@ -247,14 +248,16 @@ async def test_what_nobody_foresaw_is_logged_and_not_shown(tmp_path: Path, caplo
 
 
 @in_loop
-async def test_p9_a_full_disk_says_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_p9_a_full_disk_says_so(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with prime(tmp_path) as agent:
 
         def full(_file: int) -> None:
             raise OSError(errno.ENOSPC, "No space left on device")
 
         agent.service.context.blobs._fsync = full
-        agent.service.context.blobs.packs = lambda: False  # test_packs.py fills a real disk
+        monkeypatch.setattr(blobs, "SMALL_BYTES", -1)  # every blob is a file; test_packs.py fills a real disk
         sent = {"specs": [{"path": "j/job.yaml", "yaml": job_yaml()}]}
         assert await agent.refused("POST", JOBS, sent) == (507, "disk_full")
         assert [bool(one.exc_info) for one in caplog.records if one.levelname == "ERROR"] == [False]

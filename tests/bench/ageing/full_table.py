@@ -86,7 +86,7 @@ def _fill(data_dir, deploy_every_days):
     """Add past nights to a stopped agent's table, and describe the result."""
     with (
         stored_state(data_dir) as (durable, history, rows),
-        closing(BlobStore(data_dir / "blobs", packs=lambda: True)) as blobs,
+        closing(BlobStore(data_dir / "blobs")) as blobs,
     ):
         past = Past(rows, blobs)
         members = sum(len(replay.plan.jobs) for replay in past.samples)

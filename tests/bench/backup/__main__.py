@@ -94,7 +94,7 @@ def prepare(folder: Path, runs: int) -> Member:
         time.sleep(SETTLE_S)  # then it is in the history
     finally:
         prime.stop()
-    with closing(BlobStore(member.data_dir / "blobs", packs=lambda: True)) as blobs:
+    with closing(BlobStore(member.data_dir / "blobs")) as blobs:
         files = OwnFiles(blobs)
         fill(member.data_dir, runs, files.of)
         files.store()

@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Container
 from dataclasses import dataclass, field
 from functools import cache
-from itertools import chain
 from typing import Final
 
 from agent.days.problems.census.open_kinds import KIND_BY_ENDED_STATE, OpenKind
@@ -35,8 +34,7 @@ class Group:
         closed: they have ended and are not open, but hold up open ticks.
         excluded: whether `backfill --except` left them out.
         former_ids: the ids that the roots of a repair would have by their causes, unless other groups have them.
-        last_line_ids: the ids that its roots had in 0.26.0, which grouped them by their last lines.
-        aliases: those of them that stand for exactly the same roots as a present id, by root.
+        last_line_ids: the ids of its roots if grouped by their last lines, as in the alerts that 0.26.0 stored.
     """
 
     id: str
@@ -49,16 +47,15 @@ class Group:
     holds_up_others: bool = False
     former_ids: dict[int, str] = field(default_factory=dict)
     last_line_ids: set[str] = field(default_factory=set)
-    aliases: dict[int, str] = field(default_factory=dict)
 
     @property
     def ids(self) -> set[str]:
-        """The ids that select some of its roots: its own, and those from before a repair or an upgrade."""
-        return {self.id, *self.former_ids.values(), *self.aliases.values()}
+        """The ids that select some of its roots: its own, and those from before a repair."""
+        return {self.id, *self.former_ids.values()}
 
     def is_selected(self, root: int, ids: Container[str]) -> bool:
-        """Return whether `ids` has the id of this group, or one that a root had before a repair or an upgrade."""
-        return self.id in ids or self.former_ids.get(root) in ids or self.aliases.get(root) in ids
+        """Return whether `ids` has the id of this group, or one that a root had before a repair."""
+        return self.id in ids or self.former_ids.get(root) in ids
 
     @property
     def order(self) -> tuple[int, bool, int, str]:
@@ -117,19 +114,7 @@ def group_roots(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Gro
     for group in groups.values():  # an id that a group still has must select only that group
         group.former_ids = {number: cause_id for number, cause_id in group.former_ids.items() if cause_id not in groups}
         yield
-    yield from _add_aliases(group_of, last_line_ids, [cause_id for cause_id, _excluded in causes])
     return groups, group_of
-
-
-def _add_aliases(group_of: dict[int, Group], old_ids: list[str], new_ids: list[str]) -> Steps[None]:
-    """Let the ids of 0.26.0 select the problems that were neither split nor merged. The lists have one id per root."""
-    pairs = set(zip(old_ids, new_ids, strict=True))
-    uses = Counter(chain.from_iterable(pairs))
-    for (number, group), old_id, new_id in zip(group_of.items(), old_ids, new_ids, strict=True):
-        is_only_renamed = uses[old_id] == uses[new_id] == 1
-        if is_only_renamed and group.is_selected(number, [new_id]):
-            group.aliases[number] = old_id
-        yield
 
 
 def _with_exclusions(graph: WaitGraph, roots: list[int], cause_ids: list[str]) -> Steps[list[tuple[str, Excluded]]]:

@@ -14,11 +14,11 @@ from agent.jobspec.batches import cut
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.batch_checks import is_fit_for_batches
 from agent.jobspec.checks.compare_checks import runs_sql
-from agent.jobspec.checks.job_checks import ignores_batches
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.partitions import family_of
+from agent.jobspec.plugin_copies import Feature, why_too_old
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.repair_ticks import doubtful_ticks
 from agent.runtable.table import Table
@@ -67,9 +67,9 @@ def _refuse_old_plugin(catalog: Catalog, bundle: Bundle) -> None:
     """Raise Refusal if a plugin that cannot run batches was applied after the job."""
     plugins = catalog.plugins(bundle.project)
     for task in tasks_of(bundle.job).values():
-        if task.name in plugins and ignores_batches(plugins[task.name]):
-            advice = "copy the plugin again, or add --batch-size 1"
-            raise Refusal("invalid", f"{bundle.job.name}: the {task.name} plugin predates batches; {advice}", 422)
+        plugin = plugins.get(task.name)
+        if plugin and plugin.origin == "python" and (text := why_too_old(plugin, Feature.BATCHES)):
+            raise Refusal("invalid", f"{bundle.job.name}: {text}, or add --batch-size 1", 422)
 
 
 async def _executions(table: Table, job: PlannedJob, windows: DataWindows) -> int:

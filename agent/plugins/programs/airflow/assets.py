@@ -21,7 +21,7 @@ from . import past_events, record
 from .attempt import Attempt
 from .names import Event, names_of
 from .runs import EVENTS, now, time_of
-from .shelves import Row, Shelf, code_of
+from .shelves import Row, Shelf
 
 UPDATE_BYTES_MAX: Final = 64 * 1024
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
@@ -192,7 +192,7 @@ def _start(attempt: Attempt, dag_id: str, updates: Sequence[Update], name: str, 
     """Start a DAG with the events of some updates. Return False if a run has this name already. Raises Failure."""
     consumer = attempt.dag["consumers"][dag_id]
     events = [one for update in updates for one in update["events"] if names_of(one).intersection(consumer["assets"])]
-    if not _has_alias(consumer):  # `triggering_asset_events` lists an event once more for each alias, unlike in 0.28.0
+    if not _has_alias(consumer):  # `triggering_asset_events` lists an event once more for each alias
         events = [_without(event, "aliases") for event in events]
     kept = newest_that_fit(events)
     run_id = f"{'dataset' if attempt.dag['major'] == 2 else 'asset'}_triggered__{name}"
@@ -253,13 +253,7 @@ def start_sets(attempt: Attempt) -> int:
 
 def _imported_set(attempt: Attempt, dag_id: str) -> Row:
     """Return the row with the incomplete set that Airflow had for a DAG. It counts as one update. Raises Failure."""
-    name = QUEUED + job_name(dag_id)
-    try:
-        return Shelf(attempt.runs, "imports").get(name)
-    except Failure as failure:
-        if code_of(failure) != "invalid":  # from an agent of 0.29.0, whose cluster cannot have imported one
-            raise
-        return Row(name)
+    return Shelf(attempt.runs, "imports").get(QUEUED + job_name(dag_id))
 
 
 def _last_set_ms(attempt: Attempt, dag_id: str) -> int:

@@ -49,7 +49,8 @@ class _Slot:
         if self._client is not None:
             self._has_asked = True
             try:
-                self._is_lent = _lend_slot(self._client, "deferred") or self._is_lent
+                _lend_slot(self._client, "deferred")
+                self._is_lent = True
             except RequestFailed as error:  # the agent has its limit of waiting tasks, or is away
                 if error.code == "draining":
                     return False
@@ -62,8 +63,8 @@ class _Slot:
         try:
             if self._client is not None and self._has_asked:  # a request can have its effect without a response
                 _take_slot(self._client)
-        except RequestFailed as error:
-            return error.status == 404  # an earlier release, with which no task lends its slot
+        except RequestFailed:
+            return False
         return True
 
 

@@ -80,10 +80,10 @@ class Run:
 
     @cached_property
     def _facts(self) -> Mapping[str, Any]:
-        """Its times and params. An agent of 0.23.0 lists neither."""
+        """Its times and params. Only the run of this attempt has no summary from a list."""
         if "params" in self._summary:
             return self._summary
-        return {"params": None} if self.id is None else {**self.detail["run"], "params": self.detail["params"]}
+        return {**self.detail["run"], "params": self.detail["params"]}
 
     @cached_property
     def _identity(self) -> view.Identity:
@@ -356,8 +356,8 @@ class Runs:
             page["cursor"] = found["next_cursor"]
 
     def is_paused(self, dag_id: str) -> bool:
-        """Return whether a DAG is paused. Raises Failure if it has no job. An agent of 0.22.0 pauses none."""
-        return bool(self.request(f"projects/{self._project}/jobs/{job_name(dag_id)}/states?limit=1").get("paused"))
+        """Return whether a DAG is paused. Raises Failure if it has no job."""
+        return bool(self.request(f"projects/{self._project}/jobs/{job_name(dag_id)}/states?limit=1")["paused"])
 
     @property
     def _project(self) -> str:
@@ -375,7 +375,7 @@ class Runs:
         try:
             return next((Run(self, dag_id, summary) for summary in self.request(path)["runs"]), None)
         except Failure as failure:
-            if getattr(failure.__cause__, "code", "") != "invalid":  # from an agent of 0.22.0, or for no DAG
+            if getattr(failure.__cause__, "code", "") != "invalid":  # the job is no DAG
                 raise
         return next((run for run in islice(self.listed(dag_id), SEARCHED_MAX) if run.run_id == run_id), None)
 

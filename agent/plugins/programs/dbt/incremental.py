@@ -38,10 +38,10 @@ class IncrementalModels:
         if file.exists():
             orders = json.loads(file.read_bytes())
         else:  # the job keeps no ledger
-            orders = {"refresh": json.loads(os.environ.get(REFRESH) or "[]"), "batches": {}}
+            orders = {"refresh": json.loads(os.environ.get(REFRESH) or "[]"), "batches": {}, "reloaded": {}}
         self.refreshes = Refreshes(orders["refresh"])
         self._days: dict[str, list[list[int]]] = orders["batches"]
-        self._reloaded: dict[str, list[list[int]]] = orders.get("reloaded", {})  # agents before 0.26.0 lack it
+        self._reloaded: dict[str, list[list[int]]] = orders["reloaded"]
         self._is_wanted = file.exists() or bool(self.refreshes.ordered)
         self.from_nothing: set[str] = set()
         self.batches: dict[str, list[list[int]]] = {}

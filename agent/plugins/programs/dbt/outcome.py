@@ -18,7 +18,6 @@ from .project_copy import vanishes
 from .results import Progress, Result, outputs_of
 
 SUMMARY_BYTES_MAX: Final = 60_000  # of the outputs beside `results`
-POD_OUTPUTS_BYTES_MAX: Final = 4000
 
 
 def without_secrets(text: str) -> str:
@@ -32,8 +31,7 @@ class Outcome:
     def __init__(self, scratch: Path, listed: Listed | None) -> None:
         self._scratch = scratch.resolve()
         self._listed = listed
-        in_pod = "KUBERNETES_SERVICE_HOST" in os.environ  # agents before 0.23.0 do not state the room
-        self._room = int(os.environ.get(VALUE_ROOM) or (POD_OUTPUTS_BYTES_MAX if in_pod else OUTPUTS_BYTES_MAX))
+        self._room = int(os.environ.get(VALUE_ROOM) or OUTPUTS_BYTES_MAX)
         self._outputs: dict[str, object] = {}
         self._resumable = False
         self._host = ""

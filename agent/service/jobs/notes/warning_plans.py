@@ -16,17 +16,14 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
-from agent.lineage import partitions
-from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import JobResources, Project, Role
 from agent.runtable.rows.model import TableImage
-from agent.runtable.table import Table
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
 from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
-from agent.service.jobs.dependencies import refuse_circle, relative_name
+from agent.service.jobs.dependencies import refuse_circle
 from agent.service.jobs.dependency_plans import as_graph_reads
 from agent.service.jobs.job_checker import JOBS_AT_A_TIME, CheckedFile, parser_of, unstored_blobs
 from agent.service.jobs.job_commands import JobRows, job_row, needs_expansion, put_command
@@ -59,11 +56,10 @@ _previews: Final = msgspec.msgpack.Decoder(Preview)
 
 
 class PlannedWarnings(NamedTuple):
-    """The warnings and notes, and the jobs directly downstream of each job that the request asked about."""
+    """The warnings and notes that an apply would print."""
 
     warnings: list[Problem]
     notes: list[str]
-    downstreams: dict[str, list[str]]
 
 
 def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
@@ -100,7 +96,6 @@ class WarningPlan:
         *,
         applied: Collection[str],
         unchanged: Collection[str],
-        downstream_of: Collection[str],
     ) -> PlannedWarnings:
         """Return the warnings that one apply of all these jobs would give. Raises Refusal.
 
@@ -109,7 +104,6 @@ class WarningPlan:
             settings: the project's settings after that plan.
             applied: the jobs that an apply has just stored. They get only the cross-job checks.
             unchanged: the other jobs of the command.
-            downstream_of: the jobs whose downstream jobs to list.
         """
         project = self._project
         catalog = self._catalog
@@ -134,10 +128,9 @@ class WarningPlan:
         warnings += await asyncio.to_thread(stored_warnings, kept.values())
         warnings += await cross_job_warnings(deployment, kept)
         warnings += await edit_warnings(deployment)
-        downstreams = {name: _defined_below(catalog.table, project, name) for name in visible.keys() & downstream_of}
         notes = await self._agent_notes(planned, parsed, settings)
         notes += watching.notes
-        return PlannedWarnings(list(dict.fromkeys(warnings)), notes, downstreams)
+        return PlannedWarnings(list(dict.fromkeys(warnings)), notes)
 
     async def _agent_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:
         by_namespace: dict[str, list[JobBlob]] = {}
@@ -180,11 +173,6 @@ class WarningPlan:
         live = self._catalog.table
         same_graph = None if _changes_graph(live.rows, project, rows) else live.graph
         return self._catalog.assuming(await rehearse(live, command, settings, same_graph), contents)
-
-
-def _defined_below(table: Table, project: str, name: str) -> list[str]:
-    below = table.graph.downstreams((project, families.sample(table.rows, project, name)))
-    return list(dict.fromkeys(relative_name(project, partitions.family_key(table, key)) for key in below))
 
 
 def _decode(previews: Sequence[bytes]) -> list[Preview]:
