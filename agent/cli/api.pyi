@@ -413,6 +413,7 @@ class CodeFile(TypedDict, closed=True):
     template: bool
     size: int
     text: str | None
+    hidden: bool
 
 class CodeStep(TypedDict, closed=True):
     before: int

@@ -158,7 +158,6 @@ class Folder(Reader):
     def set_project(self, project: ProjectConfig | None) -> None:
         """Take the content of the project file, which also decides what the packer refuses."""
         self.project = project
-        self.packer.checks_passwords = project is not None and project.check_passwords
         self.packer.password_exemptions = frozenset(project.password_exemptions if project else ())
 
     def jobs(

@@ -1,4 +1,4 @@
-"""The search for passwords in the files of a job, which every viewer can read (`project.check_passwords`).
+"""The search for passwords in the files of a job, which viewers can read.
 
 It guards against accidents, and finds only the usual ways to write a password. A finding stops an apply, so a value
 that may be a placeholder does not count. No result contains the password itself.
@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from agent.util.text import listed
 
 EXEMPTION: Final = "not a secret"  # in a comment on the same line
+PROFILES: Final = "profiles.yml"  # of dbt
 PLACES_SHOWN: Final = 30
 DIGEST_LENGTH: Final = 8  # enough to notice an edit
 DATA: Final = (".csv", ".tsv", ".jsonl", ".parquet")  # files that are not searched
@@ -111,7 +112,7 @@ def _patterns_for(file: str) -> list[re.Pattern[str]]:
         patterns.append(_IN_SETTINGS)
     if file.endswith(".sql"):
         patterns.append(_IN_SQL)
-    if posixpath.basename(file) == "profiles.yml":
+    if posixpath.basename(file) == PROFILES:
         patterns += _IN_PROFILES
     return patterns
 

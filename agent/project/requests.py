@@ -64,6 +64,10 @@ def archives_of(job: FolderJob) -> dict[str, Packed]:
     if job.packer is None or not entries:
         return {}
     packed, messages = job.packer.pack(file.path, entries)
+    if any(archive.suspects for archive in packed.values()) and (spec := file.parsed.draft) is not None:
+        from agent.project.used_files import passwords_in_used  # slow to import
+
+        messages += passwords_in_used(packed, spec, file.assets, job.packer.project_file)
     if messages:
         problems = [asdict(Problem(*file.parsed.positions[FILES], FILES, message)) for message in messages]
         raise Refused(422, "spec_invalid", f"{file.path}: {FILES}: {messages[0]}", problems)

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec
 
     from agent.jobspec.file_archive import Listing
+    from agent.project.passwords import Finding
 
 IGNORE_FILE: Final = ".primeignore"
 NEVER_SENT: Final = frozenset({".git", ".env", ".venv", "__pycache__", ".prime", IGNORE_FILE})  # .prime: of `prime dev`
@@ -47,11 +48,15 @@ class _Ignored(ArchiveError):
 
 @dataclass(frozen=True, slots=True)
 class Packed:
-    """The archive of an entry, with its hash."""
+    """The archive of an entry, with its hash.
+
+    suspects: in a whole folder, the possible passwords by file. They stop only the jobs that use these files.
+    """
 
     digest: str
     data: bytes = field(repr=False)
     listing: Listing = field(repr=False)
+    suspects: Mapping[str, Sequence[Finding]] = field(default_factory=dict, repr=False, compare=False)
 
 
 class Packer:
@@ -59,13 +64,11 @@ class Packer:
 
     Attributes:
         project_file: the name of the project's file, for messages.
-        checks_passwords: it refuses an entry with a file that seems to have a password.
-        password_exemptions: the findings that it accepts nevertheless.
+        password_exemptions: the possible passwords that it accepts.
     """
 
     def __init__(self, root: Path, project_file: str = OPTIMUS_FILE) -> None:
         self.project_file = project_file
-        self.checks_passwords = False
         self.password_exemptions: Collection[str] = ()
         self._root = root.resolve()
         self._packed: dict[tuple[Path, str], Packed | str] = {}
@@ -154,12 +157,25 @@ class Packer:
             if status.st_mode & EXECUTE_BITS:
                 executable.add(name)
         _refuse_captures(contents)
-        if self.checks_passwords:
-            folder = base.relative_to(self._root) if base.is_relative_to(self._root) else Path()
-            in_project = {(folder / name).as_posix(): content for name, content in contents.items()}
-            _refuse_passwords(in_project, self.password_exemptions, self.project_file)
+        suspects = self._suspects(base, place, contents)
         data, listing = pack(contents, executable)
-        return Packed(hashlib.sha256(data).hexdigest(), data, listing)
+        return Packed(hashlib.sha256(data).hexdigest(), data, listing, suspects)
+
+    def _suspects(self, base: Path, place: str, contents: Mapping[str, bytes]) -> dict[str, list[Finding]]:
+        """Return the possible passwords by file. Raises ArchiveError if one is in a listed file or a dbt profile."""
+        from agent.project.passwords import PROFILES, about_passwords, find_passwords
+
+        folder = base.relative_to(self._root) if base.is_relative_to(self._root) else Path()
+        suspects = {}
+        refused = []
+        for name, content in contents.items():
+            found = find_passwords((folder / name).as_posix(), content)
+            if findings := [finding for finding in found if finding.exemption not in self.password_exemptions]:
+                suspects[name] = findings
+                refused += findings if place or Path(name).name == PROFILES else []
+        if refused:
+            raise ArchiveError(about_passwords(refused, self.project_file))
+        return suspects
 
     def _walk(self, base: Path, place: str) -> Iterator[tuple[str, os.stat_result]]:
         """Yield the folders and files of an entry. Raises ArchiveError, at a limit before anything is read."""
@@ -300,17 +316,6 @@ def _refuse_captures(contents: Mapping[str, bytes]) -> None:
     for name, content in contents.items():
         if is_capture(content):
             raise ArchiveError(f"{name} {NEVER_SENT}")
-
-
-def _refuse_passwords(contents: Mapping[str, bytes], exemptions: Collection[str], project_file: str) -> None:
-    """Raise ArchiveError if some of these files seem to have a password."""
-    from agent.project.passwords import about_passwords, find_passwords
-
-    findings = []
-    for name, content in contents.items():
-        findings += [finding for finding in find_passwords(name, content) if finding.exemption not in exemptions]
-    if findings:
-        raise ArchiveError(about_passwords(findings, project_file))
 
 
 def _exact(line: str) -> str:

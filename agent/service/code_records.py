@@ -18,7 +18,9 @@ from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.code_rows import EARLIER, Codes
 from agent.service.auth.reach import UNLIMITED, Reach
+from agent.service.auth.rights import Rights
 from agent.service.context import Context
+from agent.service.hidden_files import hidden_files, reads_all_files
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.code.changes import PARTS_MAX, repair_command, variables_in
 from agent.service.jobs.code.comparison import CodeComparison
@@ -148,7 +150,7 @@ class CodeRecords:
                 found += [view] if view.old.ticks or has_old_models else []
         return found
 
-    async def diff(self, project: str, name: str, number: int, reach: Reach) -> CodeDiffView:
+    async def diff(self, project: str, name: str, number: int, rights: Rights) -> CodeDiffView:
         """Return the differences from one code of a job to the applied job.
 
         Raises Refusal: "unknown_job", "unknown_code", "gone" without a run of that code, and "forbidden" if the caller
@@ -167,12 +169,13 @@ class CodeRecords:
         bundle = await bundle_of_code(self._context, key, number)
         if bundle is None:
             raise Refusal("gone", f"no recorded run of {name} used version {number}, so its files are unknown", 410)
-        if not reach.has(project, bundle.namespace):
+        if not rights.sees(project, bundle.namespace):
             text = f"version {number} of {name} was in another namespace; a diff needs the viewer role there too"
             raise Refusal("forbidden", text, 403)
         try:
             new = Version.of_blob(await self._catalog.job_blob(row), variables, self._catalog.plugins(project))
-            parts, sides = await self._sides(Version.of_bundle(bundle), new)
+            reads_all = reads_all_files(rights, project, bundle.namespace, row.namespace)
+            parts, sides = await self._sides(Version.of_bundle(bundle), new, reads_all=reads_all)
         except BlobError as error:
             raise Refusal("gone", f"the files of {name} version {number} are not available: {error}", 410) from error
         texts = await asyncio.to_thread(_diffs, sides, f"code version {number}", f"code version {codes.present}")
@@ -181,7 +184,9 @@ class CodeRecords:
             path_of(key), number, codes.present, labels, texts, max(0, len(set(map(_title, parts))) - DIFFS_MAX)
         )
 
-    async def _sides(self, old: Version, new: Version) -> tuple[list[Part], dict[str, tuple[str, str]]]:
+    async def _sides(
+        self, old: Version, new: Version, *, reads_all: bool
+    ) -> tuple[list[Part], dict[str, tuple[str, str]]]:
         """Return the parts that differ, and both texts of the first files and values with them. Raises BlobError."""
         comparison = CodeComparison(self._context, self._catalog.archives)
         before = await comparison.fingerprint(old)
@@ -189,6 +194,8 @@ class CodeRecords:
         parts = changed_parts(before, after)
         shown = list({_title(part): part for part in parts}.values())[:DIFFS_MAX]
         paths = {part.path for part in shown if part.path}
+        for version in () if reads_all else (old, new):
+            paths -= await hidden_files(self._catalog.archives, version.files, paths)
         old_files = await comparison.texts(old, paths)
         new_files = await comparison.texts(new, paths)
         sides = {}

@@ -11,6 +11,7 @@ from typing import Final
 from agent.jobspec.file_archive import FileChange, Listing, Member, changed_files
 from agent.jobspec.file_entries import KEY
 from agent.service.file_archives import FileArchives
+from agent.service.hidden_files import hidden_files
 from agent.service.run_diff import TEXT_CHARACTERS_MAX, FileDifferences
 from agent.store.errors import BlobError
 
@@ -79,11 +80,13 @@ def _version(file: Member | None) -> str | None:
     return f"{file.digest[:8]}, {file.size} bytes{', executable' if file.executable else ''}"
 
 
-async def file_differences(archives: FileArchives, before: Entries, after: Entries) -> FileDifferences:
+async def file_differences(
+    archives: FileArchives, before: Entries, after: Entries, *, reads_all: bool
+) -> FileDifferences:
     """Return the files that differ, and both versions of the first texts that have changed."""
     try:
         changes = await Comparison(archives).changes(before, after)
-        texts = await changed_texts(archives, changes, before, after)
+        texts = await changed_texts(archives, changes, before, after, reads_all=reads_all)
     except BlobError as error:
         return FileDifferences(unavailable=f"they differ, and an archive is no longer available: {error}")
     lines = [f"{change.kind} {change.path}" for change in changes[:NAMED_MAX]]
@@ -97,9 +100,18 @@ async def changed_texts(
     before: Entries,
     after: Entries,
     sent: Mapping[str, bytes] | None = None,
+    *,
+    reads_all: bool,
 ) -> dict[str, tuple[str, str]]:
-    """Return both versions of the first texts among some changes. sent: as for `contents`. Raises BlobError."""
+    """Return both versions of the first texts among some changes. Raises BlobError.
+
+    sent: as for `contents`. reads_all: False leaves out the `hidden_files`.
+    """
     paths = [change.path for change in changes if _has_lines(change)][:TEXTS_MAX]
+    if not reads_all:
+        stored = {entry: digest for entry, digest in after.items() if digest not in (sent or {})}
+        hidden = await hidden_files(archives, before, paths) | await hidden_files(archives, stored, paths)
+        paths = [path for path in paths if path not in hidden]
     texts = {}
     old = await archives.contents(before.values(), paths)
     new = await archives.contents(after.values(), paths, sent)

@@ -15,6 +15,7 @@ from agent.runtable.rows.model import Run
 from agent.service.auth.rights import ALL, Rights
 from agent.service.context import Context
 from agent.service.file_changes import file_differences
+from agent.service.hidden_files import reads_all_files
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import with_config
 from agent.service.queries import Queries
@@ -57,7 +58,7 @@ class RunSpecs:
         if found is None:
             return RunSpecAnswer(run.id, None, {})
         own, applied, applied_ms = found
-        return RunSpecAnswer(run.id, moment(applied_ms), await self._differences(run, own, applied))
+        return RunSpecAnswer(run.id, moment(applied_ms), await self._differences(run, own, applied, rights))
 
     async def differs(self, run: Run, rights: Rights = ALL) -> bool:
         """Return whether `compare` finds a difference, other than the assets of the run's request."""
@@ -74,14 +75,16 @@ class RunSpecs:
         applied = self._runs.scope(run.project, row.namespace).bundle(with_config(blob, own.overrides))
         return own, applied, row.updated_at_ms
 
-    async def _differences(self, run: Run, own: Bundle, applied: Bundle) -> dict[str, str]:
+    async def _differences(self, run: Run, own: Bundle, applied: Bundle, rights: Rights) -> dict[str, str]:
         before, after = await asyncio.to_thread(lambda: (_texts(own), _texts(applied)))
         pairs = {name: (before.get(name, ""), after.get(name, "")) for name in {**before, **after}}
         for path in sorted({*own.assets, *applied.assets}):
             if own.assets.get(path) != applied.assets.get(path):
                 pairs[f"assets/{path}"] = (await self._asset(own, path), await self._asset(applied, path))
         pairs = {name: pair for name, pair in pairs.items() if pair[0] != pair[1] or _is_own_asset(name)}
-        files = await file_differences(self._catalog.archives, own.files or {}, applied.files or {})
+        reads_all = reads_all_files(rights, run.project, own.namespace, applied.namespace)
+        archives = self._catalog.archives
+        files = await file_differences(archives, own.files or {}, applied.files or {}, reads_all=reads_all)
         pairs |= files.texts
         in_thread = self._context.renderer.in_thread
         texts = {name: await in_thread(run.project, unified, *pair, run.id, "applied") for name, pair in pairs.items()}

@@ -1,14 +1,22 @@
-"""With `project.check_passwords`, no file that seems to have a password is sent."""
+"""A job is rejected if a file that it lists, names or imports seems to have a password."""
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
 import pytest
 
+from agent.client.errors import Refused
+from agent.jobspec.files.airflow import AirflowConfig
+from agent.project.airflow.imports import DagImport
+from agent.project.checks.offline_checks import files_problems
+from agent.project.children import ChildFailed
 from agent.project.folder import load_folder
 from agent.project.passwords import default_places, find_passwords
+from agent.project.requests import archives_of
+from agent.project.sent_files import Packer
 from tests.plugins.attempts import write
 
 
@@ -64,10 +72,14 @@ def test_the_default_of_a_variable_is_found_separately() -> None:
     assert (password_places("a.py", code), default_places("a.py", code)) == ([], ["a.py:2"])
 
 
-def test_only_a_project_with_the_key_refuses_the_file(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("value", "keys"), [("true", []), ("false", ["project.check_passwords"])])
+def test_the_check_cannot_be_turned_off(tmp_path: Path, value: str, keys: list[str]) -> None:
+    write(tmp_path, {"optimus.yaml": f"project: {{name: shop, check_passwords: {value}}}"})
+    assert [problem.key for problem in load_folder(tmp_path).problems] == keys
+
+
+def test_a_listed_file_is_refused(tmp_path: Path) -> None:
     write(tmp_path, {"optimus.yaml": "project: {name: shop}", "lib/db.py": "password = 'sesame'"})
-    assert list(load_folder(tmp_path).packer.pack("", ["lib"])[0]) == ["lib"]
-    write(tmp_path, {"optimus.yaml": "project: {name: shop, check_passwords: true}"})
     packed, (message,) = load_folder(tmp_path).packer.pack("", ["lib"])
     assert (packed, "lib/db.py:1" in message, "sesame" in message) == ({}, True, False)
 
@@ -79,11 +91,69 @@ def test_a_printed_exemption_covers_its_line_wherever_it_moves_and_nothing_else(
         return load_folder(tmp_path).packer.pack(job, [entry])[1]
 
     reviewed = "secret_key = 'key-name'"
-    write(tmp_path, {"optimus.yaml": "project: {name: shop, check_passwords: true}"})
+    write(tmp_path, {"optimus.yaml": "project: {name: shop}"})
     (message,) = errors(reviewed)
     (key,) = re.findall("`(password_exemptions: .*)`", message)
-    write(tmp_path, {"optimus.yaml": f"project: {{name: shop, check_passwords: true, {key}}}"})
+    write(tmp_path, {"optimus.yaml": f"project: {{name: shop, {key}}}"})
     assert errors(f"\ufeff{reviewed}") == errors(f"if True:\r\n    {reviewed}\r\n") == []
     (message,) = errors(f"{reviewed}\npassword = 'sesame'")
     assert re.findall(r"lib/db.py:\d", message) == ["lib/db.py:2"]
     assert errors(reviewed.replace("key-name", "sesame"))
+
+
+REPOSITORY = {
+    "README.md": "Start with postgresql://etl:sesame@localhost, see docker-compose.yml",
+    "docker-compose.yml": "POSTGRES_PASSWORD: postgres",
+    "tests/conftest.py": "password = 'testing'",
+    ".env.production": "DATABASE_URL=postgresql://etl:sesame@db",
+    "conf/db.ini": "password = sesame",
+    "shop/__init__.py": "",
+    "shop/db.py": "password = 'sesame'",
+    "shop/load.py": "from . import db\ndef run(): ...",
+    "main.py": "open('conf/db.ini')",
+    "clean.py": '"""See conf/db.ini."""\nimport shop',
+    "export.sh": "# not docker-compose.yml\npython clean.py",
+}
+
+
+@pytest.mark.parametrize(
+    ("plugin", "config", "places"),
+    [
+        ("shell", {"SCRIPT": "sh export.sh"}, []),
+        ("shell", {"SCRIPT": "cat .env.production"}, [".env.production:1"]),
+        ("shell", {"SCRIPT": "python -m shop.load"}, ["shop/db.py:1"]),
+        ("shell", {"SCRIPT": "load", "SETTINGS": "{{ .JOB_DIR }}/in/conf/db.ini"}, ["conf/db.ini:1"]),
+        ("python", {}, ["conf/db.ini:1"]),
+        ("python", {"FILE": "clean.py"}, []),
+        ("python", {"PRIME_CALL": '{"function": "shop.load:run"}'}, ["shop/db.py:1"]),
+    ],
+)
+def test_of_a_whole_project_only_the_files_that_a_job_uses_are_refused(tmp_path, plugin, config, places):
+    spec = {"version": 3, "name": "load", "owner": "o", "files": ["."], "task": {"name": plugin, "config": config}}
+    project = "project: {name: shop}\nnamespaces: [{name: main, job: {path: jobs}}]"
+    write(tmp_path, {**REPOSITORY, "optimus.yaml": project, "jobs/load/job.yaml": json.dumps(spec)})
+    folder = load_folder(tmp_path)
+    (job,) = folder.jobs()
+    messages = [problem.message for problem in files_problems(folder, job, job.file.parsed)]
+    assert re.findall(r"password in (\S+),", "".join(messages)) == places
+    assert len(messages) == len(places)
+    if places:
+        with pytest.raises(Refused, match=places[0]):
+            archives_of(job)
+    else:
+        assert "docker-compose.yml" in archives_of(job)["."].listing.files
+
+
+def test_a_dbt_profile_is_always_refused(tmp_path: Path) -> None:
+    write(tmp_path, {"dbt/profiles.yml": "pass: sesame"})
+    (message,) = Packer(tmp_path).pack("", ["."])[1]
+    assert "dbt/profiles.yml:1" in message
+
+
+def test_of_a_mounted_project_the_dags_are_refused_before_their_import(tmp_path: Path) -> None:
+    source = AirflowConfig(dags="/app/dags", requirements="", mounts={"/app": "."})
+    write(tmp_path, {**REPOSITORY, "dags/a.py": ""})
+    assert "dags/a.py" in DagImport(Packer(tmp_path), "main", source, {}, ()).sent
+    write(tmp_path, {"dags/a.py": "password = 'sesame'"})
+    with pytest.raises(ChildFailed, match=r"in dags/a\.py:1,"):
+        assert DagImport(Packer(tmp_path), "main", source, {}, ()).sent

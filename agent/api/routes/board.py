@@ -20,6 +20,7 @@ from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.model import Run
 from agent.runtable.views.result_warnings import warnings_of
 from agent.service.data_days import JobWindows
+from agent.service.hidden_files import reads_all_files
 from agent.service.run_labels import Label
 from agent.util.timestamps import moment
 
@@ -257,8 +258,12 @@ async def _job_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
     service = context_of(request).service
     project = request.match_info["project"]
     catalog = service.catalog
-    blob = await catalog.job_blob(catalog.definition(project, request.match_info["job"]))
-    return await code_of(service.context, catalog.archives, blob, catalog.plugins(project), sent.file)
+    row = catalog.definition(project, request.match_info["job"])
+    blob = await catalog.job_blob(row)
+    reads_all = reads_all_files(caller(request).rights, project, row.namespace)
+    return await code_of(
+        service.context, catalog.archives, blob, catalog.plugins(project), sent.file, reads_all=reads_all
+    )
 
 
 @ROUTES.read("/api/v1/runs/{run}/code", "runCode", Within.RUN, refusals=(409, 410))
@@ -269,4 +274,7 @@ async def _run_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
     if not run.bundle:  # it was imported
         return JobCode([], [], 0, None)
     bundle = await service.queries.bundle(run)
-    return await code_of(service.context, service.catalog.archives, bundle, bundle.plugins, sent.file)
+    reads_all = reads_all_files(caller(request).rights, run.project, run.namespace)
+    return await code_of(
+        service.context, service.catalog.archives, bundle, bundle.plugins, sent.file, reads_all=reads_all
+    )

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from agent.api import views
 from agent.api.schemas import schema as s
-from agent.api.server.auth import reach
+from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Routes, Within, context_of
 from agent.service.code_records import CodeDiffView, JobCodesView
 from agent.service.replays.overridden_days import OverriddenDaysView
@@ -68,5 +68,5 @@ async def _diff(request: web.Request, sent: CodeDiffQuery) -> CodeDiffAnswer:
     """Compare an earlier code version with the applied job."""
     context = context_of(request)
     info = request.match_info
-    found = await context.service.codes.diff(info["project"], info["job"], sent.code, reach(request))
+    found = await context.service.codes.diff(info["project"], info["job"], sent.code, caller(request).rights)
     return CodeDiffAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))

@@ -33,7 +33,6 @@ project:
 {settings}namespaces:
   - name: main
 """
-CHECK_PASSWORDS: Final = "  check_passwords: true               # reject files that appear to contain a password\n"
 JOB_PATH: Final = "    job:\n      path: jobs\n"
 JOB: Final = """\
 version: 3
@@ -290,7 +289,7 @@ def _note_link_command(folder: Path) -> None:
 
 
 def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
-    """Name the lines for which `check_passwords` will refuse an apply, and the defaults that it lets pass."""
+    """Name the lines whose passwords will stop an apply, and the defaults that will not."""
     from agent.project.passwords import PLACES_SHOWN, about_passwords, default_places, find_passwords
     from agent.project.sent_files import Packer
     from agent.util.text import listed
@@ -363,8 +362,7 @@ def _first_files(
     else:
         start = _dbt_files(folder, owner)
         start.files = start.files or {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
-    check = CHECK_PASSWORDS if start.sent else ""
-    project = PROJECT.format(name=name, settings=check + moved.project)
+    project = PROJECT.format(name=name, settings=moved.project)
     if more or has_jobs or not has_dags:
         project += JOB_PATH
     start.files = {"optimus.yaml": project + moved.namespace, "environments.yaml": ENVIRONMENTS, **start.files}

@@ -154,11 +154,12 @@ export function codeView(base) {
       const signature = JSON.stringify([file.path, entry]);
       if (signature === shown) return;
       shown = signature;
-      if (file.text === null)
-        return draw(
-          text,
-          el("p", { class: "quiet" }, `This file (${bytes(file.size)}) is binary or too large to display.`),
-        );
+      if (file.text === null) {
+        const why = file.hidden
+          ? "may contain a password, so reading it requires the user role"
+          : "is binary or too large to display";
+        return draw(text, el("p", { class: "quiet" }, `This file (${bytes(file.size)}) ${why}.`));
+      }
       const source = file.text.replaceAll("\r\n", "\n");
       const [first, last] = (entry?.name && entry.path === file.path && linesOf(source.split("\n"), entry.name)) || [];
       const failed = failure?.path === file.path && !movesLines(file) ? failure.line : 0;

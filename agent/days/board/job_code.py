@@ -17,6 +17,7 @@ from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.service.context import Context
 from agent.service.file_archives import FileArchives
+from agent.service.hidden_files import hidden_files
 from agent.service.jobs.dag_descriptions import description_of
 from agent.store.errors import BlobError
 from prime._dag_contract import DAG_FILE, VALUES_FILE, source_of
@@ -41,7 +42,8 @@ class CodeFile(msgspec.Struct, frozen=True):
 
     - `language`: `python`, `sql`, `shell`, `yaml`, or "" for any other.
     - `template`: whether a run renders it.
-    - `text`: null if it is no UTF-8 text, or has more than 512 KiB.
+    - `text`: null if it is no UTF-8 text, or has more than 512 KiB, or is hidden.
+    - `hidden`: whether reading it requires the `user` role, because it may contain a password.
     """
 
     path: str
@@ -49,6 +51,7 @@ class CodeFile(msgspec.Struct, frozen=True):
     template: bool
     size: int
     text: str | None
+    hidden: bool = False
 
 
 class JobCode(msgspec.Struct, frozen=True):
@@ -65,17 +68,32 @@ class JobCode(msgspec.Struct, frozen=True):
 
 
 async def code_of(
-    context: Context, archives: FileArchives, source: JobBlob | Bundle, plugins: Mapping[str, Plugin], path: str | None
+    context: Context,
+    archives: FileArchives,
+    source: JobBlob | Bundle,
+    plugins: Mapping[str, Plugin],
+    path: str | None,
+    *,
+    reads_all: bool,
 ) -> JobCode:
-    """Return the code of an applied job or of a run's bundle. Raises Refusal("unknown_file", "gone")."""
+    """Return the code of an applied job or of a run's bundle. Raises Refusal("unknown_file", "gone").
+
+    reads_all: False leaves out the text of the `hidden_files`.
+    """
     try:
-        return await _read(context, archives, source, plugins, path)
+        return await _read(context, archives, source, plugins, path, reads_all=reads_all)
     except BlobError as error:
         raise Refusal("gone", f"the files of {source.job.name} are not available: {error}", 410) from error
 
 
 async def _read(
-    context: Context, archives: FileArchives, source: JobBlob | Bundle, plugins: Mapping[str, Plugin], path: str | None
+    context: Context,
+    archives: FileArchives,
+    source: JobBlob | Bundle,
+    plugins: Mapping[str, Plugin],
+    path: str | None,
+    *,
+    reads_all: bool,
 ) -> JobCode:
     tasks = tasks_of(source.job)
     inline = {_key_path(task, key): task.config[key] for task in tasks.values() for key in _inline_keys(task)}
@@ -100,6 +118,8 @@ async def _read(
         file = _file(path, await context.load(source.assets[path]), template=True)
     elif (size := listings[packed[path]].files[path].size) > TEXT_BYTES_MAX:
         file = CodeFile(path, "", template=False, size=size, text=None)
+    elif not reads_all and await hidden_files(archives, source.files or {}, [path]):
+        file = CodeFile(path, "", template=False, size=size, text=None, hidden=True)
     else:
         file = _file(path, (await archives.contents([packed[path]], [path]))[path], template=False)
     return JobCode(entries, paths[:LISTED_MAX], len(paths), file)

@@ -86,7 +86,6 @@ class ProjectConfig:
     config: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
     preset_path: str = ""
-    check_passwords: bool = False
     password_exemptions: tuple[str, ...] = ()
     namespaces: tuple[NamespaceConfig, ...] = ()
     auth: dict[str, str] = field(default_factory=dict, repr=False)  # credentials: not shown in logs
@@ -140,7 +139,6 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
         config=_config(project),
         variables=plain_values(project, "variables"),
         preset_path=project.string("preset_path", ""),
-        check_passwords=project.boolean("check_passwords", False),
         password_exemptions=project.strings("password_exemptions"),
         namespaces=_namespaces(reader, is_prime_file=is_prime_file),
         auth=reader.string_map("auth"),
@@ -148,6 +146,9 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
         inline_jobs=_inline_jobs(reader) if is_prime_file else {},
     )
     check_edition(reader)
+    if not project.boolean("check_passwords", True):
+        hint = "remove the key, then move each reported password into a secret or list it in `password_exemptions`"
+        project.problem("check_passwords", "cannot be false, because files are always checked for passwords", hint=hint)
     _check_pools(project.child("config"), config)
     _warn_of_misplaced(project, "config", (key for key in config.config if not _is_setting(key)))
     _warn_of_misplaced(project, "variables", config.variables)

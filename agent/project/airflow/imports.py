@@ -16,6 +16,7 @@ from typing import Any, Final
 from agent.jobspec import template
 from agent.jobspec.files.airflow import AirflowConfig, outermost
 from agent.jobspec.files.job_dump import plain_job
+from agent.jobspec.files.kept_folders import is_within
 from agent.jobspec.guarded_secrets import SENSITIVE
 from agent.jobspec.python_calls import Kind
 from agent.jobspec.render.launch import TASK_IMAGE
@@ -26,6 +27,7 @@ from agent.project.airflow.jobs import PLUGIN, as_asset, required_release, secre
 from agent.project.airflow.surroundings import Surroundings, layout_of, surroundings_of
 from agent.project.children import ChildFailed
 from agent.project.sent_files import Packed, Packer
+from agent.project.used_files import passwords_in
 from prime._contract import DAG_ROLE, WARM_START
 from prime._dag_contract import CONNECTION, DAG_FILE, VALUES_FILE, VARIABLE, job_name, secret_of_file
 
@@ -67,7 +69,12 @@ class DagImport:
     @cached_property
     def packed(self) -> dict[str, Packed]:
         """The archives that tasks get. Raises ChildFailed."""
-        packed, messages = self.packer.pack("", self.source.entries)
+        source = self.source
+        packed, messages = self.packer.pack("", source.entries)
+        listed = (*source.dag_sources, source.source_of(source.plugins), *source.files, *source.mounts.values())
+        suspects = (path for archive in packed.values() for path in archive.suspects)
+        in_listed = {path for path in suspects if any(is_within(path, place) for place in listed if place)}
+        messages += passwords_in(packed, in_listed, self.packer.project_file)
         if messages:
             raise ChildFailed("; ".join(messages))
         return packed

@@ -70,6 +70,7 @@ from agent.project.folder import Folder, FolderJob, JobOnDisk
 from agent.project.layout import ASSETS
 from agent.project.plugin_folder import likely_name
 from agent.project.sent_files import Packed
+from agent.project.used_files import passwords_in_used
 from agent.util.text import listed
 
 if TYPE_CHECKING:
@@ -420,6 +421,7 @@ def files_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
     packed, messages = folder.packer.pack(file.path, spec.files)
     listings = {entry: archive.listing for entry, archive in packed.items()}
     messages += check_files(spec, {**BUILTIN, **folder.plugins}, listings, file.assets)
+    messages += passwords_in_used(packed, spec, file.assets, folder.project_file)
     return [relocate(Problem(file.path, 1, 1, "files", message), file.path, parsed.positions) for message in messages]
 
 

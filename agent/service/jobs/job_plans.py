@@ -32,6 +32,7 @@ from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
 from agent.service.file_changes import Comparison, changed_texts, values_of
+from agent.service.hidden_files import reads_all_files
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.code.changes import CodeChangeView
 from agent.service.jobs.code.comparison import CodeComparison
@@ -211,7 +212,8 @@ class JobPlans:
                 defaults = [] if old is None else changes_in(scope, old)
                 if old is not None:
                     changes += await _changed_files(comparison, old, blob)
-                    texts |= await self._model_lines(project, comparison, old, blob, files)
+                    reads_all = before is not None and reads_all_files(caller.rights, project, before.namespace)
+                    texts |= await self._model_lines(project, comparison, old, blob, files, reads_all=reads_all)
                     effect = Effect.CHANGED if changes or edges or defaults else effect
                 next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
                 reloads = await reload_warnings(self._catalog, project, namespace, [blob], settings)
@@ -318,7 +320,14 @@ class JobPlans:
         return Effect.CHANGED if changes or texts else Effect.UNCHANGED, changes, texts
 
     async def _model_lines(
-        self, project: str, comparison: Comparison, old: JobBlob, new: JobBlob, files: Sequence[JobFile]
+        self,
+        project: str,
+        comparison: Comparison,
+        old: JobBlob,
+        new: JobBlob,
+        files: Sequence[JobFile],
+        *,
+        reads_all: bool,
     ) -> dict[str, str]:
         """Return the changed lines in the `files` of a dbt job. Other jobs can share a folder by the hundred."""
         if LISTING not in new.assets and not any(task.name == "dbt" for task in tasks_of(new.job).values()):
@@ -327,7 +336,8 @@ class JobPlans:
         in_thread = self._context.renderer.in_thread
         sent = {digest: data for file in files for digest, data in file.archives.items()}
         try:
-            texts = await changed_texts(self._catalog.archives, await comparison.changes(*sides), *sides, sent)
+            changes = await comparison.changes(*sides)
+            texts = await changed_texts(self._catalog.archives, changes, *sides, sent, reads_all=reads_all)
         except BlobError:  # `_changed_files` reports it
             return {}
         return {name: await in_thread(project, unified, *pair, APPLIED, PLANNED) for name, pair in texts.items()}

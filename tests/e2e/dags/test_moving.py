@@ -94,7 +94,6 @@ def test_a_mount_that_primeignore_lists_is_skipped(tmp_path: Path) -> None:
     project = DagProject(tmp_path, None, VERSIONS[-1], [])
     settings = json.loads((file := project.root / "optimus.yaml").read_text())
     mounts = {"/opt/airflow/dags": "dags", "/opt/airflow/start.sh": "start.sh"}
-    settings["project"]["check_passwords"] = True
     settings["namespaces"][0]["airflow"] = {"dags": "dags", "requirements": "requirements.txt", "mounts": mounts}
     file.write_text(json.dumps(settings))
     write(project.root, {"start.sh": b"psql postgresql://etl:sesame@db", "dags/none.py": b""})
