@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import codecs
 import csv
 import io
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from agent.util.encoding import NotUtf8, utf8_text
 from agent.util.text import listed, with_hint
 
 BYTES_MAX: Final = 16 * 1024 * 1024  # P12
@@ -116,16 +116,10 @@ def _decoded(data: bytes) -> str:
         raise KeyFileError(f"it is larger than {BYTES_MAX // 1024**2} MiB", "export only the keys and their dates")
     if data.startswith(_SPREADSHEETS):
         raise KeyFileError("it is a spreadsheet or an archive", "save it as CSV")
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data.decode("utf-16", errors="replace")
-    if b"\0" in data[:2]:  # UTF-16 without a byte order mark
-        return data.decode("utf-16-be" if data[0] == 0 else "utf-16-le", errors="replace")
-    if b"\0" in data:
-        raise KeyFileError("it is not a text file", "save it as CSV, or with one key per line")
     try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError:  # keys are ASCII, so the code page matters only for other columns
-        return data.decode("cp1252", errors="replace")
+        return utf8_text(data)
+    except NotUtf8:
+        raise KeyFileError("it is not UTF-8", 'save the file as UTF-8; in Excel, choose "CSV UTF-8"') from None
 
 
 def _lines(text: str) -> list[_Line]:

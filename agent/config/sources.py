@@ -19,10 +19,10 @@ from typing import Any, Final
 from agent.config.settings import SETTINGS, AgentConfig, Fault, Setting, SettingsError
 from agent.config.types import text_of
 from agent.jobspec.yaml_document import likely_cause, misleading, nearest
+from agent.util.encoding import NOT_UTF8
 
 DEFAULT_FILE: Final = Path("/etc/prime/prime.toml")
 FILE_BYTES_MAX: Final = 256 * 1024
-_NOT_UTF8: Final = "is not UTF-8; save the file as UTF-8"
 _LINE: Final = attrgetter("line")
 OTHERS: Final = frozenset(
     f"PRIME_{name}"
@@ -220,7 +220,7 @@ def read_toml(path: Path) -> tuple[dict[str, Any], str]:
         if len(data) > FILE_BYTES_MAX:
             raise TomlError(str(path), f"is larger than {FILE_BYTES_MAX} bytes; is it the right file?")
         if "\0" in text:  # UTF-16
-            raise TomlError(str(path), _NOT_UTF8)
+            raise TomlError(str(path), NOT_UTF8)
         if "\n" not in text:
             text = text.replace("\r", "\n")  # old editors end lines with CR alone
         return tomllib.loads(text), text
@@ -228,7 +228,7 @@ def read_toml(path: Path) -> tuple[dict[str, Any], str]:
         raise TomlError(str(path), f"cannot read the file: {error.strerror}") from error
     except UnicodeDecodeError as error:
         line = data[: error.start].count(10) + 1
-        raise TomlError(f"{path}:{line}", _NOT_UTF8) from error
+        raise TomlError(f"{path}:{line}", NOT_UTF8) from error
     except tomllib.TOMLDecodeError as error:
         place = re.search(r" \(at line (\d+), column \d+\)$", str(error))
         line = int(place[1]) if place else text.count("\n") + 1

@@ -18,6 +18,7 @@ from agent.jobspec.package_assets import PINS_ASSET
 from agent.project.children import ChildFailed
 from agent.project.local_packages import MANIFEST, local_packages, parent_workspace
 from agent.project.sent_files import Packed, Packer
+from agent.util.encoding import NotUtf8, utf8_text
 
 PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
 UV_PROJECT: Final = (MANIFEST, "uv.lock", "uv.toml")
@@ -194,20 +195,16 @@ class PackageFinder:
                 yield text
 
     def _texts(self, *names: str) -> dict[str, str]:
-        return {name: path.read_text("utf-8") for name in names if (path := self._root / name).is_file()}
+        return {name: self._read(name) for name in names if (self._root / name).is_file()}
 
     def _read(self, path: str) -> str:
-        """Return the text of a file. In PowerShell, `pip freeze >` writes UTF-16."""
+        """Return the text of a file."""
         try:
-            data = (self._root / path).read_bytes()
+            return utf8_text((self._root / path).read_bytes(), path).replace("\r\n", "\n")
         except OSError as error:
             raise ChildFailed(f"cannot read {path}, which the packages need: {error.strerror}") from None
-        encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
-        try:
-            text = data.decode(encoding)
-        except UnicodeDecodeError:  # names and versions are ASCII, so the code page matters only for comments
-            text = data.decode("cp1252", errors="replace")
-        return text.replace("\r\n", "\n")
+        except NotUtf8 as error:
+            raise ChildFailed(str(error)) from None
 
 
 def _declaration(file: str, declaration: str) -> Mapping[str, Any]:

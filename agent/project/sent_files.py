@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
 from agent.jobspec.project_files import OPTIMUS_FILE
+from agent.util.encoding import NotUtf8, utf8_text
 
 if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec
@@ -270,7 +271,7 @@ class Packer:
 
     def _patterns(self, path: str) -> list[str]:
         """Return the patterns of a `.primeignore`. Raises ArchiveError if matching them could take very long."""
-        lines = self._read(path).decode("utf-8-sig").splitlines()
+        lines = utf8_text(self._read(path), self._name(path)).splitlines()
         patterns = [line for line in lines if line.strip() and not line.startswith("#")]
         if len(patterns) > PATTERNS_MAX:
             what = f"expected at most {PATTERNS_MAX} patterns, got {len(patterns)}"
@@ -285,8 +286,8 @@ class Packer:
 
         try:
             return GitIgnoreSpec.from_lines(map(_exact, self._patterns(path)))
-        except UnicodeDecodeError as error:
-            raise ArchiveError(f"{self._name(path)} is not UTF-8: {error.reason}; save the file as UTF-8") from error
+        except NotUtf8 as error:
+            raise ArchiveError(str(error)) from error
         except ArchiveError:
             raise
         except (ValueError, re.error) as error:

@@ -91,12 +91,10 @@ def test_an_import_writes_a_valid_private_project_and_both_crontabs(run_import, 
     [
         codecs.BOM_UTF8 + CRONTAB.encode(),
         CRONTAB.replace("\n", "\r\n").encode(),
-        CRONTAB.replace("\n", "\r\n").encode("utf-16"),
         CRONTAB.removesuffix("\n").encode(),
         CRONTAB.replace("* ", "*\t ").replace("\n", "\n\n  ").encode(),
-        b"# caf\xe9\n@reboot true\n" + CRONTAB.encode(),
     ],
-    ids=["bom", "crlf", "utf-16", "no-last-newline", "spacing", "latin-1"],
+    ids=["bom", "crlf", "no-last-newline", "spacing"],
 )
 def test_a_crontab_gives_the_same_jobs_however_it_was_saved(run_import, tmp_path, saved):
     assert run_import(CRONTAB, "--out", "clean").code == run_import(saved).code == 0
@@ -113,13 +111,15 @@ def test_a_crontab_gives_the_same_jobs_however_it_was_saved(run_import, tmp_path
         (CRONTAB, ("--user", "root"), 1),
         (CRONTAB + "#" * (1 << 20), (), 2),
         (CRONTAB + "\0", (), 2),
+        (CRONTAB.encode("utf-16"), (), 2),
+        (b"# caf\xe9\n" + CRONTAB.encode(), (), 2),
         (CRONTAB * 300, (), 2),
         (CRONTAB, ("--notify", "ops@example.com"), 2),
         (CRONTAB, ("--home", "deploy"), 2),
         (CRONTAB, ("--out", "saved/below"), 2),
         (CRONTAB, ("--out", "."), 2),
     ],
-    ids=range(10),
+    ids=range(12),
 )
 def test_a_failed_import_writes_nothing(run_import, tmp_path, crontab, options, code):
     assert run_import(crontab, *options).code == code

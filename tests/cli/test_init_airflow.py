@@ -174,7 +174,9 @@ def init(tmp_path: Path, index: str) -> Init:
         assert folder.problems == []
         airflow = folder.project.namespaces[0].airflow
         lines = (root / airflow.requirements).read_text().splitlines()
-        packed, errors = Packer(root).pack("", airflow.entries)
+        packer = Packer(root)
+        packer.password_exemptions = re.findall(r'"([^"]+#[0-9a-f]{8})"', done.err)  # those that init has named
+        packed, errors = packer.pack("", airflow.entries)
         sent = {file for archive in packed.values() for file in archive.listing.files}
         assert (errors, [file for file in sent if "pw-of" in (root / file).read_text()]) == ([], [])
         return Made(

@@ -64,7 +64,7 @@ def lock(**versions: str) -> str:
             "==1.9.4 dbt_postgres==1.9.1 pandas==2.2.3",
             "1.9.4",
         ),
-        ({"requirements.txt": "dbt-postgres~=1.8".encode("utf-16")}, ">=1.8,<1.12 dbt-postgres~=1.8", "1.11"),
+        ({"requirements.txt": "dbt-postgres~=1.8".encode("utf-8-sig")}, ">=1.8,<1.12 dbt-postgres~=1.8", "1.11"),
         ({"requirements.txt": "flask", "requirements/dbt.txt": "dbt-core==1.12.1"}, "==1.12.1 dbt-postgres", "GitHub"),
         ({"pyproject.toml": 'project.dependencies = ["dbt-core (>=1.10)"]'}, ">=1.10,<1.12 dbt-postgres", "1.11"),
         ({"pyproject.toml": 'dependency-groups.dev = ["ruff", "dbt-core==1.9.4"]'}, "==1.9.4 dbt-postgres", "1.9.4"),
@@ -178,12 +178,22 @@ def test_a_file_that_is_no_yaml_creates_nothing_and_is_not_quoted(tmp_path: Path
     assert not (tmp_path / "optimus.yaml").exists()
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
+@pytest.mark.parametrize("file", ["dbt_project.yml", "profiles.yml", "requirements.txt"])
+def test_a_file_that_is_not_utf8_is_named(tmp_path: Path, file: str, encoding: str) -> None:
+    files = {"dbt_project.yml": PROJECT[1:], "profiles.yml": PROFILE, "requirements.txt": "dbt-postgres~=1.8"}
+    write(tmp_path, {**files, file: f"{files[file]}\n# für März".encode(encoding)})
+    done = prime("init", folder=tmp_path, env={"HOME": str(tmp_path / "home")})
+    assert (done.code, f"{file} is not UTF-8" in done.err) == (2, True), done.err
+
+
 def test_keys_are_not_sent_and_the_password_of_any_target_is_refused(tmp_path: Path) -> None:
     sent = {"dbt_project.yml": PROJECT, "profiles.yml": PROFILE + "    ci: {password: sesame}", "seeds/secrets.csv": ""}
     unsent = {"gcp/shop[1].json": '{"private_key": "-----BEGIN PRIVATE KEY-----"}', "rsa.p8": "", "prod.env": ""}
-    _job, notes = made(tmp_path, sent | unsent)
-    packed, _errors = Packer(tmp_path).pack("jobs/shop/job.yaml", ["."])
-    assert {*packed["."].listing.files} & {*sent, *unsent} == {*sent}
-    assert ("rsa.p8" in notes, "profiles.yml:7" in notes) == (True, True)
+    unused = {"docker-compose.yml": "POSTGRES_PASSWORD: postgres"}
+    _job, notes = made(tmp_path, sent | unsent | unused)
+    paths = {path.relative_to(tmp_path).as_posix() for path in Packer(tmp_path).paths("jobs/shop/job.yaml", ["."])}
+    assert paths & {*sent, *unsent} == {*sent}
+    assert ("rsa.p8" in notes, "profiles.yml:7" in notes, "docker-compose.yml:1" in notes) == (True, True, False)
     done = prime("job", "validate", folder=tmp_path)
     assert (done.code, "profiles.yml:7" in done.out + done.err) == (1, True)

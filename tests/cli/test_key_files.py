@@ -14,10 +14,16 @@ def keys(text, **options):
     return [row.key for row in read_keys(text.encode(), "from", **options)]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_encodings_and_line_endings_give_the_same_keys(encoding, line_end):
     assert read_keys(EXPORT.replace("\n", line_end).encode(encoding), "from") == ROWS
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+def test_other_encodings_are_refused(encoding):
+    with pytest.raises(KeyFileError, match="UTF-8"):
+        read_keys(EXPORT.encode(encoding), "from")
 
 
 @pytest.mark.parametrize(

@@ -143,7 +143,7 @@ def test_keys_are_added_selected_and_removed(project, agent):
 
 
 def test_keys_come_from_files_and_file_names_get_a_warning(project, agent, capsys):
-    export = "id;From;To\r\nacme;2024/01/05;\r\nglobex;;2024-01-09\r\n".encode("utf-16")
+    export = "id;From;To\r\nacme;2024/01/05;\r\nglobex;;2024-01-09\r\n".encode("utf-8-sig")
     project.job("load", partitions="customers", schedule=PAST)
     project("job apply")
     (project.root / "all.csv").write_bytes(export)

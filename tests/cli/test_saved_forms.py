@@ -217,12 +217,8 @@ SCRIPT = "#!/bin/sh\nset -e\necho x\n"
         ("query.sql", QUERY.encode("utf-8-sig"), READ.encode(), True),
         ("query.sql", QUERY.replace("\n", "\r\n").encode(), READ.replace("\n", "\r\n").encode(), False),
         ("query.sql", QUERY.replace("\n", "\r").encode(), READ.encode(), True),  # all of it would be a comment
-        *(("query.sql", QUERY.encode(code), QUERY.encode(code), True) for code in ("utf-16", "utf-16-le", "latin-1")),
-        *(("query.sql", PLAIN.encode(code), PLAIN.encode(code), True) for code in ("utf-16", "utf-16-le", "latin-1")),
-        ("list.csv", QUERY.encode("latin-1"), QUERY.encode("latin-1"), True),
         ("run", SCRIPT.replace("\n", "\r").encode(), SCRIPT.encode(), True),
         ("run.sh", SCRIPT.replace("\n", "\r\n").encode("utf-8-sig"), SCRIPT.encode(), True),
-        ("run.sh", SCRIPT.encode("utf-16"), SCRIPT.encode("utf-16"), True),
         # Data is the task's own: Excel needs the mark, and an installer may have a binary part.
         ("list.csv", PLAIN.replace("\n", "\r\n").encode("utf-8-sig"), None, False),
         ("list.csv", PLAIN.encode("utf-16"), None, False),
@@ -239,6 +235,19 @@ def test_tasks_get_assets_as_they_can_read_them(
     files = compile_job(bundle_of(folder, job, spec), job, datetime(2026, 1, 2, tzinfo=UTC)).files
     assert files[name] == (data if expected is None else expected)
     assert [one.file for one in validate(folder).problems] == [f"jobs/load/assets/{name}"] * warned
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize(("name", "text"), [("query.sql", PLAIN), ("run.sh", PLAIN), ("list.csv", QUERY)])
+def test_an_asset_that_is_not_utf8_is_rejected_but_a_stored_one_stays_as_it_is(
+    root: Path, name: str, text: str, encoding: str
+) -> None:
+    (root / LOAD / "assets" / name).write_bytes(data := text.encode(encoding))
+    folder = load_folder(root / "p")
+    found = [(one.file, one.severity, "UTF-8" in one.message) for one in validate(folder).problems]
+    assert found == [(f"jobs/load/assets/{name}", "error", True)]
+    job, spec = find_job(folder, "load")
+    assert compile_job(bundle_of(folder, job, spec), job, datetime(2026, 1, 2, tzinfo=UTC)).files[name] == data
 
 
 @pytest.mark.parametrize("name", ["Query.sql", "query.SQL", "query.sql.txt"])

@@ -42,11 +42,17 @@ def test_the_script_is_python_3_8_and_names_a_python_without_airflow() -> None:
         lambda text: text.replace("\n", "\r\nWARNING - old setting\r\n").encode(),
         lambda text: "".join(f"[2026-03-05] INFO - {line}\n" for line in text.splitlines()).encode(),
         lambda text: b"\xff\x1b[0m" + text.rstrip().encode() + b"command terminated",
-        lambda text: text.encode("utf-16"),
+        lambda text: text.encode("utf-8-sig"),
     ],
 )
 def test_a_capture_is_read_among_log_lines(passed: Callable[[str], bytes]) -> None:
     assert read_capture(passed(TEXT)) == read_capture(TEXT.encode())
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+def test_a_capture_that_is_not_utf8_is_refused(encoding: str) -> None:
+    with pytest.raises(Damaged, match="UTF-8"):
+        read_capture(TEXT.encode(encoding))
 
 
 def test_a_capture_that_is_cut_off_anywhere_is_refused() -> None:

@@ -145,9 +145,9 @@ def test_an_unusable_declaration_says_what_to_do(folder, named, files, hint):
 
 @pytest.mark.system
 @pytest.mark.parametrize("is_inherited", [False, True])
-def test_the_import_has_the_packages_of_a_file_that_powershell_wrote(folder, is_inherited):
+def test_the_import_has_the_packages_of_a_file_with_a_byte_order_mark(folder, is_inherited):
     (path,) = built = wheel()
-    (folder / "requirements.txt").write_bytes(f"./{path}\r\n".encode("utf-16"))
+    (folder / "requirements.txt").write_bytes(f"./{path}\r\n".encode("utf-8-sig"))
     files = {**built, "jobs/jobs.py": "import tiny\n" + JOB.format("")}
     if is_inherited:
         files["jobs/this.yaml"] = (
@@ -183,7 +183,8 @@ def test_a_local_path_needs_no_leading_dot(folder, line, uploaded):
 
 
 @pytest.mark.usefixtures("no_installs")
-def test_a_comment_in_windows_1252_does_not_matter(folder):
-    (folder / "requirements.txt").write_bytes("# für März\r\nsix\r\n".encode("cp1252"))
-    found, (job,) = project(folder, "requirements.txt", {})
-    assert (found.problems, "requirements.txt" in job.parsed.job.files) == ([], True)
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
+def test_requirements_that_are_not_utf8_are_named(folder, encoding):
+    (folder / "requirements.txt").write_bytes("# für März\r\nsix\r\n".encode(encoding))
+    found, jobs = project(folder, "requirements.txt", {})
+    assert (jobs, ["requirements.txt is not UTF-8" in one.message for one in found.problems]) == ([], [True])

@@ -13,6 +13,7 @@ from agent.cli import api
 from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option, online, show_applied
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
+from agent.util.encoding import NotUtf8, utf8_text
 
 FILE: Final = ("access", "file")
 MAY: Final = {
@@ -110,11 +111,11 @@ def apply(client: api.Client, file: str, client_secrets: tuple[str, ...], *, dry
 def _read(path: str, what: str) -> str:
     """Return the text of a file. what: its name in messages; a user may have typed a secret in place of its path."""
     try:
-        return (sys.stdin.buffer.read() if path == "-" else Path(path).read_bytes()).decode("utf-8-sig")
+        return utf8_text(sys.stdin.buffer.read() if path == "-" else Path(path).read_bytes(), what)
     except OSError as error:
         fail(f"cannot read {what}: {error.strerror}", USAGE)
-    except UnicodeDecodeError:
-        fail(f"cannot read {what}: save it as UTF-8", USAGE)
+    except NotUtf8 as error:
+        fail(str(error), USAGE)
 
 
 def _show_result(response: api.AccessAppliedView, *, dry_run: bool) -> None:

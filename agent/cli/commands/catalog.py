@@ -15,6 +15,7 @@ from agent.cli.common import (
     RUN_FAILED,
     USAGE,
     count,
+    exit_on,
     fail,
     format_option,
     list_format_option,
@@ -33,6 +34,7 @@ from agent.cli.project.environment import applying_options, switches
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.client.errors import ClientError, Refused
+from agent.util.encoding import NotUtf8, utf8_text
 from agent.util.text import file_text
 
 PATH: Final = click.Path(exists=True, path_type=Path)
@@ -299,7 +301,8 @@ def _read_file(file: IO[bytes], *, skip_empty: bool = False) -> tuple[dict[str, 
     name = str(getattr(file, "name", "<stdin>"))
     if is_capture(data) or name.endswith(".capture"):
         return _read_capture(data, name)
-    text = _text(data)
+    with exit_on(NotUtf8):
+        text = utf8_text(data, name)
     is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
     values, keys = _read_export(text, name) if is_export else (_read_env(text, name, skip_empty=skip_empty), {})
     return values, keys, 0

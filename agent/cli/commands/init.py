@@ -290,18 +290,21 @@ def _note_link_command(folder: Path) -> None:
 
 def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
     """Name the lines whose passwords will stop an apply, and the defaults that will not."""
-    from agent.project.passwords import PLACES_SHOWN, about_passwords, default_places, find_passwords
+    from agent.jobspec.file_entries import WHOLE_PROJECT
+    from agent.project.passwords import PLACES_SHOWN, PROFILES, about_passwords, default_places, find_passwords
     from agent.project.sent_files import Packer
     from agent.util.text import listed
 
     root = folder.resolve()
     findings = []
     defaults = []
-    for path in sorted(set(Packer(root).paths("", sent))):
+    packer = Packer(root)
+    in_listed = set(packer.paths("", (entry for entry in sent if entry != WHOLE_PROJECT)))
+    for path in sorted(set(packer.paths("", sent))):
         if path.is_file() and os.access(path, os.R_OK):  # an apply reports a file that cannot be read
             file = path.relative_to(root).as_posix()
             content = path.read_bytes()
-            findings += find_passwords(file, content)
+            findings += find_passwords(file, content) if path in in_listed or path.name == PROFILES else []
             defaults += default_places(file, content)
     if defaults:
         lines = plain(listed(defaults, PLACES_SHOWN))
@@ -373,10 +376,11 @@ def _first_files(
 def _dbt_files(folder: Path, owner: str) -> _Start:
     """Return the files for the dbt projects in a folder."""
     from agent.cli.project.init_dbt import dbt_jobs
+    from agent.project.airflow.setups.repository import Unreadable
 
     try:
         found = dbt_jobs(folder, owner)
-    except ValueError as error:
+    except (ValueError, Unreadable) as error:
         fail(f"nothing was created: {plain(str(error))}", USAGE)
     return _Start(found.files, found.notes, found.sent)
 

@@ -344,7 +344,7 @@ def _from_stdin(folder: Folder) -> FolderJob:
     try:
         text = sys.stdin.buffer.read().decode()
     except UnicodeDecodeError as error:
-        fail(f"stdin is not UTF-8: {error.reason}", USAGE)
+        fail(f"stdin is not UTF-8: {error.reason}; save the file as UTF-8", USAGE)
     return FolderJob(UNNAMED, JobOnDisk("<stdin>", text, {}, folder.defaults, names=folder.job_names), folder.packer)
 
 

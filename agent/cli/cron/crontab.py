@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from agent.cli.cron.errors import CannotImport
+from agent.util.encoding import NotUtf8, utf8_text
 
 BYTES_MAX: Final = 1 << 20
 LINES_MAX: Final = 1000  # without comments and blank lines
@@ -77,7 +77,7 @@ class Crontab:
         """Return the crontab with some lines commented out. jobs: `PROJECT/JOB` by line number."""
         lines = (f"{_MOVED}{jobs[n]}: {line}" if n in jobs else line for n, line in enumerate(self.lines, start=1))
         text = "".join(lines).removesuffix("\n") + "\n"  # `crontab` rejects a file without the last newline
-        return text.encode(errors="surrogateescape")
+        return text.encode()
 
 
 def read_crontab(data: bytes) -> Crontab:
@@ -110,13 +110,11 @@ def read_crontab(data: bytes) -> Crontab:
 
 
 def _decode(data: bytes) -> str:
-    """Return a crontab's text. Bytes that are not UTF-8 become surrogates, so that they can be written back."""
+    """Return a crontab's text. Raises CannotImport."""
     if len(data) > BYTES_MAX:
         raise CannotImport("it is larger than 1 MiB", "check that the file is a crontab")
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        text = data.decode("utf-16", errors="replace")
-    else:
-        text = data.decode("utf-8-sig", errors="surrogateescape")
-    if "\0" in text:
-        raise CannotImport("it is not a text file", "save the crontab as UTF-8")
+    try:
+        text = utf8_text(data)
+    except NotUtf8:
+        raise CannotImport("it is not UTF-8", "save the crontab as UTF-8") from None
     return text if "\n" in text else text.replace("\r", "\n")

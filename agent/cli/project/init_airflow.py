@@ -88,7 +88,7 @@ def move(root: Path, freeze: Path | None = None, capture: Capture | None = None)
     if any(is_below(file, folder) for file in declared.files for folder in layout.keep):
         declared.is_one_file = False  # a kept folder cannot have the requirements
     mounted = [source for source in layout.mounts.values() if source not in layout.keep]
-    settings = [repository.text(file) for file in _settings_files(setup, sent, [*mounted, *layout.seeds])]
+    settings = [repository.searched(file) for file in _settings_files(setup, sent, [*mounted, *layout.seeds])]
     packages = choose_packages(setup, declared, layout.code, _connection_types(setup, settings), frozen)
     files = [*layout.seeds, *packages.files]
     files = [path for path in outermost(files) if not any(is_below(path, source) for source in mounted)]

@@ -20,6 +20,7 @@ from agent.project.airflow.setups.repository import Repository
 from agent.project.dbt_parts import PROJECT_FILE, parts_of
 from agent.project.layout import PARENT_FILE
 from agent.project.sent_files import IGNORE_FILE, NEVER_SENT, Packer
+from agent.util.encoding import searchable, utf8_text
 from agent.util.text import listed
 
 PROFILES: Final = "profiles.yml"
@@ -76,7 +77,7 @@ class DbtJobs:
 
 
 def dbt_jobs(root: Path, owner: str) -> DbtJobs:
-    """Return the jobs for the dbt projects of a repository. Raises ValueError for a file that cannot be read."""
+    """Return the jobs for the dbt projects of a repository. Raises ValueError or Unreadable for a bad file."""
     root = root.resolve()
     repository = Repository(root)
     found = DbtJobs(notes=repository.notes)
@@ -282,7 +283,7 @@ class _Project:
 def _has_credentials(file: Path) -> bool:
     if file.name == PROFILES or _PRIVATE.fullmatch(file.name):
         return file.suffix not in (".py", ".sql")
-    return file.suffix in _KEY_FILES and os.access(file, os.R_OK) and "PRIVATE KEY-----" in _text(file)
+    return file.suffix in _KEY_FILES and os.access(file, os.R_OK) and b"PRIVATE KEY-----" in searchable(_content(file))
 
 
 def _with_defaults(value: object) -> str:
@@ -298,12 +299,15 @@ def _profile_in(file: Path, name: str) -> Mapping[str, Any]:
     return next((profile for profile in map(_inner, profiles.values()) if "outputs" in profile), {})
 
 
-def _text(file: Path) -> str:
+def _content(file: Path) -> bytes:
     try:
-        data = file.read_bytes() if file.is_file() else b""
+        return file.read_bytes() if file.is_file() else b""
     except OSError as error:
         raise ValueError(f"cannot read {file}: {error.strerror}") from error
-    return data.decode("utf-16" if data.startswith(b"\xff\xfe") else "utf-8-sig", errors="replace")
+
+
+def _text(file: Path) -> str:
+    return utf8_text(_content(file), str(file))
 
 
 def _mapping(file: Path) -> Mapping[str, Any]:

@@ -96,7 +96,7 @@ class DbtPackages:
         paths = (path for base in setup.bases for pattern in patterns for path in sorted((root / base).glob(pattern)))
         for path in paths:
             file = path.relative_to(root).as_posix()
-            if _NAMES_DBT.search(setup.repository.text(file)):
+            if _NAMES_DBT.search(setup.repository.searched(file)):
                 setup.installs.append([Line("--requirement", file)])
                 declared = read_declared(setup)
                 declared.lock_for(self._python)
@@ -246,7 +246,7 @@ class DbtPackages:
         locked = declared.locked
         lines = [with_version(line, pin) if (pin := self._locked_pin(line)) else line for line in lines]
         indirect = sorted(locked.keys() - map(package_name, lines))
-        has_login = any(LOGIN.search(self._setup.repository.text(file)) for file in declared.files)
+        has_login = any(LOGIN.search(self._setup.repository.searched(file)) for file in declared.files)
         needs_file = any((indirect, declared.options, declared.paths, declared.sourced, has_login))
         if not needs_file and len(lines) <= IN_JOB_MAX:
             return Installation({"PACKAGES": " ".join(map(_word, lines))})

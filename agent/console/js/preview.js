@@ -62,10 +62,15 @@ async function image(data, path) {
 
 /** @param {Blob} data @param {string} path */
 async function textual(data, path) {
-  const content = new Uint8Array(await data.arrayBuffer());
-  const isUtf16 = content[0] === 0xff && content[1] === 0xfe; // as Excel writes "Unicode text"
-  const text = new TextDecoder(isUtf16 ? "utf-16le" : "utf-8").decode(content);
-  if (text.includes("\0")) return note("This is a binary file. Download it to open it.");
+  const content = await data.arrayBuffer();
+  const other = note("This file is binary, or is not UTF-8. Download it to open it.");
+  let text;
+  try {
+    text = new TextDecoder("utf-8", { fatal: true }).decode(content, { stream: true }); // it can end within a character
+  } catch {
+    return other;
+  }
+  if (text.includes("\0")) return other;
   if (!text.trim()) return note("This file is empty.");
   return /\.[ct]sv$/i.test(path) ? table(text) : frame(el("pre", {}, text));
 }

@@ -37,9 +37,8 @@ from agent.jobspec.limits import argument_problem, asset_problems
 from agent.jobspec.plugin_copies import Feature, why_too_old
 from agent.jobspec.project_files import asset_path
 from agent.jobspec.python_calls import has_typed_arguments, is_dag
-from agent.jobspec.render import notifications
+from agent.jobspec.render import notifications, text_assets
 from agent.jobspec.render.launch import OWN_VARIABLES
-from agent.jobspec.render.text_assets import encoding_warnings
 from agent.jobspec.watchers import function_plugin
 from agent.jobspec.yaml_document import Problems, nearest
 from agent.util.graphs import circle
@@ -483,8 +482,8 @@ def check_files(
 
 
 def encoding_problems(assets: Mapping[str, bytes], file: str) -> list[Problem]:
-    """Return warnings about assets that Windows editors have saved. file: the job's file."""
-    return [relocate(problem, file, {}, assets) for problem in encoding_warnings(assets)]
+    """Return the problems of the assets' encodings and line endings. file: the job's file."""
+    return [relocate(problem, file, {}, assets) for problem in text_assets.encoding_problems(assets)]
 
 
 def _place(key: str, file: str, positions: Mapping[str, Position]) -> Position:

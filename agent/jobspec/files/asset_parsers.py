@@ -19,6 +19,7 @@ from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.template_lookups import MASK
 from agent.jobspec.yaml_document import MappingNode, Node, Problems, Scalar, compose, kind_of
 from agent.jobspec.yaml_document import Sequence as SequenceNode
+from agent.util.encoding import NOT_UTF8, NotUtf8, utf8_text
 from agent.util.table_names import WILDCARD
 
 if TYPE_CHECKING:
@@ -309,13 +310,10 @@ def _assets(path: str, files: Mapping[str, bytes]) -> list[str]:
 def _text(path: str, files: Mapping[str, bytes], problems: Problems) -> str:
     """Return the text of an asset, "" if it is none."""
     try:
-        text = files[path].decode("utf-8-sig")
-    except UnicodeDecodeError:
-        text = "\0"
-    if "\0" not in text:
-        return text
-    problems.add(Position(path, 1, 1), "", "expected UTF-8 text, got another encoding")
-    return ""
+        return utf8_text(files[path])
+    except NotUtf8:
+        problems.add(Position(path, 1, 1), "", NOT_UTF8)
+        return ""
 
 
 def _selected(root: Node | None, selector: str) -> list[Node]:

@@ -1,4 +1,4 @@
-"""Scripts, queries and templates as Windows and old editors save them: byte order marks, CRLF or CR line ends, UTF-16.
+"""Scripts, queries and templates as Windows and old editors save them: byte order marks, and CRLF or CR line ends.
 
 A shell takes a byte order mark and CR for parts of its commands. A warehouse refuses a query that begins with a mark.
 If the lines end with CR alone, a comment goes on to the end of the file.
@@ -12,16 +12,16 @@ from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.template.reads import templates_called, templates_defined
+from agent.util.encoding import NOT_UTF8, NotUtf8, searchable, utf8_text
 
 BYTE_ORDER_MARK: Final = "\ufeff"
 UNRENDERED: Final = (".gtpl", ".j2", ".tmpl", ".tpl")
 """Endings of assets that other assets include. Tasks get them without values."""
 _QUERY: Final = ".sql"
 _SCRIPT: Final = ".sh"
-_ACTION: Final = re.compile(rb"\{\{[^{}\0]{1,1000}\}\}")
-_WIDE_ACTION: Final = re.compile(rb"\{\0\{\0[^{}]{1,2000}\}\0\}")  # in UTF-16
-
-_WIDE: Final = re.compile(rb"\xff\xfe|\xfe\xff|\0|.\0", re.DOTALL)  # how UTF-16 begins
+_CODE: Final = (_QUERY, _SCRIPT, ".py")
+_TEXTS: Final = (".cfg", ".conf", ".csv", ".env", ".html", ".ini", ".json", ".toml", ".txt", ".xml", ".yaml", ".yml")
+_ACTION: Final = re.compile(rb"\{\{[^{}]{1,1000}\}\}")
 
 
 def as_tasks_read(text: str, path: str) -> str:
@@ -58,25 +58,40 @@ def not_included(texts: Mapping[str, str]) -> frozenset[str]:
     return frozenset(unused)
 
 
-def encoding_warnings(assets: Mapping[str, bytes]) -> Iterator[Problem]:
-    """Yield a warning for each asset that `as_tasks_read` changes, and for texts that are not UTF-8.
+def encoding_problems(assets: Mapping[str, bytes]) -> Iterator[Problem]:
+    """Yield an error for each script, query or template that is not UTF-8, and a warning for each converted asset.
 
     assets: {path: raw bytes}.
     """
-    texts = {path: data.decode() for path, data in assets.items() if _is_utf8(data) and b"\0" not in data}
-    unchanged = not_included(texts)
+    texts = {}
     for path, data in assets.items():
-        if path not in unchanged and (message := _warning(path, data)):
+        try:
+            utf8_text(data)
+        except NotUtf8:
+            if _must_be_text(path, data):
+                hint = "if tasks need these exact bytes, list the file in `files` instead"
+                yield Problem(path, 1, 1, "", NOT_UTF8, hint=hint)
+        else:
+            texts[path] = data.decode()  # with its byte order mark
+    unchanged = not_included(texts)
+    for path, text in texts.items():
+        if path not in unchanged and (message := _warning(path, text)):
             yield Problem(path, 1, 1, "", message, Severity.WARNING)
 
 
-def _warning(path: str, data: bytes) -> str:
-    if _WIDE_ACTION.search(data) or (b"\0" not in data and not _is_utf8(data) and _ACTION.search(data)):
-        return "is not UTF-8, so its templates are not rendered; save the file as UTF-8"
-    if not _is_utf8(data) or b"\0" in data[:2]:  # UTF-16, a query in another encoding, or not a text
-        other = path.lower().endswith(_QUERY) or (path.endswith(_SCRIPT) and _WIDE.match(data))
-        return "is not UTF-8, and tasks receive it unconverted; save the file as UTF-8" if other else ""
-    text = data.decode()
+def _must_be_text(path: str, data: bytes) -> bool:
+    """Return whether an asset is a script, a query or a template. An installer can end with a binary part."""
+    is_binary = b"\0" in data
+    if data.startswith(b"#!"):
+        return not is_binary
+    if path.lower().endswith(_CODE):
+        return True
+    if path.endswith(UNRENDERED):
+        return False
+    return (not is_binary or path.lower().endswith(_TEXTS)) and _ACTION.search(searchable(data)) is not None
+
+
+def _warning(path: str, text: str) -> str:
     read = as_tasks_read(text, path)
     if read == text:
         return ""
@@ -84,11 +99,3 @@ def _warning(path: str, data: bytes) -> str:
     if read != text.removeprefix(BYTE_ORDER_MARK):
         found.append("CRLF line endings" if "\r\n" in text else "CR line endings")
     return f"has {' and '.join(found)}, which can break shells and warehouses, so prime converts the task's copy"
-
-
-def _is_utf8(data: bytes) -> bool:
-    try:
-        data.decode()
-    except UnicodeDecodeError:
-        return False
-    return True

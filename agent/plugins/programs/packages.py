@@ -11,6 +11,7 @@ import os
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -166,14 +167,18 @@ def _synced(install: tuple[str, ...], file: Path, text: str, lock: Path) -> _Dec
 
 
 def _text(path: Path) -> str:
-    """Return the text of a file. `pip freeze >` in PowerShell writes UTF-16, which uv reads too."""
+    """Return the text of a file that declares packages. Raises RequestError."""
     data = path.read_bytes()
-    encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
-    return data.decode(encoding, errors="backslashreplace").replace("\r\n", "\n")
+    if b"\0" not in data:
+        with suppress(UnicodeDecodeError):
+            return data.decode("utf-8-sig").replace("\r\n", "\n")
+    raise RequestError(f"{path} is not UTF-8; save the file as UTF-8")
 
 
 def _block(script: Path) -> str:
     """Return the TOML in the block `# /// script` of a script; "" if it has none. Raises RequestError."""
+    if b"# /// script" not in script.read_bytes():  # Python allows other encodings
+        return ""
     text = _text(script)
     found = re.search(_BLOCK, text)
     if found is None and re.search(r"(?m)^# /// script$", text):
@@ -219,7 +224,9 @@ class _Inputs:
             self.parts += [(str(file), hashlib.sha256(file.read_bytes()).hexdigest()) for file in files]
             declaration = path / "pyproject.toml" if path.is_dir() else path
             if declaration.is_file() and declaration.suffix not in _ARCHIVES:
-                self.add_declaration(_text(declaration), declaration.parent, is_toml=declaration.suffix == ".toml")
+                may_be_binary = declaration.suffix not in (".txt", ".in", ".toml")  # such as a .tgz
+                text = declaration.read_text("utf-8-sig", "replace") if may_be_binary else _text(declaration)
+                self.add_declaration(text, declaration.parent, is_toml=declaration.suffix == ".toml")
 
 
 def _build_leftovers(package: Path, files: Sequence[Path]) -> list[Path]:

@@ -145,9 +145,9 @@ def setting_warnings(root: Path, source: AirflowConfig, sent: Collection[str], v
 
 
 def _text(file: Path) -> str:
-    """Return the text of a file, as far as it is ASCII. PowerShell writes UTF-16."""
+    """Return the text of a file for a search, "" if it cannot be read."""
     try:
-        return file.read_bytes().replace(b"\0", b"").decode(errors="replace")
+        return file.read_text("utf-8-sig", "replace")
     except OSError:
         return ""
 
@@ -188,7 +188,7 @@ def _missing(file: Path, env: Mapping[str, str], major: int) -> Iterator[str]:
     """Yield the variables for the settings of a file. Only a setting of the core or the scheduler shows its value."""
     parser = configparser.ConfigParser(interpolation=None, strict=False)
     try:
-        parser.read_string(_text(file).removeprefix("\ufeff"))
+        parser.read_string(_text(file))
     except configparser.Error:
         yield "any settings that your DAGs need (the file cannot be parsed)"
         return

@@ -121,7 +121,7 @@ def _read(name: str) -> str:
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:  # a driver would cut the statement there
-        raise Failure(f"{name}: expected a text in UTF-8, got another encoding", WRONG_CONFIG)
+        raise Failure(f"{name} is not UTF-8; save the file as UTF-8", WRONG_CONFIG)
     return text
 
 

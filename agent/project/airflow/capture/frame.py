@@ -8,7 +8,8 @@ from typing import Final
 
 from agent.errors import PrimeError
 from agent.project.airflow.capture.script import FORMAT
-from agent.project.capture_marks import MARK, is_capture, text_of
+from agent.project.capture_marks import MARK, is_capture
+from agent.util.encoding import NOT_UTF8, NotUtf8, utf8_text
 
 BYTES_MAX: Final = 256 * 2**20  # P12
 _AGAIN: Final = "capture again"
@@ -22,11 +23,11 @@ def unframed(data: bytes) -> str:
     """Return the JSON in the marked lines of a file. Raises Damaged."""
     if len(data) > BYTES_MAX:
         raise Damaged(f"is larger than {BYTES_MAX // 2**20} MiB; remove the lines without `{MARK.strip()}`")
-    lines = [line.partition(MARK)[2].rstrip() for line in text_of(data).split("\n") if MARK in line]
     if not is_capture(data):
         what = "contains no capture" if data.strip() else "is empty"
         cure = "check that the command forwards stdin, as `kubectl exec -i` does, and read its errors"
         raise Damaged(f"{what}; {cure}. `prime capture --help` shows the command")
+    lines = _marked_lines(data)
     starts = [at for at, line in enumerate(lines) if re.fullmatch(r"format \d{1,9}", line)]
     if not starts:
         raise Damaged(f"is truncated: its first line is missing; {_AGAIN}")
@@ -43,3 +44,14 @@ def unframed(data: bytes) -> str:
         causes = "An editor, a terminal or a log that masks passwords may have changed it"
         raise Damaged(f"does not match its checksum. {causes}; {_AGAIN}, without a terminal (-t)")
     return text
+
+
+def _marked_lines(data: bytes) -> list[str]:
+    """Return the text after each mark. Other programs can write anything between the lines. Raises Damaged."""
+    mark = MARK.encode()
+    if mark not in data:  # although the file contains a capture
+        raise Damaged(NOT_UTF8)
+    try:
+        return [utf8_text(line.partition(mark)[2]).rstrip() for line in data.split(b"\n") if mark in line]
+    except NotUtf8:
+        raise Damaged(NOT_UTF8) from None

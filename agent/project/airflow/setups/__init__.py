@@ -48,7 +48,7 @@ def read_setup(repository: Repository, dags: str, compose_file: str = "", captur
         captured.take_capture(setup, capture)
         return setup
     for file in setup.nearest(r"\.env.*|.*\.env"):
-        names = re.findall(r"(?m)^(?:export )?(AIRFLOW__\w+)=", repository.text(file))
+        names = re.findall(r"(?m)^(?:export )?(AIRFLOW__\w+)=", repository.searched(file))
         if unset := [name for name in names if is_for_tasks(name) and name not in setup.env]:
             setup.note(f"if Airflow uses the settings in {file}, add them to airflow.env: {', '.join(unset)}")
     return setup
@@ -131,7 +131,7 @@ def _read_nearest_dockerfile(setup: Setup) -> None:
     """Read the nearest Dockerfile that starts from an image of Airflow. Its context has the files that it copies."""
     repository = setup.repository
     for file in setup.nearest(r"(?i)Dockerfile.*|.*\.Dockerfile"):
-        if re.search(rf"(?im)^\s*(FROM|ARG) .*({IMAGE.pattern})", text := repository.text(file)):
+        if re.search(rf"(?im)^\s*(FROM|ARG) .*({IMAGE.pattern})", text := repository.searched(file)):
             copied = re.findall(r"(?im)^\s*COPY (?:--\S+ )*(\S+)", text)
             contexts = (posixpath.dirname(file) or ".", *setup.bases)
             setup.context = max(contexts, key=lambda one: sum(repository.has(joined(one, path)) for path in copied))

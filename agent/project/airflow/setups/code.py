@@ -41,7 +41,7 @@ def read_code(repository: Repository, first: Iterable[str], others: Iterable[str
     code = Code(list(first))
     for file in others:
         if file.endswith((".yml", ".yaml")):
-            code.modules.update(re.findall(r"\bairflow\.providers\.[\w.]+", repository.text(file)))
+            code.modules.update(re.findall(r"\bairflow\.providers\.[\w.]+", repository.searched(file)))
         parts = file.removesuffix(".py").removesuffix("/__init__").split("/") if file.endswith(".py") else []
         for at in range(len(parts)):
             by_name.setdefault(".".join(parts[at:]), []).append(file)
@@ -56,7 +56,7 @@ def read_code(repository: Repository, first: Iterable[str], others: Iterable[str
 
 def _parsed(repository: Repository, file: str) -> ast.AST:
     try:
-        return parse_python(repository.text(file))
+        return parse_python(repository.searched(file))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         place = f"{file}:{getattr(error, 'lineno', 1)}"
         repository.notes.append(f"cannot parse {place} as Python; add the packages that this file imports")

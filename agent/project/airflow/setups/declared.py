@@ -116,7 +116,7 @@ def _configured(setup: Setup) -> Iterator[str]:
 
 def _usual_file(setup: Setup, found: Declared) -> str:
     others = (file for file in setup.nearest(_FILES) if not re.search("dev|test", posixpath.basename(file)))
-    others = (file for file in others if AIRFLOW in setup.repository.text(file) or is_below(file, setup.dags))
+    others = (file for file in others if AIRFLOW in setup.repository.searched(file) or is_below(file, setup.dags))
     file = setup.beside("requirements.txt", "requirements/requirements.txt") or next(others, "")
     project = setup.beside("Pipfile", "pyproject.toml")
     locks_airflow = AIRFLOW in found.locked and setup.beside(*LOCKS)
@@ -146,7 +146,7 @@ def _add_file(setup: Setup, file: str, found: Declared) -> None:
         return
     found.files.append(file)
     if not file.endswith((".toml", "Pipfile")):
-        found.is_one_file &= not _PATH_OF_IMAGE.search(setup.repository.text(file))
+        found.is_one_file &= not _PATH_OF_IMAGE.search(setup.repository.searched(file))
         _add(setup, pip.read_file(setup, file), found)
         return
     tables = setup.repository.toml(file)

@@ -181,7 +181,7 @@ class Layout:
             return True
         scripts = (one for one in self._setup.repository.files if one.endswith(".sh") and one != file)
         called = (one for one in scripts if self.is_named(posixpath.basename(one)))
-        return any(posixpath.basename(file) in self._setup.repository.text(one) for one in called)
+        return any(posixpath.basename(file) in self._setup.repository.searched(one) for one in called)
 
     def shows(self, path: str) -> bool:
         """Return whether tasks find a file or folder at a path."""

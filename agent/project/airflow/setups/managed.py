@@ -47,7 +47,7 @@ def read_managed(setup: Setup) -> None:
         setup.exported.update(exported)
         setup.note(f"{file} is not executed; only its exports and Python packages were copied")
     for file in setup.nearest(r".*\.tf"):
-        if re.search(r'resource "(google_composer|aws_mwaa)_environment"', repository.text(file)):
+        if re.search(r'resource "(google_composer|aws_mwaa)_environment"', repository.searched(file)):
             _read_terraform(setup, file)
             break
     setup.env |= read_variables(repository, setup.beside("variables.env"))  # of `composer-dev`
@@ -76,7 +76,7 @@ def uploads(setup: Setup) -> Iterator[Mount]:
     root = setup.repository.root
     workflows = sorted(path.relative_to(root).as_posix() for path in root.glob(".github/workflows/*"))
     for file in (*setup.nearest(r".*\.sh|Makefile|\.gitlab-ci\.yml")[:SEARCHED_MAX], *workflows):
-        script = re.sub(r"\$\{\{.*?\}\}", "VALUE", setup.repository.text(file))
+        script = re.sub(r"\$\{\{.*?\}\}", "VALUE", setup.repository.searched(file))
         if "s://" in script or "s3://" in script:
             for _line, quoted in commands_of(script):
                 words = [unquoted(word, {}).text for word in quoted if word[0] != "-"]

@@ -22,7 +22,7 @@ def take_own_wheel(setup: Setup, path: str) -> str:
     Return "" if the path is no wheel that the Dockerfile builds from the project.
     """
     repository = setup.repository
-    if not path.endswith(".whl") or not _BUILD.search(repository.text(setup.dockerfile)):
+    if not path.endswith(".whl") or not _BUILD.search(repository.searched(setup.dockerfile)):
         return ""
     file = joined(setup.context, "pyproject.toml")
     tables = repository.toml(file)

@@ -61,7 +61,7 @@ def _named(setup: Setup, declared: Declared, own: str) -> Iterator[tuple[str, st
         (line.partition("/constraints-")[2], file) for line in declared.options if line.count("/constraints-") > 1
     )
     for other in setup.nearest(r".*\.(tf|tfvars|ya?ml|json|sh)|Dockerfile.*|Makefile")[:500]:
-        yield from ((version, other) for version in re.findall(_DEPLOYED, setup.repository.text(other)))
+        yield from ((version, other) for version in re.findall(_DEPLOYED, setup.repository.searched(other)))
     for line in declared.requirements:
         if package_name(line) == AIRFLOW and (found := requirement_of(line)):
             yield from ((one.version, file) for one in found.specifier if one.operator in ("==", ">=", "~="))

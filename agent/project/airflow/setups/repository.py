@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import posixpath
 import re
@@ -18,13 +17,13 @@ from typing import Any, Final
 
 from agent.errors import PrimeError
 from agent.project.airflow.yaml_texts import mapping, read_yaml
+from agent.util.encoding import NotUtf8, searchable, utf8_text
 
 FILES_MAX: Final = 50_000
 TEXT_BYTES_MAX: Final = 4 * 2**20
 GIT_S: Final = 60
 _SKIPPED: Final = frozenset({"__pycache__", "node_modules", "site-packages", "logs", "dbt_packages"})
 _WITH_EXAMPLES: Final = frozenset({"test", "tests", "docs"})  # DAG files in these folders do not count
-_UTF_16_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _NAMES_DAGS: Final = re.compile(r"(?i)(^|[-_])dags?($|[-_])")
 _IMPORTS_AIRFLOW: Final = re.compile(r"(?m)^\s*(?:from|import) (?:airflow|cosmos|dagfactory)\b")
 _MAKES_DAG: Final = re.compile(r"DAG\(|Dag\(|@dag\b|@asset\b|DagFactory\(|load_yaml_dags\(")
@@ -55,20 +54,25 @@ class Repository:
                 yield (place / name).as_posix()
 
     def text(self, file: str) -> str:
-        """Return the text of a file; "" if it is missing or very large."""
+        """Return the text of a file that is parsed; "" if it is missing or very large. Raises Unreadable."""
+        try:
+            return utf8_text(self._content(file), file).replace("\r\n", "\n")
+        except NotUtf8 as error:
+            raise Unreadable(str(error)) from None
+
+    def searched(self, file: str) -> str:
+        """Return the content of any file for a search; "" if it is missing or very large."""
+        return searchable(self._content(file)).decode("utf-8-sig", errors="replace").replace("\r\n", "\n")
+
+    def _content(self, file: str) -> bytes:
         path = self.root / file
         try:
-            if not path.is_file() or path.stat().st_size > TEXT_BYTES_MAX:
-                return ""
-            data = path.read_bytes()
+            return path.read_bytes() if path.is_file() and path.stat().st_size <= TEXT_BYTES_MAX else b""
         except OSError:
-            return ""
-        encoding = "utf-16" if data.startswith(_UTF_16_MARKS) else "utf-8-sig"
-        text = data.decode(encoding, errors="replace")
-        return text.replace("\r\n", "\n")
+            return b""
 
     def yaml(self, file: str, *, is_compose: bool = False) -> dict[str, Any]:
-        """Return the mapping in a YAML file. Raises Unreadable if a broken file mentions Airflow."""
+        """Return the mapping in a YAML file. Raises Unreadable if it is not UTF-8, or broken and mentions Airflow."""
         text = self.text(file)
         value, errors = read_yaml(text, is_compose=is_compose)
         notes = [f"{file}:{line}: {message}" for line, message in errors]
@@ -79,7 +83,7 @@ class Repository:
         return mapping(value)
 
     def toml(self, file: str) -> dict[str, Any]:
-        """Return the tables of a TOML file."""
+        """Return the tables of a TOML file. Raises Unreadable if it is not UTF-8."""
         try:
             return tomllib.loads(self.text(file))
         except (ValueError, RecursionError) as error:
@@ -125,7 +129,7 @@ class Repository:
                 continue
             if file.startswith("dags/"):
                 counts["dags"] = FILES_MAX  # more than any other folder can have
-            elif _defines_dag(self.text(file)):
+            elif _defines_dag(self.searched(file)):
                 counts[_dag_folder(folders)] += 1
         return [folder for folder, _count in counts.most_common()]
 

@@ -124,7 +124,7 @@ def _problem(setup: Setup, file: _File, chosen: int) -> str:
 
 
 def _is_binary(setup: Setup, file: _File) -> bool:
-    text = setup.repository.text(file.source) if file.source else ""
+    text = setup.repository.searched(file.source) if file.source else ""
     return file.target.endswith(_BINARY) or "\0" in text or "\ufffd" in text
 
 

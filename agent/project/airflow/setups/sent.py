@@ -63,14 +63,14 @@ class Sent:
     def leave_out_passwords(self, files: Iterable[str], is_needed: Callable[[str], bool]) -> None:
         """Count the files as private for which an apply would be refused, unless tasks seem to need them."""
         for file in files:
-            if find_passwords(file, self._repository.text(file).encode()) and not is_needed(file):
+            if find_passwords(file, self._repository.searched(file).encode()) and not is_needed(file):
                 self.private.add(file)
 
     def is_for_services(self, file: str) -> bool:
         """Return whether a file sets up Airflow or its containers, or is a capture. No task may get such a file."""
         if file in self._setup.compose_parts or any(map(self._is_of_setup, (file, *self._targets(file)))):
             return True
-        return not file.endswith(DATA) and is_capture(self._repository.text(file).encode())
+        return not file.endswith(DATA) and is_capture(self._repository.searched(file).encode())
 
     def size(self, path: str) -> int:
         """Return the bytes that are sent for a file or folder."""
@@ -132,7 +132,7 @@ class Sent:
             return False
         if any(map(has_private_name, paths)):
             return True
-        text = "" if file.endswith(DATA) else self._repository.text(file)
+        text = "" if file.endswith(DATA) else self._repository.searched(file)
         if _HAS_SECRET.search(text) or has_password_in_url(text):
             return True
         return name.endswith(".json") and self._has_variables(name, text)
@@ -154,7 +154,7 @@ class Sent:
 
     @cached_property
     def _variables(self) -> tuple[str, set[str]]:
-        code = "\n".join(self._repository.text(file) for file in self._repository.files if file.endswith(".py"))
+        code = "\n".join(self._repository.searched(file) for file in self._repository.files if file.endswith(".py"))
         return code, set(map("".join, _READ_VARIABLE.findall(code)))
 
     def ignore_files(self, sources: Iterable[str]) -> dict[str, str]:
