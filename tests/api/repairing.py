@@ -83,7 +83,7 @@ class Warehouse:
         """Note an attempt that starts, and return what the engine makes of it."""
         values = dict(spec.environment)
         instance = values["PRIME_INSTANCE"].removeprefix("container").lstrip(".")
-        name = ".".join(filter(None, (values.get("PRIME_JOB") or values["JOB_NAME"], instance)))
+        name = ".".join(filter(None, (values["PRIME_JOB"], instance)))
         line = f"{short({'job': name, 'scheduled_at': values['SCHEDULED_AT']})} {values['QUERY']}"
         if line.startswith(tuple(self.down)):
             values |= {"MOCK_EXIT_CODE": "3", "MOCK_ERRORS": "the warehouse is down\n"}

@@ -30,7 +30,7 @@ def write_project(root: Path) -> Path:
         f"project: {{name: {root.name}}}\nnamespaces: [{{name: a, job: {{path: jobs}}}}]"
     )
     for name, (interval, window, more) in JOBS.items():
-        script = f'echo "from $DSTART"; test ! -e "{root}/$JOB_NAME@$SCHEDULED_AT"'
+        script = f'echo "from $DSTART"; test ! -e "{root}/$PRIME_JOB@$SCHEDULED_AT"'
         spec = {
             "version": 3,
             "name": name,

@@ -54,8 +54,7 @@ SCRIPT = "{version: 3, name: script, owner: me, task: {name: python}}"
 
 def test_a_failure_is_reported_by_its_exception(ask, folder):
     write(folder, {"jobs/jobs.py": JOBS})
-    applied = ok(ask, "job", "apply").err
-    assert ('window="incremental"' in applied, "DSTART" in applied) == (True, False)
+    assert "DSTART" not in ok(ask, "job", "apply").err
     ask("backfill", "orders", "--day", "2025-03-01", "--yes", "--wait")
     for words in (("problems", "--job", "orders"), ("run", "explain", "orders")):
         said = ask(*words).out

@@ -22,7 +22,7 @@ task:
     SCRIPT: |
       echo "loads {{ .item }}" | tee -a HERE/loaded
       echo '{"file": "{{ .item }}"}' > "$JOB_DIR/out/outputs.json"
-      test {{ .item }} != bad
+      test {{ .item }} != bad || exit 1
 hooks:
   - {name: shell, instance: list, hooktype: pre, config: {SCRIPT: "cp HERE/files $JOB_DIR/out/outputs.json"}}
   - name: shell

@@ -99,7 +99,7 @@ def test_a_plan_warns_that_a_job_needs_to_be_moved(ask, folder):
 
 def test_all_three_print_the_same_warnings_about_code(ask, folder):
     replaces = {"name": "sql", "config": {"URL": "sqlite:////a.db", "QUERY": "DELETE FROM totals"}}
-    script = BATCHED | {"script": "sh in/export.sh", "files": ["export.sh"]}
+    script = BATCHED | {"script": "sh export.sh", "files": ["export.sh"]}
     write_jobs(folder, {"totals": {"partitions": ["eu"], "task": replaces}, "export": script})
     (folder / "export.sh").write_text("load $START_DATE\n")
     (folder / "jobs" / "shop_jobs.py").write_text(

@@ -54,8 +54,8 @@ def project(folder: Path, capfd: pytest.CaptureFixture[str]) -> Project:
 def test_a_task_has_its_window_params_and_files_and_its_code_is_the_result(project: Project) -> None:
     (project.root / "jobs/one/data.txt").write_text("data\n")
     script = """
-        echo $START_DATE {{ .params.n }} {{ .proj.who }} $(cat in/data.txt) "[$PRIME_TOKEN$ARGS]"; ls "$WORKSPACE"
-        echo '{"rows": 3}' > out/outputs.json; echo "$JOB_DIR" >&2; exit 7
+        echo $START_DATE {{ .params.n }} {{ .proj.who }} $(cat data.txt) "[$PRIME_TOKEN$ARGS]"; ls "$WORKSPACE"
+        echo '{"rows": 3}' > $JOB_DIR/out/outputs.json; echo "$JOB_DIR" >&2; exit 7
     """
     project.job(script, files=["./data.txt"], params={"n": {"type": "integer"}}, behavior={"workspace": True})
     done = project.exec("--at", "2026-01-05", "--param", "n=4", PRIME_TOKEN="mine", ARGS="mine")
@@ -72,7 +72,7 @@ def test_a_day_chooses_the_tick_with_its_data(project: Project) -> None:
 
 
 def test_secrets_come_from_the_environment_and_a_missing_one_is_named(project: Project) -> None:
-    project.job("""echo {{ .proj.who }} {{ .secret.TOKEN }}; echo '{"a": "{{ .secret.TOKEN }}"}' > out/outputs.json""")
+    project.job("""echo {{ .proj.who }} {{ .secret.TOKEN }}; echo '{"a": "{{ .secret.TOKEN }}"}' > $JOB_DIR/out/outputs.json""")
     done = project.exec("--environment", "dev", MY_TOKEN="sesame")
     assert (done.code, done.out) == (0, "dev sesame\n"), "an agent keeps no output with a secret"
     for words, named in ((["--environment=dev"], "MY_TOKEN"), (["--environment=local"], "local.secrets"), ([], "")):
@@ -126,7 +126,7 @@ def test_a_command_runs_in_the_place_of_the_task_with_its_python(project: Projec
     done = project.exec("--", "sh", "-c", 'command -v python; echo "$1"', "sh", "a 'b'")
     assert (done.code, done.out.startswith(str(CACHE)), done.out.splitlines()[1]) == (0, True, "a 'b'")
     project.job("exit 9")
-    assert project.exec("--", "printenv", "JOB_NAME").out == "one\n"
+    assert project.exec("--", "printenv", "PRIME_JOB").out == "one\n"
     assert project.exec("--", "no-such-program").code == 127
 
 
@@ -158,7 +158,7 @@ def test_a_container_runs_in_its_image_unless_the_environment_names_another_exec
     project: Project, docker_host: str
 ) -> None:
     script = """echo $START_DATE $(test -e /bin/busybox -a $JOB_DIR = /data && echo image); cd $JOB_DIR
-        echo '{"rows": 1}' > out/outputs.json; exit 3"""
+        echo '{"rows": 1}' > $JOB_DIR/out/outputs.json; exit 3"""
     project.job(task={"name": "container", "window": {"size": "1d"}, "config": {"IMAGE": IMAGE, "COMMAND": script}})
     done = project.exec("--at", "2026-01-05", DOCKER_HOST=docker_host)
     assert (done.code, done.out) == (3, '2026-01-04 image\noutputs: {"rows": 1}\n'), done.err

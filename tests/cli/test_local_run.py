@@ -195,8 +195,9 @@ def test_a_failure_is_retried_after_its_delay_and_runs_the_hook_but_sends_no_ale
 
     with HTTPServer(("127.0.0.1", 0), Receiver) as server:
         Thread(target=server.serve_forever, daemon=True).start()
-        channels = f'["slack://#data", "http://127.0.0.1:{server.server_port}/alerts"]'
-        behavior = f"behavior:\n  retry: {{count: 1, delay: 1s}}\n  notify: [{{on: failure, channels: {channels}}}]\n"
+        webhook = f"[{{on: failure, endpoints: [{{url: 'http://127.0.0.1:{server.server_port}/alerts'}}]}}]"
+        notify = "[{on: failure, channels: ['slack://#data']}]"
+        behavior = f"behavior: {{retry: {{count: 1, delay: 1s}}, notify: {notify}, webhook: {webhook}}}\n"
         hook = "hooks: [{name: shell, hooktype: fail, config: {SCRIPT: echo failed > $OUT/hook}}]\n"
         project.add(shell_job("flaky", "exit 3", behavior + hook))
         done = project.run("flaky", "-o", "json")

@@ -80,7 +80,7 @@ def one(daily):
     return daily
 
 
-TASK = {"name": "shell", "config": {"SCRIPT": "cat in/.inputs.json"}}
+TASK = {"name": "shell", "config": {"SCRIPT": "cat .inputs.json"}}
 prime.spec("shell", needs=daily, inputs=[daily], window="1d", task=TASK)
 """
 ENDINGS = """\
@@ -113,7 +113,7 @@ STEPS = """\
 import prime
 
 first = {"task": "shell", "config": {"SCRIPT": "true"}}
-day = '''echo '{"day": "{{ .START_DATE }}"}' > out/outputs.json'''
+day = '''echo '{"day": "{{ .START_DATE }}"}' > $JOB_DIR/out/outputs.json'''
 prime.spec("graph", window="1d", steps={"a": first, "b": {"task": "shell", "after": ["a"], "config": {"SCRIPT": day}}})
 """
 LOOP = """\

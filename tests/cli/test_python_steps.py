@@ -88,7 +88,7 @@ def pairs(item):
     return item
 
 
-def inner(size: int = 1, place: str = os.environ.get("JOB_NAME"), colour="red"):
+def inner(size: int = 1, place: str = os.environ.get("PRIME_JOB"), colour="red"):
     return size, place, colour
 
 

@@ -45,7 +45,7 @@ def test_a_task_and_its_hook_run_python_without_a_step_before(ask: Prime, folder
     ran = ask("job", "run", "-f", "jobs/load/job.yaml", "--follow")
     assert ran.code == 0, ran
     printed = {line.partition("| ")[2] for line in ran.out.splitlines()}
-    assert {"loads a 3", "loads b 3", ".env .secret extract.py main.py"} <= printed
+    assert {"loads a 3", "loads b 3", "extract.py main.py"} <= printed
     assert sources(ask) == {"container": False, "shell": False, **dict.fromkeys(shipped(), True)}
 
 

@@ -94,8 +94,9 @@ def test_validate_warns_of_queries_in_files_and_of_tables_that_it_cannot_see(tmp
         **{f"jobs/{name}/job.yaml": SCHEDULED % (name, config) + keys for name, (config, keys) in jobs.items()},
     }
     write(tmp_path, files)
-    warnings = prime("job", "validate", "-o", "json", folder=tmp_path).json()["warnings"]
-    assert sorted((one["file"], one["key"]) for one in warnings) == [
+    report = prime("job", "validate", "-o", "json", folder=tmp_path).json()
+    assert [one["check"] for one in report["errors"]] == ["ignored_setting"]
+    assert sorted((one["file"], one["key"]) for one in (*report["errors"], *report["warnings"])) == [
         ("jobs/asset/assets/query.sql", ""),
         ("jobs/caller/job.yaml", "task.config"),
         ("jobs/reader/job.yaml", "files"),

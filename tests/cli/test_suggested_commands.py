@@ -21,7 +21,7 @@ from tests.framework.waiting import until
 pytestmark = [pytest.mark.system, pytest.mark.e2e]
 
 SCRIPT = (
-    'test ! -e "{0}/$JOB_NAME.broken" || exit 3; echo "$JOB_NAME $(echo "$SCHEDULED_AT" | cut -c10)" >> {0}/written'
+    'test ! -e "{0}/$PRIME_JOB.broken" || exit 3; echo "$PRIME_JOB $(echo "$SCHEDULED_AT" | cut -c10)" >> {0}/written'
 )
 
 

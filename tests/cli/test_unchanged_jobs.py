@@ -32,8 +32,6 @@ from tests.framework.blobs import damage, lose
 from tests.project.trees import write
 
 pytestmark = pytest.mark.system
-LOAD = "version: 3\nname: load\ntask: {{name: shell, config: {{SCRIPT: {}}}}}\n"
-
 
 P = "/api/v1/projects/p"
 PROJECT = """
@@ -52,6 +50,7 @@ asset_parsers: {bq: [{filepath: ./query.sql}]}
 destination_urn_template: "bigquery://{{ .GLOBAL__lake }}:d.<TABLE>"
 """
 LOAD = "version: 3\nname: {0}\ntask: {{name: load, window: {{preset: day}}, config: {{TABLE: {0}}}}}\n"
+SHELL_JOB = "version: 3\nname: load\ntask: {{name: shell, config: {{SCRIPT: {}}}}}\n"
 FILES = {
     "optimus.yaml": PROJECT,
     "presets.yaml": "presets: {day: {description: d, window: {size: 1d}}}\n",
@@ -147,7 +146,6 @@ CHANGES: list[tuple[str, Callable[[Shop], Awaitable[object]], set[str]]] = [
     ("this.yaml", lambda s: s.edit("n/this.yaml", "schedule", "labels: {a: b}\nschedule"), {"raw", "mart"}),
     ("files", lambda s: s.edit("lib/a.py", "1", "2"), {"side"}),
     ("folder", lambda s: s.do(lambda: os.rename(s.root / "m/late", s.root / "m/later")), {"late"}),  # noqa: PTH104
-    ("checks", lambda s: s.do(lambda: write(s.root, {"m/checked/checks/a.sql": ""})), set()),
     ("upstream", lambda s: s.do(lambda: write(s.root, {"m/gone/job.yaml": job_yaml("gone")})), {"gone"}),
     ("deleted", lambda s: s.agent.service.applier.delete_job("p", "m", "side"), {"side"}),
     ("replaced", lambda s: s.agent.apply("script", namespace="m"), {"script"}),
@@ -297,10 +295,10 @@ def test_all_jobs_are_sent_for_a_viewer(tmp_path: Path) -> None:
     assert server.asked[-1].path.endswith("/unchanged")
 
 
-@pytest.mark.parametrize("lacking", [0, 1])
+@pytest.mark.parametrize("excess", [0, 1])
 @in_loop
 async def test_a_large_request_is_one_command_with_bounded_verdicts(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lacking: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, excess: int
 ) -> None:
     specs = [{"path": f"job{number}", "yaml": job_yaml(f"job{number}")} for number in range(201)]
     specs[0]["yaml"] += "metadata: {scheduler: {queue: unserved}}\n"
@@ -309,11 +307,23 @@ async def test_a_large_request_is_one_command_with_bounded_verdicts(
         await agent.ok("POST", url, {"specs": specs[:2]})
         with_warning, plain = (len(row.verdict) for row in table.rows.jobs["p"].values())
         assert with_warning > plain
-        monkeypatch.setattr(unchanged_jobs, "VERDICTS_BYTES_MAX", with_warning + 200 * plain - lacking)
+        monkeypatch.setattr(unchanged_jobs, "VERDICTS_BYTES_MAX", with_warning + 200 * plain - excess)
         limits = msgspec.structs.replace(table.rows.limits, bytes_max=table.bytes_used + 1)
         await agent.replica.propose(c.SetLimits(0, limits))  # a second command would be refused
         await agent.ok("POST", url, {"specs": specs})
-        assert [bool(row.verdict) for row in table.rows.jobs["p"].values()] == [not lacking] + [True] * 200
+        first, *others = table.rows.jobs["p"].values()
+        assert (len(unchanged_jobs.stored_warnings([first])), bool(first.verdict)) == (0 if excess else 1, True)
+        assert all(row.verdict for row in others)
+
+
+@in_loop
+async def test_checks_that_appear_beside_an_unchanged_job_are_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with shop(tmp_path, monkeypatch) as made:
+        write(made.root, {"m/checked/checks/a.sql": ""})
+        done, stored = await made.apply()
+        assert (done.code, stored, "[allow: ignored_setting]" in done.err) == (0, set(), True)
 
 
 @pytest.mark.parametrize("limit", ["", "VERDICT_BYTES_MAX", "VERDICTS_BYTES_MAX"])
@@ -351,9 +361,9 @@ async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch
 @pytest.mark.parametrize(
     "files",
     [
-        {"m/load/job.yaml": LOAD.format("ls data")},
-        {"m/load/job.yaml": LOAD.format("./load.sh"), "m/load/assets/load.sh": "ls data"},
-        {"m/load/job.yaml": LOAD.format("./load.sh") + "files: [load.sh]", "load.sh": "ls data"},
+        {"m/load/job.yaml": SHELL_JOB.format("ls data")},
+        {"m/load/job.yaml": SHELL_JOB.format("./load.sh"), "m/load/assets/load.sh": "ls data"},
+        {"m/load/job.yaml": SHELL_JOB.format("./load.sh") + "files: [load.sh]", "load.sh": "ls data"},
     ],
     ids=["script", "asset", "files"],
 )

@@ -57,7 +57,7 @@ def test_founders_start_in_any_order_the_fourth_stands_by_and_the_fifth_makes_fi
         five.wait_roles(leader=1, follower=2)
         first, *_others = five.members
         works(five, first, "three")
-        first.apply("with-files", "in/lib/tool", files={"tool": "#!/bin/sh\necho joined\n"})
+        first.apply("with-files", "lib/tool", files={"tool": "#!/bin/sh\necho joined\n"})
         fourth = five.newcomer("fourth")
         fourth.start()
         five.wait_roles(leader=1, follower=2, standby=1)

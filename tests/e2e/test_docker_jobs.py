@@ -189,7 +189,7 @@ task:
         umask 77; echo '{\\"rows\\": 44}' > /data/out/outputs.json"
 hooks:
   - {name: shell, instance: get, hooktype: pre, config: {SCRIPT: seq 42 > $WORKSPACE/rows}}
-  - {name: shell, instance: cache, config: {SCRIPT: mkdir -p out/cache/module; chmod -R a-w out/cache}}
+  - {name: shell, instance: cache, config: {SCRIPT: mkdir -p ../out/cache/module; chmod -R a-w ../out/cache}}
   - name: shell
     instance: send
     config: {SCRIPT: 'cat $WORKSPACE/made/count; echo {{ .tasks.container.outputs.rows }}'}
@@ -257,7 +257,7 @@ task:
     GREETING: hello {{ .DSTART }}
     COMMAND: |
       body='{"scheduled_at": "'"$SCHEDULED_AT"'", "instance_name": "container", "instance_type": "TYPE_TASK"}'
-      url="$OPTIMUS_HOST/api/v1beta1/project/$PROJECT/job/$JOB_NAME/run_input"
+      url="$OPTIMUS_HOST/api/v1beta1/project/$PRIME_PROJECT/job/$PRIME_JOB/run_input"
       wget -q -O - --header 'Content-Type: application/json' --post-data "$body" "$url"
 """
     run = agent.wait_final(submit_file(agent, text))

@@ -37,10 +37,8 @@ dependencies:
 task: {name: shell, config: {SCRIPT: echo published}}
 """
 
-# The page's jobs have an edition. These have none, like the examples in the manual of 0.29.0.
-WITHOUT_EDITION: Final = {
-    "jobs/earlier/this.yaml": "edition: none",
-    "jobs/earlier/billing_jobs.py": """\
+BILLING: Final = {
+    "jobs/billing_jobs.py": """\
 import prime
 
 @prime.job(trigger={"webhook": {"secret": "SHOP_HOOK"}})
@@ -92,9 +90,9 @@ def test_the_examples_of_the_page_do_what_it_says(agent: AgentProcess, tmp_path:
     folder = tmp_path / "shop"
     page = (ROOT / "docs/events.md").read_text().replace(ADDRESS, agent.url)
     files = {
-        "optimus.yaml": f"{PROJECT}\nedition: 2027",
+        "optimus.yaml": PROJECT,
         **dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", page, re.DOTALL)),
-        **WITHOUT_EDITION,
+        **BILLING,
     }
     files["jobs/publish/job.yaml"] = HELD
     for name, text in files.items():

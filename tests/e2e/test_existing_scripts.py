@@ -20,6 +20,7 @@ FILES = {
 version: 3
 name: orders
 files: [scripts, data]
+allow: [edited_files]
 steps:
   fetch: {task: shell, secrets: [API_TOKEN], config: {SCRIPT: scripts/fetch.sh}}
   report: {task: python, after: [fetch], config: {FILE: scripts/report.py}}
@@ -130,7 +131,7 @@ def test_scripts_share_their_folder_and_get_their_variables(agent: AgentProcess,
     assert run["state"] == "success"
     assert (printed(agent, run, "fetch"), printed(agent, run, "report")) == (b"token ***\n", REPORT)
     edited, created = lost_files(run)
-    assert ("data/rows.csv" in edited, "report.txt" in created, "rows.csv" in created) == (True, True, False)
+    assert (edited, "report.txt" in created, "rows.csv" in created) == ("", True, False)
 
 
 def test_files_for_a_later_step_and_returned_files_are_not_reported_as_lost(project: Project) -> None:
@@ -154,7 +155,7 @@ def raises():
 """
 
 
-def test_an_edit_is_logged_for_a_failed_script_but_not_for_a_failed_function_or_a_returned_file(
+def test_an_edit_does_not_hide_the_error_of_a_failed_task(
     project: Project,
 ) -> None:
     job = "version: 3\nname: exits\nfiles: [data]\nbehavior: {retry: {count: 0}}\ntask: {name: python}\n"
@@ -186,11 +187,10 @@ def test_a_script_without_a_workdir_is_warned_on_stderr_and_its_log_stays_as_it_
     assert "new_files" not in project.prime("run", "diff", project.run("job", "run", "note")["id"]).out
 
 
-def test_with_an_edition_an_edit_fails_the_task_and_only_a_named_repair_repeats_it(project: Project) -> None:
+def test_an_edit_fails_the_task_and_only_a_named_repair_repeats_it(project: Project) -> None:
     mails = project.folder / "mails"
     job = f"""
 version: 3
-edition: 2027
 name: mail
 files: [data]
 schedule: {{start_date: "2024-02-27", end_date: "2024-03-03", interval: 0 2 * * *}}
@@ -338,13 +338,12 @@ def failed_day(project: Project, keys: str) -> Path:
 @pytest.mark.parametrize(
     ("keys", "is_fixed", "expected"),
     [
-        ("edition: 2027", True, "split\nsplit\npart-acme\n"),
-        ("edition: 2027", False, "split\npart-acme part-test\n"),
-        ("edition: 2027\nallow: [old_files]", True, "split\nsplit\npart-acme part-test\n"),
-        ("edition: none", True, "split\nsplit\npart-acme part-test\n"),
+        ("", True, "split\nsplit\npart-acme\n"),
+        ("", False, "split\npart-acme part-test\n"),
+        ("allow: [old_files]", True, "split\nsplit\npart-acme part-test\n"),
     ],
 )
-def test_an_edition_repairs_changed_code_in_a_new_folder(
+def test_changed_code_is_repaired_in_a_new_folder(
     project: Project, keys: str, is_fixed: bool, expected: str
 ) -> None:
     before = "  fetch: {task: shell, config: {SCRIPT: 'true'}}\n"  # without the rule, its success keeps the folder
@@ -356,7 +355,7 @@ def test_an_edition_repairs_changed_code_in_a_new_folder(
 
 
 def test_starting_over_repeats_successful_steps_only_on_request(project: Project) -> None:
-    seen = failed_day(project, "edition: 2027")
+    seen = failed_day(project, "")
     job = (project.folder / "jobs/nightly/job.yaml").read_text()
     project.apply({"jobs/nightly/job.yaml": job.replace("echo part-*", "echo loaded part-*")})
     prime("repair", "nightly", "--yes", "--wait", "--host", project.agent.url, folder=project.folder)
@@ -366,7 +365,7 @@ def test_starting_over_repeats_successful_steps_only_on_request(project: Project
 
 
 def test_a_repair_reruns_the_step_that_names_an_edited_script_beside_it(project: Project) -> None:
-    seen = failed_day(project, 'edition: 2027\nworkdir: ""')
+    seen = failed_day(project, 'workdir: ""')
     project.apply({"split.sh": "touch part-acme\n"})
     project.prime("repair", "nightly", "--stale", "--yes", "--wait")
     assert seen.read_text().count("split") == 2

@@ -12,7 +12,6 @@ from tests.project.trees import write
 pytestmark = [pytest.mark.system, pytest.mark.e2e]
 WAIT = "touch $MARKS/$PRIME_RUN_ID; until [ -e $MARKS/go ]; do sleep 0.1; done"
 PROJECT = f"""\
-edition: 2027
 project: shop
 jobs:
   harmless: &job

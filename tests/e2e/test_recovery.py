@@ -187,7 +187,7 @@ def test_a_saved_cluster_goes_on_elsewhere(
     old.apply("gated", evidence.script)
     old.apply(
         "secret",
-        'in/lib/tool && test "$(cat in/query.sql) $(echo {{.secret.WORD}} | tr a-z b-za)" = "select yzaaz"',
+        'lib/tool && test "$(cat query.sql) $(echo {{.secret.WORD}} | tr a-z b-za)" = "select yzaaz"',
         assets={"query.sql": "c2VsZWN0"},
         files={"tool": "#!/bin/sh\n"},
     )

@@ -34,9 +34,9 @@ SEEN = (CANARY.encode(), b"9f3e", CANARY.encode().hex().encode())
 USE = """
 id -un
 printf %s "$PASSWORD" | sha256sum | cut -c 1-64
-test "$(cat in/query.sql)" = "select $PASSWORD"
-touch out/used
-while [ ! -e out/go ]; do sleep 0.2; done
+test "$(cat query.sql)" = "select $PASSWORD"
+touch ../out/used
+while [ ! -e ../out/go ]; do sleep 0.2; done
 """
 NOTIFY = """
 behavior:
@@ -120,7 +120,7 @@ def test_a_secret_is_told_to_its_task_and_to_nobody_else(agent: AgentProcess) ->
     told = list(arguments_of(agent))
     assert len(told) > 2, "the agent, the supervisor and the task at least"
     assert not any(map(told_in, told)), "arguments, which every user of the host can read"
-    own = {f"attempts/{run_id}/shell/1/in/{name}" for name in (".secret", "query.sql")}
+    own = {f"attempts/{run_id}/shell/1/in/query.sql"}
     assert set(files_telling(agent.data_dir)) == own, "what the task itself is to read"
     (attempt / "out" / "go").touch()
     assert agent.wait_final(run_id)["state"] == "success", agent.output(run_id)

@@ -32,10 +32,10 @@ POLICY = {
 }
 MARKER = "marker-of-pay"
 KEEPS = f"""
-for file in out/rows "$WORKSPACE/rows" "$HOME/.netrc" "$COMMON/rows"; do echo {MARKER} "$PASSWORD" > "$file"; done
+for file in "$JOB_DIR/out/rows" "$WORKSPACE/rows" "$HOME/.netrc" "$COMMON/rows"; do echo {MARKER} "$PASSWORD" > "$file"; done
 mkdir -p "$PRIME_CACHE" && echo {MARKER} > "$PRIME_CACHE/package"
 mkfifo "$COMMON/gate"; echo $$ > "$COMMON/pid"; read -r _ < "$COMMON/gate"
-cat "$JOB_DIR/in/.secret" "$WORKSPACE/rows" > /dev/null && id -u
+cat "$JOB_DIR/out/rows" "$WORKSPACE/rows" > /dev/null && id -u
 """
 LOOKS = """
 id -u
@@ -116,7 +116,7 @@ def test_a_task_of_one_team_cannot_read_signal_or_starve_one_of_another(agent: A
 
     public = {agent.data_dir / "agent.json", agent.data_dir / "python-cache"}  # its addresses; the list of user ids
     files = sorted({*agent.data_dir.rglob("*"), *common.iterdir()} - public)
-    assert {".secret", "secret.key", "package", "rows", ".netrc"} <= {one.name for one in files}
+    assert {"secret.key", "package", "rows", ".netrc"} <= {one.name for one in files}
     looks = LOOKS.format(files=shlex.join(map(str, files)), pid=pid, marker=MARKER)
     assert output(agent, ads.run(looks)) == [ADS]
 

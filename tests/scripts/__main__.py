@@ -17,7 +17,7 @@ PROGRAM: Final = "python -m tests.scripts"
 
 def _describe(result: Result) -> str:
     case = result.case
-    features = {"edition": case.has_edition, "workdir": case.has_workdir, "retries": case.is_flaky}
+    features = {"workdir": case.has_workdir, "retries": case.is_flaky}
     words = [case.kind, *(name for name, is_on in features.items() if is_on)]
     words += [] if case.layout == "nothing" else [case.layout]
     return f"seed {case.seed} ({', '.join(words)})"

@@ -13,7 +13,6 @@ from tests.scripts import habits
 from tests.scripts.habits import OWN_FOLDER, Habit, Value
 from tests.scripts.slips import SLIPS
 
-EDITION: Final = 2027
 DAY: Final = "2024-03-01"  # that a repaired job loads
 FINISHED: Final = "finished"  # the topic of a script's last line
 SLIP_SHARE: Final = 0.4  # of the seeds
@@ -69,7 +68,6 @@ class Case:
     name: str
     kind: str
     habits: tuple[Habit, ...]
-    has_edition: bool
     has_workdir: bool
     layout: str
     is_flaky: bool
@@ -194,8 +192,6 @@ class Case:
                 keys["state"] = habit.state
         if self.value and self.value.channel == "env":
             keys["env"]["VALUE"] = self.value.template
-        if self.has_edition or any("edition" in habit.keys for habit in self.habits):
-            keys["edition"] = EDITION
         if self.has_workdir:
             keys["workdir"] = "shared"
         if self.layout == "hook":
@@ -213,7 +209,7 @@ class Case:
             job["schedule"] = {"start_date": "2024-02-28", "end_date": "2024-03-03", "interval": "0 2 * * *"}
             job["window"] = {"size": "1d"}
             job["behavior"]["needs_ticks"] = "all"
-        plugin, config = self._task(starts_beside_files=self.has_workdir or "edition" in job)
+        plugin, config = self._task()
         before, after = self.other_commands()
         if self.layout in ("nothing", "hook"):
             return job | {"task": {"name": plugin, "config": config}}
@@ -223,14 +219,13 @@ class Case:
             steps["last"] = {"task": "shell", "config": {"SCRIPT": after}, "after": ["script"]}
         return job | {"steps": steps}
 
-    def _task(self, *, starts_beside_files: bool) -> tuple[str, dict[str, str]]:
+    def _task(self) -> tuple[str, dict[str, str]]:
         argument = f"'{self.value.template}'" if self.value and self.value.channel == "argument" else ""
         if self.kind == "python":
             return "python", {"FILE": f"{self.name}/run.py", "ARGS": argument}
-        here = self.name if starts_beside_files else f"$JOB_DIR/in/{self.name}"
         if self.kind == "shell":
-            return "shell", {"SCRIPT": f'sh "{here}/run.sh" {argument}'}
-        return "shell", {"SCRIPT": f'HERE="{here}"\nset -- {argument}\n{self.shell_script()}'}
+            return "shell", {"SCRIPT": f'sh "{self.name}/run.sh" {argument}'}
+        return "shell", {"SCRIPT": f'HERE="{self.name}"\nset -- {argument}\n{self.shell_script()}'}
 
     def _function(self, outside: Path) -> str:
         keys = self._common_keys(outside) | {"owner": "me", "typed_params": True}
@@ -252,11 +247,11 @@ class Case:
         )
 
 
-def draw(seed: int, *, editions: bool = True) -> Case:
-    """Return the case of a seed. editions: the program under test has them."""
-    case = _with_habits(seed, editions=editions)
+def draw(seed: int) -> Case:
+    """Return the case of a seed."""
+    case = _with_habits(seed)
     rng = Random(f"slip {seed}")
-    has_slip = editions and case.layout != "repair" and rng.random() < SLIP_SHARE
+    has_slip = case.layout != "repair" and rng.random() < SLIP_SHARE
     return _with_slip(case, rng.choice(SLIPS)(rng)) if has_slip else case
 
 
@@ -264,15 +259,14 @@ def _with_slip(case: Case, slip: Habit) -> Case:
     """Return a case with a slip instead of its habits, in a job that can have that slip."""
     case = replace(case, habits=(slip,), is_flaky=False)
     if slip.job_text:
-        return replace(case, kind="shell", layout="nothing", has_edition=True, has_workdir=False)
+        return replace(case, kind="shell", layout="nothing", has_workdir=False)
     if slip.state and case.kind == "function":  # a function has `prime.State` instead
         return replace(case, kind="python")
     return case
 
 
-def _with_habits(seed: int, *, editions: bool) -> Case:
+def _with_habits(seed: int) -> Case:
     rng = Random(seed)
-    has_edition = rng.random() < 0.35 and editions
     layout = rng.choice(["nothing"] * 9 + ["before", "after", "hook"] * 3 + ["repair"])
     if layout == "repair":
         drawn = [habits.splits_accounts()]
@@ -286,7 +280,6 @@ def _with_habits(seed: int, *, editions: bool) -> Case:
         name=f"job{seed}",
         kind=rng.choice(["shell", "shell", "inline", "python", *["function"] * fits_a_function]),
         habits=tuple(drawn),
-        has_edition=has_edition,
         has_workdir=rng.random() < 0.5 or layout == "repair",
         layout=layout,
         is_flaky=rng.random() < 0.15 and layout != "repair",

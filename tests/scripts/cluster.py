@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from tests.scripts.cases import DAY, EDITION, Case
+from tests.scripts.cases import DAY, Case
 from tests.scripts.checkout import Run, make_outside, make_repository, take_sent, write
 
 LIMIT_S: Final = 120.0  # for the agent's start, a command or a run
@@ -85,13 +85,6 @@ class Cluster:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(urllib.request.Request(self.url + path, data, headers), timeout=LIMIT_S) as response:
             return json.load(response)
-
-    def has_editions(self) -> bool:
-        """Return whether the program accepts the key `edition`."""
-        folder = self.folder / "probe"
-        task = "task: {name: shell, config: {SCRIPT: echo}}"
-        write(folder, {"job.yaml": f"version: 3\nname: probe\nowner: me\nedition: 2027\n{task}\n"})
-        return self.command("job", "validate", "job.yaml", folder=folder)[0]
 
 
 @contextmanager
@@ -163,7 +156,7 @@ class Batch:
         inline = [case for case in self._cases.values() if case.is_in_project_file]
         if inline:
             jobs = "".join(case.project_file_entry(self._outside(case)) for case in inline)
-            write(self._folder, {"prime.yaml": f"edition: {EDITION}\nproject: {self._project}\njobs:\n{jobs}"})
+            write(self._folder, {"prime.yaml": f"project: {self._project}\njobs:\n{jobs}"})
         else:
             project = {"project": {"name": self._project}, "namespaces": [{"name": "main", "job": {"path": "jobs"}}]}
             write(self._folder, {"optimus.yaml": json.dumps(project)})
@@ -186,7 +179,7 @@ class Batch:
     def _repetitions(self, printed: str) -> Iterator[str]:
         """Yield a printed warning for each job that has it. The apply prints it once, and names only a few places."""
         report = json.loads(self._cluster.command("job", "validate", "-o", "json", folder=self._folder)[1])
-        for warning in (*report["warnings"], *report.get("advisories", ())):
+        for warning in report["warnings"]:
             text = warning["message"].partition(" (in the job ")[0]
             if text.partition("; ")[0] in printed:
                 yield f"{warning['file']}: warning: {warning['key']}: {text}"

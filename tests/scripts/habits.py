@@ -232,11 +232,7 @@ def _reads_variable(topic: str, name: str, default: str = "") -> Habit:
 def has_a_default(rng: Random) -> Habit:
     """It has its own default for a variable that its user does not set."""
     name = rng.choice(["START_DATE", "END_DATE", "PROJECT", "NAMESPACE", "JOB_NAME", "BATCH_SIZE", "LOG_LEVEL"])
-    habit = _reads_variable("default", name, "2020-01-01")
-    if name in ("BATCH_SIZE", "LOG_LEVEL"):
-        return replace(habit, is_harmless=True)
-    renamed = replace(_reads_variable("default", f"MY_{name}", "2020-01-01"), is_harmless=True)
-    return replace(habit, remedies={"[Rr]ename": renamed, "edition": replace(habit, keys={"edition": []})})
+    return replace(_reads_variable("default", name, "2020-01-01"), is_harmless=True)
 
 
 def is_configured_by_a_dotenv_file(rng: Random) -> Habit:
@@ -342,7 +338,7 @@ def takes_an_optional_filter(rng: Random) -> Habit:
             as_text='customer or ""',
             given=given,
         )
-        return _receives(value, "customer|<no value>", "no value|missing value|omit|optional")
+        return _receives(value, "customer", "no value|missing value|omit|optional")
 
     careful = replace(spelled(f"{{{{ with {read} }}}}{{{{ . }}}}{{{{ end }}}}"), is_harmless=True)
     indexed = spelled(f"{{{{ {read} }}}}")

@@ -39,9 +39,8 @@ class Result:
 
 def search(cluster: Cluster, seeds: Sequence[int]) -> Iterator[Result]:
     """Yield the result of each seed, and that of its case after following any advice."""
-    editions = cluster.has_editions()
     for start in range(0, len(seeds), BATCH_SEEDS):
-        cases = [draw(seed, editions=editions) for seed in seeds[start : start + BATCH_SEEDS]]
+        cases = [draw(seed) for seed in seeds[start : start + BATCH_SEEDS]]
         outcomes = run_cases(cluster, cases)
         changed = []
         for case in cases:

@@ -187,13 +187,10 @@ def keeps_a_cursor_in_state(rng: Random) -> Habit:
             writing('{"rows": 17, "page": "%d"}'),
             writing('{"state": {"page": %d}}'),
             writing('{"_state": {"page": %d}}', "outputs.json"),
-        ]
-        like_quiet_runs = [
             writing('{"next": %d}'),
             writing('{"_state": {}, "page": %d}'),
             writing('{"_state": {"page": %d}}', "$JOB_DIR/out/state.json"),
         ]
-        slips += [replace(slip, keys={"edition": []}) for slip in like_quiet_runs]
         return replace(rng.choice(slips), remedies={"_state": saved})
     return rng.choice([saved, _look_alike(writing('{"page": 17, "_state": {"page": %d}}'))])
 
@@ -203,14 +200,13 @@ def pads_a_variable(rng: Random) -> Habit:
     separator = rng.choice(["\t", " ", ", ", " |", ","])
     habit = Habit(
         topic="row",
-        about=("whitespace",),
+        about=(),
         shell='send row "a${SEPARATOR}b"',
         python='send("row", "a" + os.environ["SEPARATOR"] + "b")',
         env={"SEPARATOR": separator},
         dotenv=f"SEPARATOR='{separator}'\n",
     )
-    in_an_edition = _look_alike(replace(habit, keys={"edition": []}))
-    return rng.choice([in_an_edition, replace(habit, remedies={"edition": in_an_edition})])
+    return _look_alike(habit)
 
 
 def leaves_its_data_out(rng: Random) -> Habit:
@@ -249,9 +245,8 @@ def leaves_its_data_out(rng: Random) -> Habit:
         beside={f"{data}/a.csv": "1\n", f"{data}/b.csv": "2\n"},
         env={"INBOX": data},
         dotenv=f"INBOX={data}\n",
-        keys={"edition": []},
     )
-    sent = _look_alike(replace(habit, keys={"edition": [], "files": [data]}))
+    sent = _look_alike(replace(habit, keys={"files": [data]}))
     if rng.random() < 0.6:
         return replace(habit, remedies={"to `files`": sent})
     only_mentions_it = replace(habit, shell=f"echo no {data}/a.csv today", python=f'print("no {data}/a.csv today")')

@@ -523,7 +523,7 @@ def test_a_failed_test_can_be_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 def test_a_real_task_finds_its_files(folder: Path) -> None:
     write(folder, {"this.yaml": "files: [lib]", "lib/name": "{{ from lib }}"})
-    job = "version: 3\nname: reader\nowner: me\ntask: {name: shell, config: {SCRIPT: grep -q from in/lib/name}}\n"
+    job = "version: 3\nname: reader\nowner: me\ntask: {name: shell, config: {SCRIPT: grep -q from lib/name}}\n"
     test = "version: 1\ntests: [{name: reads, at: 2026-03-02, given: {all: real}, expect: {state: success}}]\n"
     write(folder, {"jobs/reader/job.yaml": job, "jobs/reader/job.test.yaml": test})
     done = prime("test", "reader", folder=folder)

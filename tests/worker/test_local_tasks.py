@@ -99,7 +99,7 @@ async def test_p13_a_shutdown_uses_up_no_retry_and_work_that_may_have_finished_g
 
 LEAKS = """
 printf 'token %.6s' "$TOKEN"; echo other >&2
-until [ -e out/go ]; do sleep 0.2; done
+until [ -e ../out/go ]; do sleep 0.2; done
 echo "${TOKEN#??????}"
 printf '%s\\n' "$KEY" | sed 's/$/\\r/' >&2
 printf 'cut %.9s' "$TOKEN"
@@ -206,14 +206,14 @@ task:
     SCRIPT: |
       #!/usr/bin/env bash
       [[ $PRIME_INSTANCE == shell.? ]] && echo "$PRIME_INSTANCE {{ .item }}" >> "FILE"
-      echo '{"id": {{ .item }} }' > out/outputs.json
+      echo '{"id": {{ .item }} }' > $JOB_DIR/out/outputs.json
 hooks:
   - name: shell
     instance: list
     hooktype: pre
     config:
       SCRIPT: |
-        echo '{"ids": [{{ .params.id }}, {{ .params.size }}]}' > out/outputs.json
+        echo '{"ids": [{{ .params.id }}, {{ .params.size }}]}' > $JOB_DIR/out/outputs.json
   - name: shell
     instance: sum
     config:

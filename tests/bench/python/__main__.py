@@ -111,7 +111,7 @@ def main() -> None:
         try:
             apply(agent, "task", {"name": "python"}, script)
             python, _cold_s = run(agent, "task", "python")
-            apply(agent, "ready", {"name": "shell", "config": {"SCRIPT": f"exec {python} in/main.py"}}, script)
+            apply(agent, "ready", {"name": "shell", "config": {"SCRIPT": f"exec {python} main.py"}}, script)
             print("| | CPU time of the task | of the agent |\n|---|---|---|")
             apply_function(agent, Path(folder, "project"), script)
             totals = []

@@ -1,4 +1,4 @@
-"""A project with an edition and no windows never hears of ticks, windows, `DSTART` or the default start date."""
+"""A project without windows never hears of ticks, windows, `DSTART` or the default start date."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ from tests.leader.receivers import Receiver, receiver
 
 JARGON = re.compile(r"(?i)\b(ticks?|windows?|DSTART|DEND|2000-01-0\d|Jan 2000)\b")
 PROJECT = """\
-edition: 2027
 project: {{name: shop, config: {{executor: process}}}}
 jobs:
   export:

@@ -202,7 +202,7 @@ class Shop:
         values = dict(spec.environment)
         if values["PRIME_INSTANCE"].startswith("dbt"):
             return replace(spec, environment=values | self._build(spec))
-        job = values["JOB_NAME"]
+        job = values["PRIME_JOB"]
         day = datetime.fromisoformat(values["DSTART"]).day
         if job in project.REPORTS:
             (self._reports[job, day],) = self.sql(_report(job, day))

@@ -30,7 +30,7 @@ class QuietShop(Shop):
 
     def attempted(self, spec: AttemptSpec) -> AttemptSpec:
         attempted = super().attempted(spec)
-        if spec.environment["JOB_NAME"] == "load":
+        if spec.environment["PRIME_JOB"] == "load":
             day = datetime.fromisoformat(spec.environment["DSTART"]).date()
             report = DataReport()
             report.add(self.sql(f"select id, cents from shop.events where day = '{day}' order by id"))

@@ -15,7 +15,7 @@ SOURCES = ("ingest.a", "ingest.b", "ingest.c")
 DAY = "{{ .START_DATE }}"
 SUM = "awk '{ sum += $1 } END { print sum }'"
 SCRIPTS = {  # each source has the number of its day
-    **dict.fromkeys(SOURCES, f"day={DAY}; echo ${{day##*-}} > $JOB_NAME.$day"),
+    **dict.fromkeys(SOURCES, f"day={DAY}; echo ${{day##*-}} > $PRIME_JOB.$day"),
     "join": f"cat ingest.a.{DAY} ingest.b.{DAY} ingest.c.{DAY} | {SUM} > join.{DAY}",
     "weekly": f'for n in 0 1 2 3 4 5 6; do cat join.$(date -d "{DAY} $n days" +%F); done | {SUM} > weekly.{DAY}',
     "site": f"cat join.* | {SUM} > total",
@@ -24,7 +24,7 @@ SCRIPTS = {  # each source has the number of its day
 
 def job(name: str, root: Path, *above: str, interval: str = "0 2 * * *", **window: str) -> dict[str, str]:
     """Without a window it needs only its latest tick."""
-    script = f"set -e; cd {root}; {SCRIPTS[name]}; echo $JOB_NAME $SCHEDULED_AT >> written"
+    script = f"set -e; cd {root}; {SCRIPTS[name]}; echo $PRIME_JOB $SCHEDULED_AT >> written"
     file = {
         "version": 3,
         "name": name,

@@ -24,7 +24,6 @@ pytestmark = [pytest.mark.failover, pytest.mark.timeout(900)]
 ROWS: Final = 20_000  # of each file, which takes a sender about two seconds
 PROJECT: Final = """
 version: 1
-edition: 2027
 project: {{name: shop, config: {{executor: process}}}}
 namespaces: [{{name: n, job: {{path: jobs}}, variables: {{INBOX: {inbox}}}}}]
 """

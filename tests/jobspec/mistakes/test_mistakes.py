@@ -31,7 +31,8 @@ def export():
     print(target())
 
 @prime.job(after=export)
-def report(event): ...
+def report(event, export):
+    print(export)
 """
 OPTIONAL = {"who": {"required": False}, "limit": {"type": "integer", "required": False}}
 

@@ -30,15 +30,17 @@ def _is_called_by_name(function: ast.FunctionDef | ast.AsyncFunctionDef) -> bool
     return all(_name_of(decorator) in ("job", "step") for decorator in decorators)
 
 
-def _python_part(file: str, definition: str, roots: Iterable[ast.AST], required: Collection[str]) -> Part:
+def _python_part(file: str, definition: str, roots: Collection[ast.AST], required: Collection[str]) -> Part:
     nodes = [node for root in roots for node in ast.walk(root)]
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     strings = "\n".join(filter(None, (_string(node) for node in nodes if node not in docstrings)))
     renamed = {node.name for node in nodes if isinstance(node, ast.alias) and node.asname}
+    arguments = {one.arg for root in roots if isinstance(root, ast.arguments) for one in (*root.args, *root.kwonlyargs)}
+    others = (node for node in nodes if not (isinstance(node, ast.Name | ast.arg) and _name_of(node) in arguments))
     return Part(
         file,
         definition,
-        names=frozenset(map(_name_of, nodes)) | renamed,
+        names=frozenset(map(_name_of, others)) | renamed,
         commands=strings,
         words=paths_in(strings),
         imports=frozenset(path for node in nodes for path in _imported(file, node)),
