@@ -72,7 +72,9 @@ def test_a_day_chooses_the_tick_with_its_data(project: Project) -> None:
 
 
 def test_secrets_come_from_the_environment_and_a_missing_one_is_named(project: Project) -> None:
-    project.job("""echo {{ .proj.who }} {{ .secret.TOKEN }}; echo '{"a": "{{ .secret.TOKEN }}"}' > $JOB_DIR/out/outputs.json""")
+    project.job(
+        """echo {{ .proj.who }} {{ .secret.TOKEN }}; echo '{"a": "{{ .secret.TOKEN }}"}' > $JOB_DIR/out/outputs.json"""
+    )
     done = project.exec("--environment", "dev", MY_TOKEN="sesame")
     assert (done.code, done.out) == (0, "dev sesame\n"), "an agent keeps no output with a secret"
     for words, named in ((["--environment=dev"], "MY_TOKEN"), (["--environment=local"], "local.secrets"), ([], "")):

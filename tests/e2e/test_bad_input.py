@@ -70,7 +70,7 @@ def test_an_asset_may_not_leave_its_folder(agent: AgentProcess) -> None:
 
 def test_output_past_the_limit_is_bounded_and_the_gap_is_shown_p12(agent: AgentProcess) -> None:
     size = effort(short=320, long=1024) * MIB
-    agent.apply("loud", f"echo first; yes $(printf %01000d 0) | head -c {size}; echo last")
+    agent.apply("loud", f"echo first; head -c {size} < <(yes $(printf %01000d 0)); echo last")
     run_id = agent.submit("loud")
     assert agent.wait_final(run_id, 200)["state"] == "success"
     logs = agent.data_dir / "logs" / run_id / "shell" / "1"

@@ -343,9 +343,7 @@ def failed_day(project: Project, keys: str) -> Path:
         ("allow: [old_files]", True, "split\nsplit\npart-acme part-test\n"),
     ],
 )
-def test_changed_code_is_repaired_in_a_new_folder(
-    project: Project, keys: str, is_fixed: bool, expected: str
-) -> None:
+def test_changed_code_is_repaired_in_a_new_folder(project: Project, keys: str, is_fixed: bool, expected: str) -> None:
     before = "  fetch: {task: shell, config: {SCRIPT: 'true'}}\n"  # without the rule, its success keeps the folder
     seen = failed_day(project, before + keys)
     if is_fixed:

@@ -284,12 +284,12 @@ async def test_the_callback_gives_what_the_attempt_itself_was_given(tmp_path: Pa
         await apply(agent, hooks)
         run = await agent.submit()
         name = await agent.running(run["id"])
-        write(agent, run, '{"rows": [1, 2]}')
+        write(agent, run, '{"rows": 12}')
         agent.engine.release(name)
         name = await agent.running(run["id"], "container-hook")
         path = f"/{agent.worker.attempts[name].capability}/api/v1beta1/project/p/job/hello/run_input"
         async with agent.callbacks.post(path, json={}) as response:
-            assert (await response.json())["envs"]["GOT"] == "[1 2]"
+            assert (await response.json())["envs"]["GOT"] == "12"
         agent.engine.release(name)
         await agent.ended(run["id"])
 

@@ -29,7 +29,7 @@ echo '<script>alert(1)</script>' > '{MARKUP}.html'
 echo '<svg onload="alert(1)"/>' > chart.svg
 echo {PIXEL} | base64 -d > dot.png
 (echo 'n;"a;b"'; seq 1500 | sed 's/$/;"say ""hi"" twice"/') > rows.csv
-yes $(seq -s, 200) | head -c 6000000 > long.txt
+head -c 6000000 < <(yes $(seq -s, 200)) > long.txt
 """
 
 

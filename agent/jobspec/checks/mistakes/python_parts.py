@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from agent.jobspec.checks.mistakes.script_parts import VARIABLES, Access, Part, module_paths, paths_in
 
