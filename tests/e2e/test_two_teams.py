@@ -32,10 +32,10 @@ POLICY = {
 }
 MARKER = "marker-of-pay"
 KEEPS = f"""
-for file in "$JOB_DIR/out/rows" "$WORKSPACE/rows" "$HOME/.netrc" "$COMMON/rows"; do echo {MARKER} "$PASSWORD" > "$file"; done
+for file in ../out/rows "$WORKSPACE/rows" "$HOME/.netrc" "$COMMON/rows"; do echo {MARKER} "$PASSWORD" > "$file"; done
 mkdir -p "$PRIME_CACHE" && echo {MARKER} > "$PRIME_CACHE/package"
 mkfifo "$COMMON/gate"; echo $$ > "$COMMON/pid"; read -r _ < "$COMMON/gate"
-cat "$JOB_DIR/out/rows" "$WORKSPACE/rows" > /dev/null && id -u
+cat ../out/rows "$WORKSPACE/rows" > /dev/null && id -u
 """
 LOOKS = """
 id -u

@@ -23,6 +23,7 @@ Open = Callable[..., Shell]
 
 # Any file of the agent's that the task can read is printed. Its own files and the packages are not the agent's.
 LOCAL: Final = """\
+set +e
 id -u
 grep CapEff /proc/self/status
 for file in {files} /proc/$PPID/environ; do head -c 1 $file >/dev/null 2>&1 && echo "read $file"; done
