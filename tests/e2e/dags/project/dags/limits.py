@@ -29,7 +29,7 @@ with DAG("limits", schedule=None):
 
     @task
     def tells():
-        os.environ["AIRFLOW_CONN_VAULT"] = "generic://user:of-a-backend@host"  # unknown to prime
+        os.environ["AIRFLOW_CONN_VAULT"] = "generic://user:of-a-backend@host"  # not a secret that prime knows
         print(password := BaseHook.get_connection("vault").password)
         raise ValueError(password)
 
