@@ -38,8 +38,9 @@ from prime._contract import (
 
 # The names that prime itself uses in each folder
 _IN_INPUTS: Final = frozenset({".env", ".secret", VALUES_FOLDER}).__contains__
-_IN_ATTEMPT: Final = re.compile(r"in|out|workspace|\.env|\.secret|\.unhandled-stop|\.volume-\d+").fullmatch
-_IN_HOME: Final = re.compile(r"in|out|workspace|\..*").fullmatch  # the attempt's directory may be its user's HOME
+_IN_EVERY_ATTEMPT: Final = r"in|out|workspace|deployed|deployed\.lock"  # the last two replace those of a lost workdir
+_IN_ATTEMPT: Final = re.compile(rf"{_IN_EVERY_ATTEMPT}|\.env|\.secret|\.unhandled-stop|\.volume-\d+").fullmatch
+_IN_HOME: Final = re.compile(rf"{_IN_EVERY_ATTEMPT}|\..*").fullmatch  # the directory may be its user's HOME
 _OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
 _UNKNOWN_STATE: Final = FileState(size=-1, written_ns=0, read_ns=0)  # every file differs from it
 _MEANT_AS_STATE: Final = frozenset({STATE_FILE, OUTPUTS_FILE, f"$JOB_DIR/{OUTPUTS_FILE}"})

@@ -21,6 +21,7 @@ PROJECT = {
     "jobs/export/job.yaml": f"""{HEAD}
 workdir: shared
 files: [scripts]
+allow: [edited_files]
 volumes: ["archive:/archive", "models:/models"]
 steps:
   fetch: {{task: container, config: {{IMAGE: "{IMAGE}", COMMAND: su nobody -s /bin/sh scripts/fetch.sh}}}}

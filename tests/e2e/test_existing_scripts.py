@@ -155,16 +155,14 @@ def raises():
 """
 
 
-def test_an_edit_does_not_hide_the_error_of_a_failed_task(
-    project: Project,
-) -> None:
+def test_an_edit_does_not_hide_the_error_of_a_failed_task(project: Project) -> None:
     job = "version: 3\nname: exits\nfiles: [data]\nbehavior: {retry: {count: 0}}\ntask: {name: python}\n"
     script = "open('data/rows.csv', 'w').write('edited')\nraise SystemExit(3)\n"
     files = {"jobs/exits/job.yaml": job, "jobs/exits/assets/main.py": script, "jobs/edit_jobs.py": EDITING_FUNCTIONS}
     project.apply({"jobs/this.yaml": "owner: tests\n", **files})
     runs = [project.run("job", "run", name) for name in ("exits", "raises", "returns")]
-    found = [(run["state"], "data/rows.csv" in lost_files(run)[0]) for run in runs]
-    assert found == [("failed", True), ("failed", False), ("success", False)]
+    found = [(run["state"], "data/rows.csv" in run["instances"][0]["attempts"][-1]["message"]) for run in runs]
+    assert found == [("failed", False), ("failed", False), ("failed", True)]
 
 
 def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
@@ -176,15 +174,11 @@ def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
     assert kept.read_text() == "seen\nseen\n"
 
 
-def test_a_script_without_a_workdir_is_warned_on_stderr_and_its_log_stays_as_it_is(
-    agent: AgentProcess, project: Project
-) -> None:
+def test_a_script_without_a_workdir_is_warned_once_in_its_log(project: Project) -> None:
     job = "version: 3\nname: note\ntask: {name: shell, config: {SCRIPT: echo 1 | tee seen.txt}}\n"
     project.apply({"jobs/this.yaml": "owner: tests\n", "jobs/note/job.yaml": job})
     followed = project.prime("job", "run", "note", "--follow")
-    assert ("seen.txt" in followed.err, "seen.txt" in followed.out) == (True, False)
-    project.apply({"jobs/note/job.yaml": job.replace("seen.txt", "other.txt")})
-    assert "new_files" not in project.prime("run", "diff", project.run("job", "run", "note")["id"]).out
+    assert ("seen.txt" in followed.err, followed.out.count("seen.txt")) == (False, 1)
 
 
 def test_an_edit_fails_the_task_and_only_a_named_repair_repeats_it(project: Project) -> None:
@@ -230,9 +224,9 @@ def test_a_rerun_gets_the_fixed_code_and_keeps_the_edits_of_earlier_steps(
     assert fixed["instances"][0]["attempts"] == []
 
 
-@pytest.mark.parametrize(("allow", "is_warned"), [("", True), ("allow: [old_files]\n", False)])
+@pytest.mark.parametrize(("allow", "is_warned"), [("", True), (", old_files", False)])
 def test_a_changed_step_that_reruns_over_its_old_files_is_named(project: Project, allow: str, is_warned: bool) -> None:
-    job = FILES["jobs/orders/job.yaml"] + allow
+    job = FILES["jobs/orders/job.yaml"].replace("edited_files", f"edited_files{allow}")
     project.apply({"scripts/words.py": "TITLE = missing\n", "jobs/orders/job.yaml": job})
     failed = project.run("job", "run", "orders")
     project.apply({"scripts/words.py": FILES["scripts/words.py"]})

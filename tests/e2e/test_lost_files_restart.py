@@ -62,7 +62,7 @@ def test_attempts_that_outlive_their_agent_are_checked_like_any_other(tmp_path: 
         for job, run_id in runs.items():
             run = agent.wait_final(run_id)
             last = run["instances"][0]["attempts"][-1]
-            said = last["message"] + last["facts"].get("warnings", "")
+            said = last["message"] + last["facts"].get("deleted_files", "")
             found[job] = run["state"], [name for name in ("sent.txt", "state.txt", "query.sql") if name in said]
         assert found == EXPECTED
     finally:

@@ -111,7 +111,9 @@ def test_what_is_scraped_is_what_is_documented(watched: Watched) -> None:
 def _watcher(watched: Watched, tmp_path: Path) -> Iterator[None]:
     """A watcher for one test. It would outlive its agent, so it is stopped afterwards."""
     client = watched.cluster.client()
-    watched.cluster.members[0].apply("ingest", "true", extra=f"trigger: {{files: '{tmp_path}/*.csv'}}\n")
+    watched.cluster.members[0].apply(
+        "ingest", "true", behavior="max_active_runs: 1", extra=f"trigger: {{files: '{tmp_path}/*.csv'}}\n"
+    )
     yield
     client.post(path("projects", "p", "schedules", "disable"), {"jobs": ["ingest"], "reason": "the test has ended"})
     for run in client.get(path("runs"), project="p", job="ingest--watch", consistent=True)["runs"]:

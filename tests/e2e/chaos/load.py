@@ -37,7 +37,7 @@ note end
 {end}
 """
 _BEATS: Final = "for _ in $(seq {count}); do sleep 0.1; note beat; done"
-_STUBBORN: Final = "trap 'note term' TERM\n" + _BEATS
+_STUBBORN: Final = "set +e; trap 'note term' TERM\n" + _BEATS
 _FIRST_FAILS: Final = '[ "$PRIME_ATTEMPT" != 1 ] || { note fail; exit 3; }'
 _MINUTES: Final = "for _ in $(seq 300); do [ ! -e $EVIDENCE/over ] || break; sleep 1; note beat; done"
 _JOB: Final = """

@@ -59,11 +59,10 @@ def deliver(shop, name, text="1"):
     (shop.data / "draft").rename(shop.data / "inbox" / name)
 
 
-def test_a_follower_bills_each_file_once_after_its_warnings_are_fixed(shop):
+def test_a_follower_bills_each_file_once_after_its_warning_is_fixed(shop):
     assert "trigger: {success: [load]}" in shop.apply(LOAD + BILL.replace("KEYS", "after=load"))
     trigger = 'trigger={"success": [load]}'
-    assert "[allow: overlapping_runs]" in shop.apply(LOAD + BILL.replace("KEYS", trigger))
-    assert "warning" not in shop.apply(LOAD + BILL.replace("KEYS", trigger + ', behavior={"max_active_runs": 1}'))
+    assert "warning" not in shop.apply(LOAD + BILL.replace("KEYS", trigger))
 
     deliver(shop, "a.csv")
     shop.wait_written("began", 1)
@@ -76,7 +75,7 @@ def test_a_follower_bills_each_file_once_after_its_warnings_are_fixed(shop):
     assert shop.written("bill") == [["a.csv"], ["b.csv"], ["c.csv"]]
 
 
-def test_a_daily_report_counts_a_late_file_after_its_warnings_are_fixed(shop):
+def test_a_daily_report_counts_a_late_file_after_its_warning_is_fixed(shop):
     now = datetime.now(UTC).replace(microsecond=0)
     first = now - timedelta(days=2)
     day = str(first.date() - timedelta(days=1))
