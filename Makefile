@@ -135,6 +135,7 @@ release-fields: setup ## record the release's job keys, and the fields of its co
 	.venv/bin/python -m tests.releases
 release-data: setup ## record the data that the release's agent stores, and the logs of the run table tests
 	.venv/bin/python -m tests.releases.data
+	.venv/bin/python -m tests.releases.killed_cluster HEAD
 	.venv/bin/python -m pytest -q -p tests.releases.logs tests/runtable
 dist: dist-version dist-wheel dist-binary dist-image dist-chart dist-site ## build the release artifacts in dist/vVERSION: REPOSITORY=OWNER/NAME
 	scripts/dist sums

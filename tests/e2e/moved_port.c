@@ -1,4 +1,4 @@
-/* Preloaded into an agent: with MOVED_PORT=FROM:TO, its connections to port FROM of 127.0.0.1 go to port TO. */
+/* Preloaded into an agent: with MOVED_PORT=FROM:TO,..., its connections to port FROM of 127.0.0.1 go to port TO. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netinet/in.h>
@@ -13,7 +13,11 @@ int connect(int fd, __CONST_SOCKADDR_ARG address, socklen_t size) {
     return next(fd, address, size);
   const char *ports = getenv("MOVED_PORT");
   unsigned short from, to;
+  int length;
   struct sockaddr_in moved = *asked;
-  if (ports && sscanf(ports, "%hu:%hu", &from, &to) == 2 && asked->sin_port == htons(from)) moved.sin_port = htons(to);
+  while (ports && sscanf(ports, "%hu:%hu%n", &from, &to, &length) == 2) {
+    if (asked->sin_port == htons(from)) moved.sin_port = htons(to);
+    ports = ports[length] ? ports + length + 1 : NULL;
+  }
   return next(fd, &moved, sizeof moved);
 }

@@ -85,10 +85,10 @@ def main(name: str) -> None:
         with tarfile.open(HERE / name / "data.tar.gz", "w:gz") as archive:
             for path in sorted(root.iterdir()):
                 if path.suffix != ".log":
-                    archive.add(path, path.name, filter=_without_sockets)
+                    archive.add(path, path.name, filter=without_sockets)
 
 
-def _without_sockets(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+def without_sockets(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
     """Leave out what an agent makes anew, and the log's preallocated file, which holds nothing."""
     omitted = (".sock", "log/spare", "agent.json", "clock.json", "attempts-programs", "attempts-servers")
     return None if member.name.endswith(omitted) else member
