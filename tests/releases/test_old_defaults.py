@@ -1,0 +1,236 @@
+"""Jobs that 0.30.0 stored without an edition write the same after the upgrade, until an apply accepts the change."""
+
+import json
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from agent.client.client import path
+from agent.client.errors import Refused
+from tests.cli.terminal import prime
+from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.releases.installations import Installation, unpack_earlier
+
+pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover, pytest.mark.timeout(600)]
+
+RELEASE = "5bb61477"
+NAMES = "$PROJECT $NAMESPACE $JOB_NAME"
+FOLDER = 'echo "${PWD#"$JOB_DIR"}/"'
+PYTHON = "import os\nprint(os.path.relpath('.', os.environ['JOB_DIR']), os.environ['PROJECT'])"
+FUNCTION = """\
+import os, prime
+
+@prime.job(task={"config": {"INSTALL": "false", "PYTHON": "%s"}})
+def function():
+    print(os.environ["PROJECT"], os.environ["JOB_NAME"], "START_DATE" in os.environ)
+"""
+
+
+def shell(script, **keys):
+    return {"task": {"name": "shell", "config": {"SCRIPT": script}}, **keys}
+
+
+@dataclass
+class Case:
+    keys: dict
+    writes: str
+    assets: dict | None = None
+    instance: str = "shell"
+
+
+CASES = {
+    "continues": Case(shell("grep -q x /dev/null\necho 'a\\tb'"), "a\tb"),
+    "names": Case(shell(f"echo /data/$PROJECT/out {NAMES} $START_DATE"), "/data/p/out p n names 2026-03-02"),
+    "relative": Case(shell(f"echo '{{}}' > out/outputs.json; cat in/data/a.csv; {FOLDER}", files=["data"]), "1\n/"),
+    "dotenv": Case(
+        shell("grep -h -e ^REGION= -e ^TOKEN= in/.env in/.secret | cut -c1-6", env={"REGION": "eu"}, secrets=["TOKEN"]),
+        "REGION\nTOKEN=",
+    ),
+    "secret": Case(shell("false\ntest {{ .secret.TOKEN }} = open-sesame && echo right"), "right"),
+    "interpreter": Case(shell(f"#!{sys.executable}\n{PYTHON}"), ". p"),
+    "asset": Case({"task": {"name": "shell"}}, "a\tb\n/", {"load.sh": f"false\necho 'a\\tb'\n{FOLDER}\n"}),
+    "asset-interpreter": Case({"task": {"name": "shell"}}, ". p", {"script.sh": f"#!{sys.executable}\n{PYTHON}\n"}),
+    "padded": Case(
+        shell(
+            'echo "<$A> <$B> <$C> ${#TOKEN}"',
+            env={"A": " a\t", "B": "{{ if true }} full {{ end }}", "C": '{{ index .params "absent" }}'},
+            secrets=["TOKEN"],
+        ),
+        "<a> <full> <> 11",
+    ),
+    "edits": Case(shell("echo 2 > in/data/a.csv; echo edited", files=["data"]), "edited"),
+    "state": Case(shell("""echo '{"last": 1}' > out/outputs.json; echo moved""", state={"last": 0}), "moved"),
+    "container": Case(
+        {"task": {"name": "container", "executor": "process", "config": {"IMAGE": "-", "COMMAND": f"echo {NAMES}"}}},
+        "p n container",
+        instance="container",
+    ),
+    "sensor": Case(
+        shell("echo ready", dependencies=[{"command": {"name": "ready", "run": 'test "$JOB_NAME" = sensor'}}]), "ready"
+    ),
+    "hook": Case(
+        shell("true", hooks=[{"name": "shell", "instance": "tell", "config": {"SCRIPT": f"false\necho {NAMES}"}}]),
+        "p n hook",
+        instance="tell",
+    ),
+}
+UNAFFECTED = {
+    "strict": Case(shell(f'echo "${{PROJECT:-unset}}"; {FOLDER}', edition=2027), "unset\n/in/"),
+    "optimus": Case({"task": {"name": "loader"}}, "p n optimus", instance="loader"),
+}
+OTHERS = {"function": Case({}, "p function True", instance="python")}
+DAILY = shell("true", schedule={"start_date": "2026-03-01", "end_date": "2026-03-03", "interval": "0 2 * * *"})
+DAILY["task"]["window"] = {"size": "1d"}
+AFFECTED = sorted([*CASES, *OTHERS, "daily", "family"])
+
+
+class Site:
+    """A project folder, and the agent that 0.30.0 has applied it to."""
+
+    def __init__(self, root: Path):
+        self.folder = root / "project"
+        self.agent = AgentProcess(root / "data", "--executors", "process")
+
+    def write(self, name, text):
+        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / name).write_text(text if isinstance(text, str) else json.dumps(text))
+
+    def write_settings(self, **variables):
+        project = {"name": "p", "config": {"executor": "process"}, "variables": variables}
+        self.write(
+            "optimus.yaml", {"version": 1, "project": project, "namespaces": [{"name": "n", "job": {"path": "jobs"}}]}
+        )
+
+    def write_job(self, name, keys):
+        self.write(f"jobs/{name}/job.yaml", {"version": 3, "name": name, "owner": "tests", **keys})
+
+    def prime(self, *words):
+        return prime("--host", self.agent.url, *words, folder=self.folder)
+
+    def start_run(self, job):
+        body = {"scheduled_at": "2026-03-02T02:00:00Z"}
+        return self.agent.client().post(path("projects", "p", "jobs", job, "runs"), body)["run"]["id"]
+
+    def output(self, run, instance="shell"):
+        """Return the state of a run, and what an instance has printed."""
+        state = self.agent.wait_final(run)["state"]
+        lines = self.agent.output(run, instance).decode().splitlines()
+        return state, "\n".join(line for line in lines if not line.startswith(("warning:", "note:", "prime:")))
+
+    def check_writes(self):
+        cases = CASES | UNAFFECTED | OTHERS | {"family.eu": Case({}, "family.eu")}
+        runs = {name: self.start_run(name) for name in cases}
+        written = {name: self.output(run, cases[name].instance) for name, run in runs.items()}
+        assert written == {name: ("success", case.writes) for name, case in cases.items()}
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory):
+    """The folder of a site whose 0.30.0 agent was killed, and a run that had failed before."""
+    site = Site(tmp_path_factory.mktemp("stored"))
+    site.write_settings(REGION="eu")
+    site.write("data/a.csv", "1\n")
+    site.write("jobs/jobs.py", FUNCTION % sys.executable)
+    plugin = {"name": "loader", "plugintype": "task", "image": "none", "entrypoint": f"false; echo {NAMES}"}
+    site.write("plugins/optimus-plugin-loader.yaml", plugin)
+    for name, case in (CASES | UNAFFECTED).items():
+        site.write_job(name, case.keys)
+        for asset, text in (case.assets or {}).items():
+            site.write(f"jobs/{name}/assets/{asset}", text)
+    site.write_job("daily", DAILY)
+    site.write_job(
+        "family", shell("echo $JOB_NAME; test $PRIME_ATTEMPT != 1 -o $JOB_NAME = family.eu", partitions=["eu", "us"])
+    )
+
+    site.agent.prefix = Installation(unpack_earlier(tmp_path_factory.mktemp("release"), RELEASE)).prefix()
+    site.agent.start()
+    try:
+        for words in (("plugin", "apply"), ("job", "apply", "--python", sys.executable)):
+            subprocess.run(
+                [*site.agent.prefix, *PROGRAM, "--host", site.agent.url, *words], cwd=site.folder, check=True
+            )
+        site.agent.client().put(path("projects", "p", "secrets", "TOKEN"), {"value": "open-sesame "})
+        site.check_writes()
+        assert site.prime("backfill", "daily", "--day", "2026-03-01", "--yes", "--wait").code == 0
+        failed = site.start_run("family.us")
+        assert site.output(failed) == ("failed", "family.us")
+    finally:
+        site.agent.kill()
+    return site.folder.parent, failed
+
+
+@pytest.fixture
+def site(stored, tmp_path):
+    """A copy of that site, with today's agent."""
+    site = Site(shutil.copytree(stored[0], tmp_path / "site", symlinks=True, ignore=shutil.ignore_patterns("*.sock")))
+    site.agent.start()
+    yield site
+    site.agent.leave()
+
+
+def old_defaults(site):
+    return sorted(path.removeprefix("p/") for path in site.agent.client().get(("problems",), limit=200)["old_defaults"])
+
+
+def test_new_runs_and_a_retry_write_what_they_wrote_before(site, stored):
+    site.check_writes()
+    _folder, failed = stored
+    site.agent.client().post(path("runs", failed, "retry"), {})
+    assert site.output(failed) == ("success", "family.us")
+
+
+def test_a_renamed_job_keeps_its_defaults(site):
+    assert site.prime("job", "rename", "names", "renamed").code == 0
+    assert site.output(site.start_run("renamed")) == ("success", "/data/p/out p n renamed 2026-03-02")
+    assert "renamed" in old_defaults(site)
+
+
+def test_problems_names_the_jobs_without_failing(site):
+    assert old_defaults(site) == AFFECTED
+    answer = site.prime("problems", "--strict", "--job", "names")
+    assert answer.code == 0
+    assert "p/names" in answer.err
+    assert "p/asset" not in answer.err
+
+
+def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
+    (site.folder / "jobs/jobs.py").unlink()
+    for name in CASES.keys() - {"continues", "secret", "asset", "padded"} | {"family"}:  # today's checks reject most
+        shutil.rmtree(site.folder / "jobs" / name)
+    site.write_settings(REGION="us")
+    client = site.agent.client()
+    before = client.get(path("projects", "p", "jobs"))["jobs"]
+
+    plans = {job["name"]: job for job in json.loads(site.prime("job", "plan", "-o", "json").out)["jobs"]}
+    assert {name for name, job in plans.items() if job["new_defaults"]} == plans.keys() - UNAFFECTED.keys()
+    assert {name for name, job in plans.items() if job["effect"] == "unchanged"} == UNAFFECTED.keys()
+
+    stopped = site.prime("job", "apply", "--force")
+    assert stopped.code == 4
+    for named in ("strict_shell", "exact_environment", "continues", "padded", "--accept-defaults"):
+        assert named in stopped.err
+    assert "optimus" not in stopped.err
+    assert client.get(path("projects", "p", "jobs"))["jobs"] == before
+    assert client.get(path("projects", "p"))["variables"] == {"REGION": "eu"}
+    assert site.prime("job", "apply", "jobs/optimus").code == 0
+
+    assert site.prime("job", "apply", "--accept-defaults").code == 0
+    assert plans.keys().isdisjoint(old_defaults(site))
+    assert site.output(site.start_run("continues"))[0] == "failed"
+    assert client.get(path("projects", "p", "old-code"))["jobs"] == []
+    assert site.prime("job", "apply", "--force").code == 0
+
+
+def test_an_api_client_must_accept_the_defaults_too(site):
+    route = path("projects", "p", "namespaces", "n", "jobs")
+    body = {"specs": [{"path": "job.yaml", "yaml": (site.folder / "jobs/continues/job.yaml").read_text()}]}
+    client = site.agent.client()
+    client.post(route, body | {"dry_run": True})
+    with pytest.raises(Refused) as refused:
+        client.post(route, body)
+    assert (refused.value.status, refused.value.code) == (409, "new_defaults")
+    assert client.post(route, body | {"accept_defaults": True})["jobs"] == ["continues"]
