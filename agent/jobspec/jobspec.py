@@ -779,7 +779,9 @@ class JobSpec:
     run_name: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
     """A template that names each run (`render/run_names.py`)."""
     edition: str | UnsetType = key("2027", edit=Edit.NONE, watcher=True)
-    """A format tag. A stored job without it keeps the defaults of 0.30.0 and earlier (`agent/migrations`)."""
+    """A format tag. A stored job without it keeps the defaults from before edition 2027 (`agent/migrations`)."""
+    level: int | UnsetType = key(27, edit=Edit.NONE, watcher=True)
+    """The feature level of the release whose defaults it has. Unset if it was stored by 0.30.0 or earlier."""
     allow: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
     """The named checks that the job silences."""
 

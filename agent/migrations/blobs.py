@@ -13,23 +13,27 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 
 
-class _Tag(msgspec.Struct, gc=False):
+class _Tags(msgspec.Struct, frozen=True, gc=False):
+    """The fields that say which release stored a job. A decoded job cannot tell, because it has their defaults."""
+
     edition: str | UnsetType = UNSET
+    level: int | UnsetType = UNSET
 
 
-class _Tagged(msgspec.Struct, gc=False):
-    job: _Tag
+class _Tagged(msgspec.Struct, frozen=True, gc=False):
+    job: _Tags
 
 
 _jobs: Final = msgspec.json.Decoder(JobBlob)
 _bundles: Final = msgspec.json.Decoder(Bundle)
-_tags: Final = msgspec.json.Decoder(_Tagged)
+_tagged: Final = msgspec.json.Decoder(_Tagged)
 
 
 def load_job(data: bytes) -> JobBlob:
     """Return the job in a blob of any release. Raises msgspec.DecodeError."""
     blob = _jobs.decode(data)
-    return blob if _has_tag(data) else msgspec.structs.replace(blob, job=untagged(blob.job))
+    job = _with_stored_tags(blob.job, data)
+    return blob if job is blob.job else msgspec.structs.replace(blob, job=job)
 
 
 def load_bundle(data: bytes) -> Bundle:
@@ -38,14 +42,11 @@ def load_bundle(data: bytes) -> Bundle:
     To execute it, pass it through `old_defaults.spelled_out`.
     """
     bundle = _bundles.decode(data)
-    return bundle if _has_tag(data) else replace(bundle, job=untagged(bundle.job))
+    job = _with_stored_tags(bundle.job, data)
+    return bundle if job is bundle.job else replace(bundle, job=job)
 
 
-def untagged(job: JobSpec) -> JobSpec:
-    """Return a job without its format tag. It then keeps the old defaults in every bundle or blob made from it."""
-    return replace(job, edition=UNSET)
-
-
-def _has_tag(data: bytes) -> bool:
-    """Return whether a blob has the format tag. The decoded job cannot tell, because the field has a default."""
-    return _tags.decode(data).job.edition is not UNSET
+def _with_stored_tags(job: JobSpec, data: bytes) -> JobSpec:
+    """Return a job without the tags that its blob lacks. Every blob or bundle that is made from it lacks them too."""
+    tags = _tagged.decode(data).job
+    return job if tags.level and tags.edition else replace(job, edition=tags.edition, level=tags.level)

@@ -16,12 +16,13 @@ from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.instances import written_instances
 from agent.jobspec.intervals import rule_of
-from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
-from agent.jobspec.python_calls import is_dag
-from agent.jobspec.render.launch import script_file, starts_beside_files
+from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, TaskSpec
+from agent.jobspec.python_calls import has_argument, is_dag
+from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_shell import with_old_shell
+from prime._contract import ANNOTATED
 
 
 class Change(NamedTuple):
@@ -40,14 +41,16 @@ class Change(NamedTuple):
     spell_out: Callable[[Bundle], Bundle] | None = None
 
 
-def has_old_defaults(job: JobSpec) -> bool:
-    """Return whether a job was stored with the defaults of 0.30.0 or earlier."""
-    return not job.edition
-
-
 def changes_of(bundle: Bundle) -> list[Change]:
     """Return the new defaults that a stored job would get if its unchanged files were applied."""
-    return [change for change in CHANGES if change.affects(bundle)] if has_old_defaults(bundle.job) else []
+    return [change for change in changes_since(bundle.job) if change.affects(bundle)]
+
+
+def changes_since(job: JobSpec) -> tuple[Change, ...]:
+    """Return all defaults that have changed since a job was stored, whether they affect it or not."""
+    if job.level:
+        return ()
+    return _OF_LEVEL_27 if job.edition else CHANGES
 
 
 def spelled_out(bundle: Bundle) -> Bundle:
@@ -74,12 +77,16 @@ def _starts_in_own_folder(bundle: Bundle) -> bool:
     return any(starts_beside_files(bundle, spec) for spec in _shell_instances(bundle))
 
 
-def _runs_own_code(bundle: Bundle) -> bool:
+def _runs_scripts(bundle: Bundle) -> bool:
     return any(map(supports_workdir, bundle.plugins.values()))
 
 
+def _loses_variables(bundle: Bundle) -> bool:
+    return any(map(runs_own_code, bundle.plugins.values()))
+
+
 def _may_edit_files(bundle: Bundle) -> bool:
-    return bool(bundle.files) and _runs_own_code(bundle) and not is_allowed(bundle.job, Check.EDITED_FILES)
+    return bool(bundle.files) and _runs_scripts(bundle) and not is_allowed(bundle.job, Check.EDITED_FILES)
 
 
 def _may_misplace_state(bundle: Bundle) -> bool:
@@ -102,14 +109,20 @@ def _gets_failure_alerts(bundle: Bundle) -> bool:
 
 
 def _is_incremental_script(bundle: Bundle) -> bool:
-    return _runs_own_code(bundle) and bool(bundle.job.schedule.text) and rule_of(bundle).is_incremental
+    return _runs_scripts(bundle) and bool(bundle.job.schedule.text) and rule_of(bundle).is_incremental
+
+
+def _has_datetime_default(bundle: Bundle) -> bool:
+    job = bundle.job
+    names = (name for name, param in job.params.items() if param.type is ParamType.DATETIME and param.default)
+    return any(has_argument(job, {"param": ANNOTATED}, name) for name in names)
 
 
 def _allowing(check: Check) -> Callable[[Bundle], Bundle]:
     return lambda bundle: replace(bundle, job=replace(bundle.job, allow=(*(bundle.job.allow or ()), check)))
 
 
-CHANGES: Final = (
+_OF_EDITION_2027: Final = (
     Change(
         "strict_shell",
         "a script runs in bash, stops at the first command that fails, and `echo` prints backslashes",
@@ -126,9 +139,9 @@ CHANGES: Final = (
     ),
     Change(
         "frees_variable_names",
-        "PROJECT, NAMESPACE and JOB_NAME are unset, and so are START_DATE and END_DATE without a window",
+        "PROJECT, NAMESPACE and JOB_NAME are unset, and so are START_DATE and END_DATE in a DAG or without a window",
         "read PRIME_PROJECT, PRIME_NAMESPACE and PRIME_JOB, or set the old names in `env`",
-        _runs_own_code,
+        _loses_variables,
         with_old_variables,
     ),
     Change(
@@ -178,3 +191,15 @@ CHANGES: Final = (
         _is_incremental_script,
     ),
 )
+"""These were opt-in in 0.30.0, so they do not affect the jobs that it stored with an edition."""
+
+_OF_LEVEL_27: Final = (
+    Change(
+        "own_datetime_defaults",
+        "with `typed_params`, a function's `datetime(...)` default is not converted to the job's time zone",
+        "give the default a `tzinfo`",
+        _has_datetime_default,
+    ),
+)
+
+CHANGES: Final = (*_OF_EDITION_2027, *_OF_LEVEL_27)

@@ -11,7 +11,7 @@ from agent.jobspec.environment import WINDOW_DATES, Variable, environment_of
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, ParamType, TaskSpec
 from agent.jobspec.python_calls import Kind, step_kind
-from agent.jobspec.workdir import supports_workdir
+from agent.jobspec.render.launch import runs_own_code
 
 _SPACED_BRANCH: Final = re.compile(r"\{\{-?\s*(?:if|else|with|range)\b[^}]*(?<!-)\}\}[ \t]|[ \t]\{\{\s*(?:else|end)\b")
 _READS_ANY_VALUE: Final = re.compile(r"\bindex\b|\.(?:tasks|state|item)\b")
@@ -20,7 +20,7 @@ SpecT = TypeVar("SpecT", bound=TaskSpec | HookSpec)
 
 
 def with_old_variables(bundle: Bundle) -> Bundle:
-    """Return a bundle whose shell, container and Python plugins have the old variables as their default config.
+    """Return a bundle whose plugins for the user's code have the old variables as their default config.
 
     Unlike `env`, that also reaches the commands in `dependencies`.
     """
@@ -30,7 +30,7 @@ def with_old_variables(bundle: Bundle) -> Bundle:
     changed = {
         name: replace(plugin, default_config=variables | plugin.default_config)
         for name, plugin in bundle.plugins.items()
-        if supports_workdir(plugin)
+        if runs_own_code(plugin)
     }
     return replace(bundle, plugins=bundle.plugins | changed)
 

@@ -115,6 +115,7 @@ SAMPLES = {
         "feeds": spec.FeedSpec(job="orders", source="/drop"),
         "run_name": "orders",
         "edition": "2030",
+        "level": 30,
         "allow": ("unquoted",),
     },
 }

@@ -10,6 +10,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from typing import Final
 
@@ -55,16 +56,17 @@ class Installation:
         self.environment = {"PYTHONPATH": ":".join((str(folder), *libraries)), "PYTHONDONTWRITEBYTECODE": ""}
 
     def uninstall(self) -> None:
-        """Remove the packages, which pip does first."""
+        """Remove the packages, which pip does first. They are moved away, because an agent may be compiling them."""
+        removed = tempfile.mkdtemp(prefix="removed-", dir=self.folder.parent)
         for package in PACKAGES:
             if (self.folder / package).exists():
-                shutil.rmtree(self.folder / package)
+                (self.folder / package).rename(Path(removed, package))
 
     def install(self, release: Path) -> None:
         """Replace the packages by those in the folder `release`, which is on the same disk."""
         self.uninstall()
         for package in PACKAGES:
-            shutil.copytree(release / package, self.folder / package, copy_function=os.link)
+            shutil.copytree(release / package, self.folder / package, copy_function=os.link, dirs_exist_ok=True)
 
     def python(self, program: str) -> subprocess.Popen[str]:
         """Start a program that imports from this folder. Its input and output are pipes."""

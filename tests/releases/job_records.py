@@ -135,8 +135,7 @@ def _problems(job, problems):
     """Return the errors and warnings that `prime job validate` reports for a job's file and its assets."""
     assets = str(Path(job.file.path).with_name("assets"))
     own = [problem for problem in problems if problem.file == job.file.path or problem.file.startswith(assets)]
-    released = [problem for problem in own if not problem.advisory]
-    return [f"{problem.severity}: {problem.key}: {problem.message} [{problem.code}]" for problem in released]
+    return [f"{problem.severity}: {problem.key}: {problem.message} [{problem.code}]" for problem in own]
 
 
 if __name__ == "__main__":

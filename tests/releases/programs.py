@@ -28,6 +28,7 @@ from tests.releases.installations import Installation, unpack_earlier
 HERE: Final = Path(__file__).parent
 APPLY: Final = ("job", "apply", "--prune", "--yes", "--python", sys.executable)
 COMMITS: Final = {"0.22.0": "0846439", "0.23.0": "7572d57b", "0.24.0": "702dc432", "0.25.0": "9309bc05"}
+UPGRADE_STEPS: Final = {"0.22.0": {"jobs/script/job.yaml": "allow: [edited_files]\n"}}  # lines that files now need
 HOOK_SECRET: Final = "0123456789abcdef"
 
 
@@ -46,17 +47,25 @@ def _checkout(release: str) -> Iterator[Path]:
 
 def apply_as_released(release: str, installation: Installation, agent: AgentProcess) -> None:
     """Apply the programs of a release with its own command line."""
-    ask(release, agent, "project", "apply")
-    ask(release, agent, "secret", "set", "SCHEMA", stdin="analytics")
-    if release == "0.25.0":
-        ask(release, agent, "secret", "set", "SHOP_HOOK", stdin=HOOK_SECRET)
+    secrets = {"SCHEMA": "analytics", **({"SHOP_HOOK": HOOK_SECRET} if release == "0.25.0" else {})}
     with _checkout(release) as folder:
-        subprocess.run([*installation.prefix(), *PROGRAM, "--host", agent.url, *APPLY], cwd=folder, check=True)
+
+        def run(*words: str, stdin: str = "") -> None:
+            command = [*installation.prefix(), *PROGRAM, "--host", agent.url, *words]
+            subprocess.run(command, cwd=folder, input=stdin, text=True, check=True)
+
+        run("project", "apply")
+        for name, value in secrets.items():
+            run("secret", "set", name, stdin=value)
+        run(*APPLY)
 
 
 def ask(release: str, agent: AgentProcess, *words: str, stdin: str | None = None) -> str:
     """Return the output of today's command line in the project of a release."""
     with _checkout(release) as folder:
+        for file, line in UPGRADE_STEPS.get(release, {}).items():
+            with (folder / file).open("a") as text:
+                text.write(line)
         done = prime("--host", agent.url, *words, folder=folder, stdin=stdin)
     assert done.code == 0, done.out + done.err
     return done.out

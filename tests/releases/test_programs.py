@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -13,18 +12,20 @@ from tests.releases.programs import APPLY, COMMITS, HERE, apply_as_released, ask
 pytestmark = [pytest.mark.e2e, pytest.mark.system]
 
 
-@pytest.fixture(scope="module")
-def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
-    started = AgentProcess(tmp_path_factory.mktemp("programs") / "data", "--executors", "process")
-    started.start()
-    yield started
-    started.leave()
-
-
 @pytest.mark.parametrize("release", COMMITS)
-def test_jobs_write_the_same_before_and_after_a_new_apply(release: str, agent: AgentProcess, tmp_path: Path) -> None:
+def test_jobs_write_the_same_after_an_upgrade_and_after_a_new_apply(release: str, tmp_path: Path) -> None:
     then = (HERE / release / "written.txt").read_text()
-    apply_as_released(release, installed(release, tmp_path / "release"), agent)
-    assert written(release, agent) == then
-    ask(release, agent, *APPLY)
-    assert written(release, agent) == then
+    installation = installed(release, tmp_path / "release")
+    agent = AgentProcess(tmp_path / "data", "--executors", "process")
+    agent.prefix = installation.prefix()
+    agent.start()
+    try:
+        apply_as_released(release, installation, agent)
+        assert agent.stop() == 0
+        agent.prefix = []
+        agent.start()
+        assert written(release, agent) == then
+        ask(release, agent, *APPLY, "--accept-defaults")
+        assert written(release, agent) == then
+    finally:
+        agent.leave()

@@ -29,6 +29,7 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     plain.pop("partition", None)
     plain.pop("feeds", None)
     plain.pop("edition", None)
+    plain.pop("level", None)
     if hides_ticks(job):
         window = plain["task"].pop("window", {})
         if "location" in window:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -20,7 +21,6 @@ from agent.jobspec.python_calls import Kind, is_dag, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.jobspec.watchers import SUFFIX
 from agent.lineage import job_links, partitions
-from agent.migrations.blobs import untagged
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes import families
@@ -276,7 +276,7 @@ class JobApplier:
         """Make jobs and their assets durable (P1), and return their rows."""
         blobs = checked.blobs
         if self._table.rows.level < levels.SAFE_DEFAULTS:  # 0.30.0 would backdate a tagged DAG's manual runs
-            blobs = [replace(blob, job=untagged(blob.job)) if is_dag(blob.job) else blob for blob in blobs]
+            blobs = [_without_edition(blob) if is_dag(blob.job) else blob for blob in blobs]
 
         def encode() -> tuple[list[bytes], set[str]]:
             specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs]
@@ -329,6 +329,10 @@ class JobApplier:
         """Return whether a job's spec or assets mention a bound of its window."""
         texts = [msgspec.json.encode(blob.job), *[await self._context.load(digest) for digest in blob.assets.values()]]
         return any(_WINDOW_BOUND.search(text) for text in texts)
+
+
+def _without_edition(blob: JobBlob) -> JobBlob:
+    return replace(blob, job=dataclasses.replace(blob.job, edition=msgspec.UNSET))
 
 
 def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:

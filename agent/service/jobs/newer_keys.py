@@ -47,7 +47,7 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
             path = f"{key}.{field.name}".lstrip(".")
             if f"{type(value).__name__}.{field.name}" in released_keys():
                 yield from _newer_keys(part, path)
-            elif part != (field.default_factory() if callable(field.default_factory) else field.default):
+            elif part not in (msgspec.UNSET, _default_of(field)):
                 yield f"the key {path}"
     elif isinstance(value, dict):
         for name, part in value.items():
@@ -55,6 +55,10 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
     elif isinstance(value, tuple):
         for part in value:
             yield from _newer_keys(part, key)
+
+
+def _default_of(field: dataclasses.Field[object]) -> object:
+    return field.default_factory() if callable(field.default_factory) else field.default
 
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:

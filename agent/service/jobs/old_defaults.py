@@ -10,7 +10,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.job_blob import JobBlob
-from agent.migrations.old_defaults import CHANGES, Change, changes_of, has_old_defaults
+from agent.migrations.old_defaults import CHANGES, Change, changes_of, changes_since
 from agent.runtable.indexes import families
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
@@ -102,7 +102,7 @@ class OldDefaults:
 
 def changes_in(scope: Scope, applied: JobBlob) -> list[Change]:
     """Return the new defaults that an applied job would get."""
-    if applied.job.feeds or not has_old_defaults(applied.job):
+    if applied.job.feeds or not changes_since(applied.job):
         return []
     return changes_of(scope.bundle(applied))
 

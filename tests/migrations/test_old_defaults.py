@@ -1,0 +1,127 @@
+"""Which new defaults affect a stored job, and what it gets instead."""
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import msgspec
+import pytest
+
+from agent.jobspec import bundle as bundles
+from agent.jobspec.files.job import parse_job
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.render.compile import compile_instance
+from agent.migrations.blobs import load_bundle, load_job
+from agent.migrations.old_defaults import changes_of, spelled_out
+from agent.plugins import shipped
+from prime._contract import ANNOTATED, CALL, DAG_ROLE, VALUES, call_text
+
+AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
+SQL = {"task": {"name": "sql", "config": {"URL": "sqlite://", "QUERY": "SELECT 1"}}}
+DAG = {"steps": {"load": {"task": "airflow", "config": {DAG_ROLE: "task load"}}}}
+SHELL_CHANGES = {"strict_shell", "starts_beside_files", "frees_variable_names"}
+
+
+def shell(script="true", **task):
+    return {"task": {"name": "shell", "config": {"SCRIPT": script}, **task}}
+
+
+def parsed(keys):
+    result = parse_job(json.dumps({"version": 3, "name": "load", "owner": "me", **keys}), "job.yaml")
+    assert result.job is not None, result.problems
+    return result.job
+
+
+def stored(keys, *, lacking=("edition", "level"), **behavior):
+    """Return the bundle of a job whose blob lacks these tags. behavior: what the earlier release parsed."""
+    job = parsed(keys)
+    job = replace(job, behavior=replace(job.behavior, **behavior))
+    files = dict.fromkeys(job.files or (), "0" * 64) or msgspec.UNSET
+    bundle = bundles.Bundle(
+        job=job, project="p", namespace="n", plugins=bundles.used_plugins(job, shipped()), files=files
+    )
+    blob = json.loads(bundles.encode(bundle))
+    for tag in lacking:
+        del blob["job"][tag]
+    return load_bundle(json.dumps(blob).encode())
+
+
+def changed(bundle):
+    return {change.name for change in changes_of(bundle)}
+
+
+def environment(bundle, instance, secrets=None):
+    compiled = compile_instance(
+        spelled_out(bundle), instance, scheduled_at=AT, started_at=AT, secrets=secrets or {}, assets={}
+    )
+    return compiled.environment | compiled.secrets
+
+
+@pytest.mark.parametrize(
+    ("keys", "names"),
+    [
+        (SQL, set()),
+        (SQL | {"env": {"A": "plain\n"}}, set()),
+        (SQL | {"secrets": ["A"]}, {"exact_environment"}),
+        (SQL | {"state": {"last": 0}}, {"unsaved_state_fails"}),
+        (SQL | {"state": {"last": 0}, "allow": ["unsaved_state"]}, set()),
+        (DAG, {"frees_variable_names"}),
+        (shell(), SHELL_CHANGES),
+        (shell("#!/bin/sh\ntrue"), SHELL_CHANGES - {"strict_shell"}),
+        (shell() | {"workdir": "shared"}, SHELL_CHANGES ^ {"starts_beside_files", "fresh_folder_for_new_code"}),
+        (shell() | {"files": ["data"]}, SHELL_CHANGES | {"edited_files_fail"}),
+        (
+            shell(window={"preset": "incremental"}) | {"schedule": {"interval": "@daily", "start_date": "2026-01-01"}},
+            SHELL_CHANGES | {"manual_run_at_latest_tick"},
+        ),
+    ],
+)
+def test_only_the_defaults_that_matter_to_a_job_are_listed(keys, names):
+    assert changed(stored(keys)) == names
+
+
+@pytest.mark.parametrize("lacking", [(), ("level",), ("edition",)], ids=["new", "with edition", "DAG during upgrade"])
+def test_a_job_that_has_the_new_defaults_is_left_alone(lacking):
+    bundle = stored(shell() | {"secrets": ["A"]}, lacking=lacking)
+    assert spelled_out(bundle) is bundle
+    assert changed(bundle) == set()
+
+
+def test_defaults_that_parsing_has_stored_change_only_at_the_next_apply():
+    follower = stored(SQL | {"trigger": {"success": ["orders"]}}, max_active_runs=0)
+    assert (changed(follower), spelled_out(follower)) == ({"serial_success_runs"}, follower)
+
+    keys = SQL | {"behavior": {"notify": [{"on": "problem", "channels": ["slack://#data"]}]}}
+    on_problem = tuple(replace(entry, on="problem") for entry in parsed(keys).behavior.notify)
+    assert changed(stored(keys, notify=on_problem)) == {"alerts_without_schedule"}
+
+
+def test_a_datetime_default_changes_for_a_job_with_an_edition_too():
+    config = {CALL: call_text("jobs:load", "", [("since", json.dumps({"param": ANNOTATED}))]), VALUES: "{}"}
+    params = {"since": {"type": "datetime", "default": "2026-01-01T00:00:00Z"}}
+    keys = {"task": {"name": "python", "config": config}, "params": params}
+    assert changed(stored(keys, lacking=("level",))) == {"own_datetime_defaults"}
+
+
+def test_a_dag_keeps_the_old_variables():
+    variables = environment(stored(DAG), "load")
+    assert [variables[name] for name in ("PROJECT", "JOB_NAME", "START_DATE")] == ["p", "load", "2026-03-02"]
+
+
+def test_a_jobs_own_config_still_ranks_above_the_old_variables():
+    keys = {"task": {"name": "shell", "config": {"SCRIPT": "true", "PROJECT": "warehouse"}}}
+    assert environment(stored(keys), "shell")["PROJECT"] == "warehouse"
+
+
+def test_a_fail_hook_still_runs_without_a_missing_secret():
+    hook = {"name": "shell", "instance": "tell", "hooktype": "fail", "config": {"SCRIPT": "true"}}
+    bundle = stored(shell() | {"secrets": ["TOKEN"], "env": {"A": " a "}, "hooks": [hook]})
+    variables = environment(bundle, "tell")
+    assert (variables["A"], "TOKEN" in variables) == ("a", False)
+
+
+def test_a_blob_that_is_made_from_an_old_job_is_old_too():
+    old = stored(shell())
+    assert changed(load_bundle(bundles.encode(old))) == SHELL_CHANGES
+    assert load_job(msgspec.json.encode(JobBlob(old.job))).job == old.job
+    assert load_job(msgspec.json.encode(JobBlob(parsed(shell())))).job == parsed(shell()) != old.job
