@@ -271,6 +271,11 @@ async def _observe(request: web.Request, handler: problems.Handler) -> web.Strea
     status = GONE
     try:
         response = await handler(request)
+    except ConnectionResetError:  # aiohttp would log a traceback
+        if request.transport is not None:
+            raise
+        return web.Response(status=GONE)
+    else:
         status = response.status
         return response
     finally:

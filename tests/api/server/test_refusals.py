@@ -322,3 +322,23 @@ def test_p11_no_text_for_users_names_a_promise_by_its_number() -> None:
         if PROMISE.search(str(text.value))
     ]
     assert found == []
+
+
+@in_loop
+async def test_a_client_that_disconnects_during_its_body_is_no_error(tmp_path: Path, caplog) -> None:
+    async with prime(tmp_path) as agent:
+        runner = Runner(agent.client.app, access_log=None)  # the test's own server would cancel the handler
+        await runner.setup()
+        await web.TCPSite(runner, "127.0.0.1", 0).start()
+        with caplog.at_level(logging.INFO):
+            reader, writer = await asyncio.open_connection(*runner.addresses[0])
+            head = "PUT /api/v1/projects/p HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+            writer.write(f"{head}Content-Length: 9\r\nExpect: 100-continue\r\n\r\n".encode())
+            assert b" 100 " in await reader.readline()
+            writer.close()
+            await writer.wait_closed()
+            while "answered" not in caplog.messages:  # noqa: ASYNC110  a log has no event
+                await asyncio.sleep(0.01)
+            await runner.cleanup()
+    assert [record.status for record in caplog.records if record.message == "answered"] == [499]
+    assert [record.message for record in caplog.records if record.levelno >= logging.ERROR] == []
