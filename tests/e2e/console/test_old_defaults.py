@@ -31,7 +31,6 @@ def test_the_note_lasts_until_the_last_job_is_applied(page, tmp_path):
             expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy")
             expect(note.get_by_role("link")).to_contain_text(remaining)
             expect(note.get_by_role("link")).to_have_count(len(remaining))
-            page.screenshot(path=f"/work/tmp/shot{len(remaining)}.png")
             apply(agent, remaining[:1], accept_defaults=True)
         page.reload()
         expect(page.get_by_role("heading", level=1)).to_be_visible()
