@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -17,7 +18,7 @@ from tests.releases.installations import Installation, unpack_earlier
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 DAG = """\
 import os, time, traceback
-from datetime import timedelta
+from datetime import datetime, timedelta
 from shared import DAG, Asset, Variable, mark, task  # of airflow
 
 with DAG("upgraded", schedule=None):
@@ -29,6 +30,9 @@ with DAG("upgraded", schedule=None):
             time.sleep(0.2)
 
     work() >> work()
+
+with DAG("daily", schedule="@daily", start_date=datetime(2026, 1, 1), end_date=datetime(2026, 1, 2), catchup=True):
+    task(lambda: None, task_id="load")()
 
 with DAG("produces", schedule=None):
     options = {"outlets": [Asset("s3://a/b")], "retries": 1, "retry_delay": timedelta(0)}
@@ -48,6 +52,8 @@ def test_a_run_of_the_earlier_release_ends_and_its_stored_jobs_still_start_warm(
         project = DagProject(tmp_path, agent, VERSIONS[-1], [])
         (project.root / "dags/upgraded.py").write_text(DAG)
         project.apply()
+        assert project.result(project.start("produces"))[0] == project.runs("consumes", 1)[0]["state"] == "success"
+        (project.marks / "tries").unlink()
         variables = os.environ | {"PRIME_PYTHON_CACHE": str(CACHE), "PRIME_HOST": agent.url}
         subprocess.run([*agent.prefix, *PROGRAM, "job", "apply"], cwd=project.root, env=variables, check=True)
         run = project.start("upgraded")
@@ -58,8 +64,11 @@ def test_a_run_of_the_earlier_release_ends_and_its_stored_jobs_still_start_warm(
         (project.marks / "gate").touch()
         assert project.result(run)[0] == project.result(project.start("upgraded"))[0] == "success"
         assert project.marked("is_warm") == [True] * 4
-        assert project.result(project.start("produces"))[0] == project.runs("consumes", 1)[0]["state"] == "success"
+        assert project.result(project.start("produces"))[0] == project.runs("consumes", 2)[1]["state"] == "success"
         assert project.marked("tries") == [1, 2]
-        assert project.marked("is_dated") == [project.version.startswith("2.")]  # as in Airflow
+        assert project.marked("is_dated") == [project.version.startswith("2.")] * 2  # with either release's worker
+        project.prime("job", "apply")
+        codes = json.loads(project.prime("job", "code", "daily", "-o", "json"))["codes"]
+        assert [code["code"] for code in codes] == [1]
     finally:
         agent.leave()
