@@ -79,11 +79,8 @@ def test_a_task_of_a_dag_gets_the_same_package_prime_as_a_function() -> None:
     assert {Path(path).stem for path in {*of_functions} - {*of_dags} if path.startswith("lib/")} == for_jobs_only
 
 
-def test_a_query_without_an_answer_fails_only_the_task_of_a_job_with_mounts() -> None:
-    attempt, message = MagicMock(dag={"mounts": {}}), {"type": "Refuse", "why": "no DAG"}
-    (responder := Responder(attempt)).respond(message)
-    assert (attempt.warn.call_args.args, responder.refusal) == (("no DAG",), "")
-    attempt.dag["mounts"] = {"/opt/airflow/dags": "dags"}
+def test_a_query_without_an_answer_fails_its_task_even_without_mounts() -> None:
+    responder = Responder(MagicMock(dag={"mounts": {}}))
     with pytest.raises(Failure):
-        responder.respond(message)
+        responder.respond({"type": "Refuse", "why": "no DAG"})
     assert responder.refusal == "no DAG"
