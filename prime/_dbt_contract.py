@@ -1,4 +1,7 @@
-"""What agents and the task `dbt` share for a job with `MODELS` (docs/design/reads.md). Released values never change."""
+"""What agents and the task `dbt` share for a job with `MODELS` (docs/design/reads.md).
+
+Stored jobs and copied plugins have these values, so a released one never changes.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: prime
-        io.prime.task-port: "true"  # tells network policies that its tasks need only port 9102
+        io.prime.task-port: "true"  # exempts it from the prime-older-agents policy of 0.30.0, if that is still applied
       annotations:  # an eviction ends the agent's local tasks; without such tasks you can remove both
         karpenter.sh/do-not-disrupt: "true"
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"

@@ -125,7 +125,7 @@ def _show(columns: Sequence[api.Day], jobs: Sequence[api.JobDays]) -> None:
     families = {name: keys for name, row in rows.items() if (keys := row["keys"])}
     width = max(map(len, families), default=0)
     titles = {name: f"{name:<{width}}  {job_groups.health(keys)}" for name, keys in families.items()}
-    states_by_job = {titles.get(name, name): [_state(cell) for cell in row["cells"]] for name, row in rows.items()}
+    states_by_job = {titles.get(name, name): [cell["shown_as"] for cell in row["cells"]] for name, row in rows.items()}
     dates = [date.fromisoformat(column["day"]) for column in columns]
     for line in grid_lines(dates, states_by_job, formatting.terminal_width() or WIDTH):
         click.echo(line)
@@ -136,8 +136,3 @@ def _show(columns: Sequence[api.Day], jobs: Sequence[api.JobDays]) -> None:
     for name, row in rows.items():
         if row["note"]:
             formatting.note(f"note: {name} is shown by scheduled time, because its window is unknown: {row['note']}")
-
-
-def _state(cell: api.DayCell) -> str:
-    """Return the state that a cell shows. Agents before 0.27 send no summary."""
-    return cell["shown_as"] or cell["data"] or cell["state"]

@@ -47,7 +47,7 @@ def apply_jobs(
     options = {"move": True} if move else {}
     if accept_defaults:
         options["accept_defaults"] = True
-    if prune and unlisted_members(client, selection):
+    if prune:
         options["prune_partitions"] = True
     responses = []
     with Progress("applying jobs", len(jobs)) as progress:

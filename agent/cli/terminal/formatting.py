@@ -202,11 +202,6 @@ def error_line(failure: Mapping[str, Any]) -> str:
     return str(exception or failure["output"])
 
 
-def message_of(row: api.InstanceView | api.AttemptView) -> str:
-    """Return the message of an instance or attempt for display."""
-    return row["message_text"] or row["message"]
-
-
 def cause(failure: Mapping[str, Any]) -> str:
     """Return why something failed: the display text on a terminal, and in a pipe the wording that scripts match."""
     text = failure["why_text"] if sys.stdout.isatty() else None
@@ -495,11 +490,11 @@ def _remarks(instance: api.InstanceView) -> list[str]:
     name = instance["name"]
     remarks = []
     if instance["message"]:
-        remarks.append(f"{name}: {cell(message_of(instance))}")
+        remarks.append(f"{name}: {cell(instance['message_text'])}")
     for attempt in instance["attempts"]:
         facts = attempt["facts"]
         if attempt["message"] not in ("", instance["message"]):
-            remarks.append(f"{name}, attempt {attempt['number']}: {cell(message_of(attempt))}")
+            remarks.append(f"{name}, attempt {attempt['number']}: {cell(attempt['message_text'])}")
         if "pod" in facts:
             node = f" on node {facts['node']}" if "node" in facts else ""
             remarks.append(f"{name}, attempt {attempt['number']}: pod {facts['pod']}{node}")

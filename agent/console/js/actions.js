@@ -58,7 +58,7 @@ export function buttons(run, plans, again) {
   const result = plans.refusedSuccess ? "failed" : run.finished_at && opposite(run);
   const possible = ACTIONS.filter((action) => plans[action] && !plans[action].refused);
   // A retry cannot correct a param.
-  const hasParams = Object.keys(run.params ?? {}).length > 0 || run.params_omitted?.length > 0;
+  const hasParams = Object.keys(run.params ?? {}).length > 0 || run.params_omitted.length > 0;
   const prefersAgain = Boolean(again) && (run.state === "success" || (hasParams && run.state === "failed"));
   const all = possible.map((action) =>
     guardedButton(

@@ -9,7 +9,7 @@ import { badge, fullName, fullyNamed, runPath } from "./states.js";
 /** @typedef {import("./session.js").Schemas["FailedCallbackView"]} Callback */
 
 /** The entries of a list of failed callbacks. @param {import("./problems.js").Problems} answer */
-export const callbackLines = (answer) => (answer.failed_callbacks ?? []).map(line);
+export const callbackLines = (answer) => answer.failed_callbacks.map(line);
 
 /** @param {Callback} one */
 function line(one) {

@@ -47,7 +47,7 @@ export default function cluster() {
     view() {
       const away = data.agents.filter((agent) => agent.state !== "alive" && agent.state !== "draining").length;
       const slots = data.agents.reduce((sum, agent) => sum + agent.slots, 0);
-      const taken = data.agents.reduce((sum, agent) => sum + (agent.slots_used ?? agent.running), 0);
+      const taken = data.agents.reduce((sum, agent) => sum + agent.slots_used, 0);
       const hasMemory = data.agents.some((agent) => agent.memory);
       return el(
         "div",
@@ -96,7 +96,7 @@ export default function cluster() {
                 ? `${count(data.mirror.behind, "run")} behind`
                 : "up to date",
           ),
-        diskBudget(limits.storage ?? []),
+        diskBudget(limits.storage),
         titledSection(
           {
             title: "Undelivered notifications",
@@ -168,7 +168,7 @@ function row(agent, hasMemory) {
     el("td", {}, badge(look, text)),
     el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)),
     el("td", {}, agent.role),
-    el("td", { class: "nowrap" }, `${agent.slots_used ?? agent.running} of ${agent.slots}`),
+    el("td", { class: "nowrap" }, `${agent.slots_used} of ${agent.slots}`),
     hasMemory && el("td", { class: "nowrap" }, memory(agent)),
     el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"),
     el("td", { class: "spare" }, agent.version),

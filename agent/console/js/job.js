@@ -652,7 +652,7 @@ function upcoming(row, ticks, withMissed) {
         { class: "list" },
         ticks.next.length
           ? ticks.next.map((tick, place) => {
-              const data = ticks.next_data?.[place];
+              const data = ticks.next_data[place];
               return el(
                 "li",
                 { key: tick },

@@ -117,7 +117,7 @@ export default function overview() {
         problems && uncovered(problems, more),
         problems && doubtful(problems, more),
         problems && oldDefaults(problems),
-        data.families?.length > 0 && families(data),
+        data.families.length > 0 && families(data),
         activity(data, ruler),
         el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)),
         agents(cluster, events),
@@ -192,7 +192,7 @@ function verdict(data, problems, all, more, paused) {
   const jobs = data.attention.filter((one) => !problems || !one.open_ticks);
   const unlisted = data.attention_count > data.attention.length ? data.attention_count : 0;
   // The list of problems counts every member of a family.
-  const lacking = data.families?.length ? data.attention.length - jobs.length : (problems?.open_jobs ?? 0);
+  const lacking = data.families.length ? data.attention.length - jobs.length : (problems?.open_jobs ?? 0);
   const troubled = Math.max(lacking + jobs.length, unlisted);
   const inAll = Math.min(all, troubled + onlyInProblems(data, problems));
   const attention =
@@ -607,7 +607,7 @@ const next = (data) =>
 const failures = (data) =>
   section(
     "Failures in the last 24 hours",
-    (data.failures_by_params ?? data.failures).map((one) =>
+    data.failures_by_params.map((one) =>
       el(
         "li",
         { key: one.run },
@@ -632,7 +632,7 @@ const failures = (data) =>
 /** @param {Schemas["ClusterAnswer"]} cluster @param {Schemas["EventsAnswer"] | null} events */
 function agents(cluster, events) {
   const slots = cluster.agents.reduce((sum, agent) => sum + agent.slots, 0);
-  const used = (/** @type {Schemas["AgentView"]} */ agent) => agent.slots_used ?? agent.running;
+  const used = (/** @type {Schemas["AgentView"]} */ agent) => agent.slots_used;
   const taken = cluster.agents.reduce((sum, agent) => sum + used(agent), 0);
   const looks = { alive: "success", draining: "disabled", silent: "late", lost: "failed", unknown: "late" };
   return el(

@@ -44,12 +44,12 @@ export async function readProblems(filters) {
   if (!answer) return null;
   if (answer.unread) session.soon(); // their causes are being read
   const separate = answer.stale;
-  if (answer.grouped_stale?.length) {
+  if (answer.grouped_stale.length) {
     answer.stale = answer.grouped_stale;
     answer.stale_count = answer.grouped_stale_count;
   }
-  if (answer.grouped_doubtful?.length) answer.doubtful_ticks = answer.grouped_doubtful;
-  if (answer.grouped_uncovered?.length) answer.uncovered = answer.grouped_uncovered;
+  if (answer.grouped_doubtful.length) answer.doubtful_ticks = answer.grouped_doubtful;
+  if (answer.grouped_uncovered.length) answer.uncovered = answer.grouped_uncovered;
   // The lists of a group are cut, unless it is asked for by its id.
   for (const opened of document.querySelectorAll("details[open][data-problem]")) {
     const problem = opened.getAttribute("data-problem");
@@ -251,7 +251,7 @@ export const problemLines = (answer) =>
               : "The job changed after the failure",
           ),
         one.advice
-          .filter((text) => !one.command_advice?.includes(text))
+          .filter((text) => !one.command_advice.includes(text))
           .map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),
         !repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
         under && [
@@ -290,7 +290,7 @@ export const problemLines = (answer) =>
  * Return whether the full refresh of some listed models also repairs a group, which then needs no buttons of its own.
  * @param {Schemas["StaleGroupView"]} group @param {Problems} answer
  */
-const followsRefresh = ({ first_command }, { outdated_models: models = [] }) =>
+const followsRefresh = ({ first_command }, { outdated_models: models }) =>
   models.some((model) => model.refreshable && model.command === first_command);
 
 /** Why the ticks of an entry are stale. @param {Schemas["StaleGroupView"]} one */
@@ -317,7 +317,7 @@ function staleCause(one) {
 export const staleLines = (answer) =>
   answer.stale.map((one) => {
     const roots =
-      one.revised_job_count > 1 ? `${one.revised_job_count} revised jobs` : fullName(one.grouped_roots?.[0] ?? one);
+      one.revised_job_count > 1 ? `${one.revised_job_count} revised jobs` : fullName(one.grouped_roots[0] ?? one);
     const name = `the days downstream of ${roots}`;
     const mend = (/** @type {string} */ title) => repair(title, { ...selection(one, answer), stale: true });
     const dismissal = guardedButton(lacksAll(one.ticks), "Dismiss", () => dismiss(one.id, name, answer), {
@@ -394,7 +394,7 @@ function dismissDoubt({ project, scheduled_at, rows, ...one }, name, seen) {
 
 /** The entries of a list of failed events. @param {Problems} answer */
 export const eventLines = (answer) =>
-  (answer.failed_events ?? []).map((one) =>
+  answer.failed_events.map((one) =>
     problemEntry({
       key: one.run,
       badge: badge("failed"),

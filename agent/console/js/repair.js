@@ -134,7 +134,7 @@ async function closedRoots(problem) {
   );
   const cause = "other jobs need the missing data";
   const told = { state: "dismissed or closed", cause, topic: cause, options: ["name"] };
-  const all = answer?.problems.flatMap((one) => [...one.roots, ...(one.dismissed_inputs ?? [])]) ?? [];
+  const all = answer?.problems.flatMap((one) => [...one.roots, ...one.dismissed_inputs]) ?? [];
   const roots = all.filter((one) => one.closed && may("operator", one));
   const found = [];
   for (const root of roots) {
@@ -365,8 +365,8 @@ export function repair(title, selection, closed = [], replay = undefined) {
         selection.stale &&
           plan.total > 0 &&
           el("p", {}, "These tasks already succeeded. Rerunning a task that appends rows creates duplicates."),
-        planModels(plan.models ?? [], refreshes, (isChosen) => (refreshes = isChosen)),
-        planRisks(plan.risks ?? []),
+        planModels(plan.models, refreshes, (isChosen) => (refreshes = isChosen)),
+        planRisks(plan.risks),
         excluded > 0 && el("p", { key: "left" }, el("b", {}, `Excludes ${count(excluded, "run")}.`)),
         el(
           "ul",
@@ -394,7 +394,7 @@ export function repair(title, selection, closed = [], replay = undefined) {
             { class: "quiet" },
             `Already in progress, and not part of this ${kind.toLowerCase()}: ${count(plan.under_way_total, "run")}.`,
           ),
-        (plan.warnings ?? []).map(({ message }) =>
+        plan.warnings.map(({ message }) =>
           el("p", { class: "is-stale" }, el("b", {}, "Warning: "), withCode(`${message}.`)),
         ),
         plan.notes.map((note) => el("p", {}, withCode(sentence(note)))),

@@ -268,7 +268,7 @@ export default function run(id) {
         [followed, marked] = ["", ""];
       }
       session.agent = detail.meta.agent;
-      if (explained.grouped_gates?.length) explained.gates = explained.grouped_gates;
+      if (explained.grouped_gates.length) explained.gates = explained.grouped_gates;
       const [found] = await Promise.all([
         get("/jobs", { project: explained.run.project, job: explained.run.job, limit: 1 }).catch(() => null),
         readPlans(),

@@ -91,11 +91,11 @@ export default function table() {
     );
 
   function repairButton() {
-    const troubled = jobsOf(found.causes ?? found.writers).filter((one) => ["open", "stale"].includes(one.state));
+    const troubled = jobsOf(found.causes).filter((one) => ["open", "stale"].includes(one.state));
     const jobs = troubled.filter((one) => may("operator", one)).map((one) => `${one.project}/${one.job}`);
     const isOfSource = jobs.some((key) => !found.writers.includes(key)); // then its build must run again
     // The list of causes is cut, so it may lack some of a family's keys.
-    for (const one of found.grouped_causes ?? []) if (may("operator", one)) jobs.push(`${one.project}/${one.job}`);
+    for (const one of found.grouped_causes) if (may("operator", one)) jobs.push(`${one.project}/${one.job}`);
     const click = () =>
       repair(`Repair ${shortName(found.name)}`, { jobs, stale: found.state === "stale" || isOfSource });
     return troubled.length > 0 && guardedButton(lacksAll(troubled), "Repair", click, { class: "first" });
@@ -164,9 +164,9 @@ export default function table() {
               ` row${rows === 1 ? "" : "s"} written by its last ${model ? "build" : "successful run"}`,
             ),
           jobFact("Written by ", found.writers, found.grouped_writers),
-          found.grouped_causes?.length
+          found.grouped_causes.length
             ? jobFact("Held back by ", found.causes, found.grouped_causes)
-            : jobFact("Missing data from ", found.causes?.filter((key) => !found.writers.includes(key)) ?? []),
+            : jobFact("Missing data from ", found.causes.filter((key) => !found.writers.includes(key))),
           jobFact("Read by ", found.readers, found.grouped_readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
           model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), ": ", resultWord(model.result)),

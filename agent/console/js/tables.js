@@ -43,7 +43,7 @@ const line = (table) =>
       (table.result === "failed" || table.result === "skipped") &&
         el("div", { class: "quiet small" }, "Model ", resultWord(table.result)),
       table.uncovered_day && el("div", { class: "is-uncovered small" }, gapsSince(table)),
-      table.matched_columns?.length > 0 && el("div", { class: "quiet small" }, table.matched_columns.join(", ")),
+      table.matched_columns.length > 0 && el("div", { class: "quiet small" }, table.matched_columns.join(", ")),
     ),
     cell("through", "Complete through", completeThrough(table)),
     cell("right", "Rows", rowCount(table.total_rows)),
@@ -57,7 +57,7 @@ const head = (text) => el("th", { scope: "col", class: text in NUMBERS && "right
 /** Return the tables in groups, by their first writers. @param {Answer["tables"]} all */
 function byJob(all) {
   /** @param {Answer["tables"][number]} table */
-  const writerOf = ({ writers, grouped_writers: [first] = [] }) =>
+  const writerOf = ({ writers, grouped_writers: [first] }) =>
     first ? `${first.project}/${first.job}` : (writers[0] ?? "");
   return [...Map.groupBy(all, writerOf)].map(([key, own]) => {
     const title = el("th", { scope: "rowgroup", colspan: HEADS.length }, key ? jobLink(key) : "External tables");

@@ -218,7 +218,7 @@ function files(answer, paged, named) {
         { key: one.instance },
         el("h3", {}, `${named(one.instance)}, attempt ${one.attempt}`),
         texts.map(([path, text]) => file(path, text ?? "This is a binary file.", few)),
-        Object.entries(one.files ?? {}).map(([entry, hash]) =>
+        Object.entries(one.files).map(([entry, hash]) =>
           file(`files: ${entry}`, `Not rendered. Archive ${hash}`, false),
         ),
         file(

@@ -92,7 +92,7 @@ export function watcherSection(job, watcher) {
         line("Waiting", watcher.waiting ? count(watcher.waiting, "file") : "No files"),
       watcher.blocked && wide("blocked", ["Events are waiting, because ", withCommands(watcher.blocked), "."]),
       watcher.note && wide("note", el("span", { class: "soft" }, withCommands(watcher.note))),
-      watcher.warnings?.map(({ kind, message }) =>
+      watcher.warnings.map(({ kind, message }) =>
         wide(`warning ${kind}`, [el("b", {}, "Warning: "), withCommands(message)]),
       ),
     ),
@@ -100,7 +100,7 @@ export function watcherSection(job, watcher) {
 }
 
 /** The entries of a list of failing jobs. @param {import("./problems.js").Problems} answer */
-export const failingLines = (answer) => (answer.failing_jobs ?? []).map(failingLine);
+export const failingLines = (answer) => answer.failing_jobs.map(failingLine);
 
 /** @param {Schemas["FailingJobView"]} one */
 function failingLine(one) {

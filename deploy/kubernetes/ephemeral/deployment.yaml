@@ -14,7 +14,7 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
     metadata:
       labels:
         app.kubernetes.io/name: prime-ephemeral
-        io.prime.task-port: "true"  # tells network policies that its tasks need only port 9102
+        io.prime.task-port: "true"  # exempts it from the prime-older-agents policy of 0.30.0, if that is still applied
       annotations:  # node autoscalers may not wait for the whole drain time
         karpenter.sh/do-not-disrupt: "true"
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
