@@ -7,7 +7,9 @@ from tests.cli.project import Prime
 
 def test_limits_are_shown_beside_what_is_used_and_changed_by_name(ask: Prime) -> None:
     before = ask("cluster", "limits", "-o", "json").json()
-    rows = ask("cluster", "limits").out.splitlines()[1:]
+    limits, storage, *_namespaces = ask("cluster", "limits").out.split("\n\n")
+    assert "VALUES-MAX" in storage  # although stdout is no terminal
+    rows = limits.splitlines()[1:]
     assert {row.split()[0] for row in rows} >= before["limits"].keys()
     assert before["used"]["agents_max"] == 1
     changed = ask("cluster", "limits", "replay_percent=30", "bytes_max=512Mi", "finished_keep=720h").out

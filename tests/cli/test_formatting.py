@@ -224,6 +224,13 @@ def test_a_run_is_shown_with_a_row_for_each_instance_and_one_for_each_attempt(ca
     ]
 
 
+def test_a_pipe_gets_the_event_and_the_uploads_of_a_run(capsys: Captured) -> None:
+    inputs = {"event_file": "in/a.csv", "event_key": "e-7", "partition_key": "eu", "original_names": {"up": "Q1.xlsx"}}
+    formatting.show_run(RUN | inputs)
+    lines = set(capsys.readouterr().out.splitlines())
+    assert lines >= {"file: in/a.csv", "event: e-7", "partition: eu", "up: uploaded as Q1.xlsx"}
+
+
 def test_an_attempt_that_has_only_waited_did_not_fail(capsys: Captured) -> None:
     waited = {**RUN["instances"][0], "attempts": [an_attempt(1, "failed", waited=True)]}
     formatting.show_run({**RUN, "instances": [waited]})

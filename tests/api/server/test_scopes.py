@@ -65,7 +65,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "applyJobs": {"specs": [spec(job)], "dry_run": True},
         "planJobs": {"specs": [spec(job)]},
         "findUnchangedJobs": {"digests": []},
-        "planWarnings": {"applied": [job], "unchanged": [job], "downstream_of": [job]},
+        "planWarnings": {"applied": [job], "unchanged": [job]},
         "planDependencies": {"drafts": [], "deleted": [job]},
         "putSecret": {"value": "new", "namespace": namespace},
         "deleteSecret": {"namespace": namespace},

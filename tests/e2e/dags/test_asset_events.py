@@ -98,8 +98,8 @@ def test_an_event_with_a_key_starts_a_partition_and_a_failed_one_shows_its_key(p
     assert {run["partition_key"]: run["state"] for run in runs} == {"eu": "success", "mars": "failed"}
     (failed,) = project.agent.client().get(path("problems"), job="keyed", project="moved")["failed_events"]
     assert (failed["partition_key"], failed["event"].startswith("started by keyed--partitions")) == ("mars", True)
-    assert "is for the partition mars" in project.prime("problems", code=None)
-    assert "mars" not in project.prime("run", "list", "keyed")  # scripts rely on the columns
+    assert "(partition mars, " in project.prime("problems", code=None)
+    assert "mars" not in project.prime("run", "list", "keyed")  # a pipe has fixed columns
     host = "--host", project.agent.url
     assert "keyed (partition mars" in on_terminal(*host, "problems", folder=project.root)
     assert "mars" in on_terminal(*host, "run", "list", "keyed", folder=project.root)
