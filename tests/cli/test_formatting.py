@@ -185,7 +185,8 @@ def test_a_line_that_is_blank_or_not_there_is_not_shown(tmp_path: Path, capsys: 
 def an_attempt(number: int, state: str, **more: Any) -> dict[str, Any]:
     times = {"started_at": AT, "finished_at": "2026-03-08T07:30:02Z"}
     told = {"exit_code": 3, "reason": "exit_code", "message": "no route to host", "facts": {}}
-    return view(AttemptView, {"number": number, "state": state, "agent": "a1", **told, **times, **more})
+    attempt = view(AttemptView, {"number": number, "state": state, "agent": "a1", **told, **times, **more})
+    return attempt | {"message_text": attempt["message"]}
 
 
 RUN: dict[str, Any] = view(RunView, {
@@ -194,6 +195,7 @@ RUN: dict[str, Any] = view(RunView, {
     "started_at": AT, "finished_at": None,
     "instances": [
         {"name": "sql", "hook_type": "", "state": "up_for_retry", "reason": "oom", "message": "no route to host",
+         "message_text": "no route to host",
          "attempts": [an_attempt(1, "failed", message="other", facts={"image": "sql:1", "image_digest": "sha256:ab"}),
                       an_attempt(2, "failed", earlier_agents=["a2"], finished_at=None, exit_code=None,
                                  facts={"image": "sql:1", "pod": "jobs/sql-2", "node": "n"})]},

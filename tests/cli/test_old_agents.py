@@ -11,9 +11,12 @@ import pytest
 
 import prime as package
 from agent.client.client import Client, Refused
+from agent.runtable import levels
 from tests.cli.project import prime
 from tests.cli.server import Answer, Request, serving
 from tests.e2e.agents import AgentProcess
+from tests.e2e.cluster import Cluster, Member
+from tests.framework.waiting import until
 from tests.releases.installations import EARLIER, Installation, unpack_earlier
 
 TOO_OLD = "de1a05d6"  # 0.29.0
@@ -124,6 +127,39 @@ def test_an_old_agent_gets_one_error_but_can_be_drained_and_saved(tmp_path: Path
         for command in ("cluster status", "cluster snapshot save saved.snapshot", f"cluster drain {name} --wait"):
             answer = prime("--host", agent.url, *command.split(), folder=root)
             assert answer.code == 0, answer.err
+
+
+@pytest.mark.system
+@pytest.mark.e2e
+def test_a_cluster_with_an_old_agent_names_it_until_it_is_upgraded(tmp_path: Path) -> None:
+    root = write_project(tmp_path)
+    (tmp_path / "release").mkdir()
+    three = Cluster(tmp_path)
+    prefix = Installation(unpack_earlier(tmp_path / "release", TOO_OLD)).prefix()
+    first, second, last = three.members
+    for member in three.members:
+        member.prefix = prefix
+
+    def upgrade(member: Member) -> None:
+        member.stop()
+        member.prefix = []
+        member.start()
+
+    try:
+        three.start()
+        upgrade(first)
+        upgrade(second)
+        answer = prime("--host", first.url, "job", "apply", folder=root)
+        assert (answer.code, answer.err.count("\n")) == (4, 1), answer.err
+        assert f"{last.id} (0.29.0)" in answer.err
+
+        upgrade(last)
+        until(lambda: first.cluster()["level"] == levels.NEWEST, "the level of this release")
+        for command in ("job apply", "job run hello --wait"):
+            answer = prime("--host", first.url, *command.split(), folder=root)
+            assert answer.code == 0, answer.err
+    finally:
+        three.stop()
 
 
 @pytest.mark.system

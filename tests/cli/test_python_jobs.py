@@ -312,7 +312,7 @@ def test_the_package_loads_nothing_else_and_a_users_modules_stop_no_command(tmp_
 
 
 def test_the_client_waits_in_requests_that_a_balancer_with_a_limit_of_15_seconds_lets_through() -> None:
-    running = says({"run": {"id": "r", "state": "running", "finished_at": None}})
+    running = says({"run": {"id": "r", "state": "running", "finished_at": None}, "notes": []})
     ended = says({"run": {"id": "r", "state": "skipped", "finished_at": "2026-03-01T00:00:00Z"}})
     with serving(running, ended) as server:
         assert package.Client("p", server.url).result("r") is None
@@ -320,7 +320,7 @@ def test_the_client_waits_in_requests_that_a_balancer_with_a_limit_of_15_seconds
 
 
 def test_p2_the_client_repeats_a_request_with_its_key_at_the_next_agent() -> None:
-    running = says({"run": {"id": "r", "state": "running", "finished_at": None}})
+    running = says({"run": {"id": "r", "state": "running", "finished_at": None}, "notes": []})
     ended = says({"run": {"id": "r", "state": "skipped", "finished_at": "2026-03-01T00:00:00Z"}})
     with serving(drops, ended, drops) as one, serving(running, running, problem(503, "no_leader")) as other:
         client = package.Client("p", [one.url, other.url])

@@ -56,7 +56,7 @@ def test_a_file_or_key_names_its_run(agent: AgentProcess, page: Page, tmp_path: 
     assert shop("run", "list", "load", "--param", f"event.path={south}", "-o", "name").split() == [loaded["id"]]
     assert shop("run", "list", "load", "--param", "event.path=north.csv", "-o", "name").split() == [failed["id"]]
     assert "event.path=" in shop("run", "list", "load", "--param", f"event={south}")
-    assert "north.csv" not in shop("run", "list", "load")  # scripts rely on the columns
+    assert "north.csv" not in shop("run", "list", "load")  # a pipe has fixed columns
     words = "--host", agent.url, "run"
     assert "north.csv" in on_terminal(*words, "list", "load", folder=shop.folder)
     assert "event: order-12" in on_terminal(*words, "show", shipment["id"], folder=shop.folder)
