@@ -72,12 +72,6 @@ def test_the_default_of_a_variable_is_found_separately() -> None:
     assert (password_places("a.py", code), default_places("a.py", code)) == ([], ["a.py:2"])
 
 
-@pytest.mark.parametrize(("value", "keys"), [("true", []), ("false", ["project.check_passwords"])])
-def test_the_check_cannot_be_turned_off(tmp_path: Path, value: str, keys: list[str]) -> None:
-    write(tmp_path, {"optimus.yaml": f"project: {{name: shop, check_passwords: {value}}}"})
-    assert [problem.key for problem in load_folder(tmp_path).problems] == keys
-
-
 def test_a_listed_file_is_refused(tmp_path: Path) -> None:
     write(tmp_path, {"optimus.yaml": "project: {name: shop}", "lib/db.py": "password = 'sesame'"})
     packed, (message,) = load_folder(tmp_path).packer.pack("", ["lib"])

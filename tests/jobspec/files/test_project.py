@@ -216,3 +216,9 @@ def test_a_setting_where_prime_does_not_read_it_is_a_warning(key: str) -> None:
     everywhere = ["project.config", "project.variables", "namespaces[0].config", "namespaces[0].variables"]
     places = {"retry.count": everywhere[1:], "pool.db": everywhere[1:], "schema": []}.get(key, everywhere)
     assert [problem.key for problem in problems] == [f"{place}.{key}" for place in places]
+
+
+@pytest.mark.parametrize(("value", "keys"), [("true", []), ("false", ["project.check_passwords"])])
+def test_the_password_check_cannot_be_turned_off(value: str, keys: list[str]) -> None:
+    _project, problems = parse_project(f"project: {{name: shop, check_passwords: {value}}}", "optimus.yaml")
+    assert [problem.key for problem in problems] == keys

@@ -24,3 +24,11 @@ def test_only_scripts_queries_and_templates_must_be_utf8(path: str, data: bytes,
     assert [(one.file, one.severity) for one in encoding_problems({path: data})] == [
         (path, Severity.ERROR)
     ] * is_rejected
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "warnings"),
+    [("a.sql", "select 1\r\n", 0), ("a.sql", "\ufeffselect 1", 1), ("a.sh", "true\r\n", 1), ("a.j2", "\ufeff", 0)],
+)
+def test_an_asset_that_tasks_get_converted_has_a_warning(path: str, text: str, warnings: int) -> None:
+    assert [one.severity for one in encoding_problems({path: text.encode()})] == [Severity.WARNING] * warnings
