@@ -35,6 +35,7 @@ include_patterns = [
     "docs/**.md",
     "*.md",
     "consensus/DESIGN.md",
+    "agent/migrations/README.md",
     "agent/migrations/released/README.md",
     "tests/bench/README.md",
 ]
