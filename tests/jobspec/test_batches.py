@@ -10,7 +10,7 @@ import pytest
 
 import prime
 from agent.jobspec.batches import batch_bundle, cut
-from agent.jobspec.bundle import Bundle, decode, encode
+from agent.jobspec.bundle import Bundle, encode
 from agent.jobspec.checks.batch_checks import batch_problems, batch_window_problems, consumed_batches
 from agent.jobspec.checks.batch_templates import KEY
 from agent.jobspec.checks.job_checks import check_job
@@ -22,6 +22,7 @@ from agent.jobspec.intervals import interval_of
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.render.launch import attempt_environment
 from agent.jobspec.yaml_document import Problems
+from agent.migrations.blobs import load_bundle
 from agent.plugins import shipped
 from agent.util.timestamps import milliseconds, moment
 from prime._contract import BATCH
@@ -177,7 +178,7 @@ def test_ticks_are_cut_at_the_size_and_where_windows_do_not_adjoin():
 def test_a_batch_spans_a_clock_change_and_its_lead_keeps_its_own_label():
     ticks = march(28, 29, 30)
     berlin = bundle(task=shell(window={"size": "1d", "location": "Europe/Berlin"}))
-    batch = decode(encode(batch_bundle(berlin, ticks)))
+    batch = load_bundle(encode(batch_bundle(berlin, ticks)))
     window = interval_of(batch, moment(ticks[-1]))
     assert (str(window.start), str(window.end)) == ("2026-03-28 00:00:00+01:00", "2026-03-31 00:00:00+02:00")
     assert prime.Run(window.end, window.start, window.end).days == [date(2026, 3, day) for day in (28, 29, 30)]

@@ -95,7 +95,6 @@ def _encoded(timing: Bundle, major: int) -> bytes:
     job = timing.job
     steps = tuple(replace(step, config={DAG_ROLE: "task"}) for step in (job.steps or ())[:1])
     small = JobSpec(version=job.version, name=job.name, owner="", schedule=job.schedule, task=job.task, steps=steps)
-    small = replace(small, edition=msgspec.UNSET)  # like every job from Airflow
     return msgspec.json.encode(Dating(replace(timing, job=small), major))
 
 

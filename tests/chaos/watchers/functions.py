@@ -70,7 +70,8 @@ def _listing(folder: Folder, process: Process, pattern: str, exclude: Iterable[s
 def load(kind: Source, source: Any, process: Process, values: dict[str, Any]) -> Call:
     """Return the function of an attempt. values: the constant arguments that its generated job passes."""
     if kind is Source.FOLDER:
-        files = FileEvents(process.watcher, **values, listing=partial(_listing, source, process), now_s=source.now_s)
+        keys = {name: value for name, value in values.items() if name != "ignores_temporary"}  # as `file_events` does
+        files = FileEvents(process.watcher, **keys, listing=partial(_listing, source, process), now_s=source.now_s)
         return lambda _state: _taken(source, files.check())
     functions: dict[Source, Callable[..., object]] = {Source.QUEUE: _queue, Source.LOG: _log, Source.CURSOR: _cursor}
     return partial(functions[kind], source, process)

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from agent.jobspec.bundle import Bundle, Place, before, decode, encode, plan, spec_of, used_plugins
+from agent.jobspec.bundle import Bundle, Place, before, encode, plan, spec_of, used_plugins
 from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.checks.job_checks import COMMANDS_MAX, check_job
 from agent.jobspec.files.job import dump_job, parse_job
@@ -14,6 +14,7 @@ from agent.jobspec.jobspec import CommandDependencySpec, DependencyType, OnFailu
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.launch import launch
 from agent.jobspec.template_lookups import Masked
+from agent.migrations.blobs import load_bundle
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 JOB = """
@@ -55,7 +56,7 @@ def test_it_is_read_and_written_and_survives_json() -> None:
         6 * 3600.0,
     )
     assert parse_job(dump_job(made.job), "job.yaml").job == made.job
-    assert decode(encode(made)) == made
+    assert load_bundle(encode(made)) == made
 
 
 def test_it_is_an_instance_that_comes_first_and_has_no_outputs_for_others() -> None:

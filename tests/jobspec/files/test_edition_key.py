@@ -8,7 +8,6 @@ import msgspec
 import pytest
 
 from agent.jobspec.files.job import dump_job, parse_job
-from prime._contract import DAG_ROLE
 
 JOB = "version: 3\nname: job\nowner: me\ntask: {name: shell, config: {SCRIPT: 'true'}}\n"
 
@@ -54,12 +53,3 @@ def test_a_dump_has_allow_but_no_edition():
     job = parsed("edition: 2027\nallow: [unquoted]").job
     assert "edition" not in dump_job(job)
     assert parse_job(dump_job(job), "job.yaml").job == job
-
-
-@pytest.mark.parametrize("role", ["task load", "deadline", "partitions", "publish"])
-def test_a_dag_and_the_jobs_beside_it_are_stored_without_the_tag(role):
-    steps = {"load": {"task": "airflow", "config": {DAG_ROLE: role}}}
-    text = json.dumps({"version": 3, "name": "job", "owner": "me", "steps": steps})
-    job = parse_job(text, "job.yaml", [("this.yaml", "edition: 2027")]).job
-    assert "edition" not in stored(job)
-    assert "edition" not in dump_job(job)

@@ -18,7 +18,6 @@ from agent.jobspec.bundle import (
     Bundle,
     Place,
     check_asset_names,
-    decode,
     encode,
     plan,
     spec_of,
@@ -502,7 +501,7 @@ def test_a_run_can_have_an_interval_of_its_own(version: int, window: str, offset
     of = replace(bundle(SCHEDULED.format(version=version, window=window)), interval=own)
     found = interval_of(of, TICK)
     assert (found, found.start.utcoffset()) == (own, timedelta(hours=offset))
-    assert interval_of(decode(encode(of)), TICK) == found
+    assert interval_of(load_bundle(encode(of)), TICK) == found
 
 
 def test_an_interval_of_its_own_must_exist_on_the_clock_of_the_location() -> None:

@@ -111,3 +111,9 @@ def test_plugin_defaults_and_run_names_keep_their_rules():
     of = bundle(task={"name": "own"}, plugins={"own": own}, params=PARAMS, given=GIVEN, run_name=text)
     made = compiled(of)
     assert (made.environment["VALUE"], made.files["a"], run_name(of, AT)) == ("[eu us]", b"[eu us]", "[eu us]")
+
+
+def test_a_plugins_default_is_told_how_to_read_an_omitted_param():
+    own = Plugin(name="own", default_assets={"a": "{{ .params.customer }}"})
+    with pytest.raises(SpecError, match="with index"):
+        compiled(bundle(task={"name": "own"}, plugins={"own": own}, params=PARAMS, given=GIVEN))

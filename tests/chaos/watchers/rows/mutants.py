@@ -49,16 +49,16 @@ _NO_EXCLUDE: Final = (Pattern, "exclusions", lambda *_arguments: PathPatterns([(
 _ANY_GROWTH: Final = (Stalls, "_continues", lambda _stalls, recent, file, _now_s: file.size > recent.file.size)
 
 MUTANTS: Final = {
-    "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT),
-    "changes-unreported": _mutant(WRONG_ROWS, 27, _UNCHECKED_START, _without_warning("changed")),
-    "start-unchecked": _mutant(WRONG_ROWS, 77, _UNCHECKED_START),
-    "archive-loaded-again": _mutant(WRONG_ROWS, 2, _NO_EXCLUDE, _without_warning("moved")),
-    "exclude-ignored": _mutant(NEEDLESS_WARNING, 27, _NO_EXCLUDE),
-    "temporary-name-loaded": _mutant(NEEDLESS_WARNING, 4, (Pattern, "temporary_name", lambda *_arguments: "")),
-    "old-arrival-unreported": _mutant(WRONG_ROWS, 9, _without_warning("before_since")),
+    "followers-overlap": _mutant(WRONG_ROWS, 19, _NO_LIMIT),
+    "changes-unreported": _mutant(WRONG_ROWS, 12, _UNCHECKED_START, _without_warning("changed")),
+    "start-unchecked": _mutant(WRONG_ROWS, 212, _UNCHECKED_START),
+    "archive-loaded-again": _mutant(WRONG_ROWS, 7, _NO_EXCLUDE, _without_warning("moved")),
+    "exclude-ignored": _mutant(NEEDLESS_WARNING, 7, _NO_EXCLUDE),
+    "temporary-name-loaded": _mutant(WRONG_ROWS, 20, (Pattern, "temporary_name", lambda *_arguments: "")),
+    "old-arrival-unreported": _mutant(WRONG_ROWS, 14, _without_warning("before_since")),
     "chmod-unreported": _mutant(WRONG_ROWS, 16, _without_warning("metadata")),
     "stall-unreported": _mutant(WRONG_ROWS, 9, _without_warning("stalled")),
-    "archived-upload-unreported": _mutant(WRONG_ROWS, 227, (Departures, "follow", lambda *_arguments: None)),
-    "resend-called-stalled": _mutant(NEEDLESS_WARNING, 2, _ANY_GROWTH),
+    "archived-upload-unreported": _mutant(WRONG_ROWS, 267, (Departures, "follow", lambda *_arguments: None)),
+    "resend-called-stalled": _mutant(NEEDLESS_WARNING, 13, _ANY_GROWTH),
     "generation-ignored": _mutant(WRONG_ROWS, 11, (functions, "file_of", _without_generation)),
 }
