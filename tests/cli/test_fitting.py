@@ -91,10 +91,10 @@ def test_a_terminal_gets_a_table_of_its_width_unless_it_is_to_be_wide() -> None:
     assert "2026-03-08T02:00:01Z" in wide[1]
 
 
-def test_a_pipe_names_a_backfill_as_the_origin_of_its_runs(tmp_path: Path) -> None:
+def test_a_pipe_names_a_backfill_as_the_origin_of_its_runs() -> None:
     runs = view(RunsAnswer, {"runs": [RUN | {"origin": "replay", "replay_kind": "backfill"}]})
     with serving(says(runs)) as server:
-        assert "backfill" in prime("--host", server.url, "run", "list", folder=tmp_path).out.split()
+        assert "backfill" in prime("--host", server.url, "run", "list").out.split()
 
 
 def test_a_list_is_shown_as_yaml_and_as_names() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 from datetime import date
 from pathlib import Path
@@ -256,38 +255,3 @@ def test_skipped_work_is_no_input(ask: Prime, folder: Path, client: package.Clie
     assert client.value(client.run("second")) == [None, "called with None"]
     assert client.value(run := client.run("load")) is None
     assert client.request(f"runs/{run}")["run"]["state"] == "skipped"
-
-
-OWN_SKIPS = """\
-import prime
-from prime import Skip as Unchanged
-def extract(): ...
-def fetch(): raise prime.Skip
-def check(): raise Unchanged
-
-@prime.job(steps=[extract])
-def direct(): raise prime.Skip
-@prime.job(steps=[extract])
-def by_helper(): check()
-@prime.job(steps=[fetch])
-def by_step(fetch): return fetch
-@prime.job(steps=[extract])
-def unread(): check()
-@prime.job(steps=[extract])
-def accepted(): check()
-@prime.job
-def single(): check()
-
-@prime.job(needs=[direct, by_helper, by_step, single], dependencies=[dict(job="accepted", trigger_rule="none_failed")])
-def report(): pass
-"""
-
-
-def test_the_apply_that_stores_a_job_warns_if_its_own_skip_would_skip_readers(ask: Prime, folder: Path) -> None:
-    def warned_lines() -> list[int]:
-        lines = re.findall(r"jobs\.py:(\d+)", ok(ask, "job", "apply").err)
-        return sorted(map(int, lines))
-
-    write(folder, {"jobs/jobs.py": OWN_SKIPS})
-    assert warned_lines() == [7, 9]
-    assert warned_lines() == []

@@ -166,7 +166,10 @@ export default function table() {
           jobFact("Written by ", found.writers, found.grouped_writers),
           found.grouped_causes.length
             ? jobFact("Held back by ", found.causes, found.grouped_causes)
-            : jobFact("Missing data from ", found.causes.filter((key) => !found.writers.includes(key))),
+            : jobFact(
+                "Missing data from ",
+                found.causes.filter((key) => !found.writers.includes(key)),
+              ),
           jobFact("Read by ", found.readers, found.grouped_readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
           model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), ": ", resultWord(model.result)),
