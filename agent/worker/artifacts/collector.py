@@ -26,6 +26,7 @@ from agent.jobspec.artifacts import patterns_of
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.file_archive import OWN_PREFIX
+from agent.jobspec.render.launch import starts_beside_files
 from agent.jobspec.workdir import starts_in_workdir
 from agent.rendering.external_secrets import ExternalSecret
 from agent.rendering.renderer import Renderer, SealedSecrets
@@ -199,6 +200,8 @@ class ArtifactCollector:
             roots.append(own("workspace", "workspace"))  # of a hook that runs after the shared one was lost
         elif attempt.executor == "process" and bundle.plugins[spec.name].origin:  # it starts in `in/`, or in a copy
             roots += [own("in", COPY_FOLDER, "in"), own("in", "in")]
+        elif attempt.executor == "process" and starts_beside_files(bundle, spec):
+            roots += [own("in", "in"), own("")]
         elif attempt.executor == "process":  # its `files` are in `in/`, so many scripts change to that folder
             roots += [own(""), own("in", "in")]
         return PathPatterns.of(patterns_of(bundle.job, spec)), roots

@@ -613,7 +613,8 @@ def test_the_image_of_a_project_is_for_tasks_with_packages_that_name_none() -> N
         for versions, image in ((original.versions, "built:1"), (own, "own:3")):
             plugins = {"script": replace(original, name="script", versions=versions)}
             assert launch(replace(of, job=copied, plugins=plugins), "script", {}, "docker").image == image
-        of_release = {path: one for path, one in original.programs.items() if not path.startswith("lib/")}
+        newer = ("lib/", "programs/dbt/incremental.py")
+        of_release = {path: one for path, one in original.programs.items() if not path.startswith(newer)}
         plugins = {"script": replace(original, name="script", programs=of_release)}
         assert launch(replace(of, job=copied, plugins=plugins), "script", {}, "docker").image == original.image()
     assert launch(of, "python", {"IMAGE": "own:2"}, "docker").image == "own:2"
