@@ -211,7 +211,7 @@ def test_a_job_that_the_agent_cannot_run_is_an_error_and_no_failure(folder: Path
 
 
 def test_the_folder_of_the_test_is_known_in_given_outputs(folder: Path) -> None:
-    rows = "outputs: {rows: ['{{ .test.dir }}/a']}"
+    rows = "outputs: {rows: 1, paths: ['{{ .test.dir }}/a']}"
     [found] = outcomes(
         folder, f"- {{name: a, {SECRET}, given: {{/load: {{{rows}}}}}, expect: {{/load: {{{rows}}}}}}}\n"
     )
