@@ -9,12 +9,15 @@ from typing import Final, TypeVar
 from agent.jobspec.bundle import Bundle, Place, place_of
 from agent.jobspec.environment import WINDOW_DATES, Variable, environment_of
 from agent.jobspec.instances import written_instances
-from agent.jobspec.jobspec import HookSpec, ParamType, TaskSpec
+from agent.jobspec.jobspec import HookSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, step_kind
 from agent.jobspec.render.launch import runs_own_code
 
 _SPACED_BRANCH: Final = re.compile(r"\{\{-?\s*(?:if|else|with|range)\b[^}]*(?<!-)\}\}[ \t]|[ \t]\{\{\s*(?:else|end)\b")
-_READS_ANY_VALUE: Final = re.compile(r"\bindex\b|\.(?:tasks|state|item)\b")
+_ACTION: Final = re.compile(r"""(\{\{(?:-\s)?)((?:"(?:\\.|[^"\\])*"|`[^`]*`|[^"`])*?)((?:\s-)?\}\})""")
+_PRINTS_NOTHING: Final = re.compile(
+    r"\s*(?:/\*|\$\w*\s*:?=|(?:if|else|end|range|with|break|continue|define|block|template)\b)"
+)
 
 SpecT = TypeVar("SpecT", bound=TaskSpec | HookSpec)
 
@@ -59,7 +62,7 @@ def _trimmed(bundle: Bundle, spec: SpecT) -> SpecT:
     if step_kind(spec.config).kind is Kind.SPLIT:  # it only imports the module, and runs without a broken variable
         return spec
     moved = {
-        name: variable.template
+        name: _with_empty_nil(variable.template)
         for name, variable in environment_of(bundle.job, spec).items()
         if _may_be_padded(variable.template) and _fits_config(bundle, variable)
     }
@@ -69,18 +72,24 @@ def _trimmed(bundle: Bundle, spec: SpecT) -> SpecT:
 def _fits_config(bundle: Bundle, variable: Variable) -> bool:
     """Return whether moving a variable does more good than harm.
 
-    In `config`, printing nil is an error, and an error also stops the hooks that report failures or clean up. That is
-    worth risking only for a template whose own text has the spaces.
+    An error in the task's `config`, such as a missing secret, would also stop the hooks that report failures or clean
+    up. That is worth risking only for a template whose own text has the spaces.
     """
     template = variable.template
-    if "{{" not in template or template != template.strip() or _SPACED_BRANCH.search(template):
-        return True
-    return not (_may_print_nil(bundle, template) or (variable.of_job and _has_hook_for_failures(bundle)))
+    has_own_spaces = template.strip("\r\n") != template.strip() or bool(_SPACED_BRANCH.search(template))
+    return has_own_spaces or not (variable.of_job and _has_hook_for_failures(bundle))
 
 
-def _may_print_nil(bundle: Bundle, template: str) -> bool:
-    has_json = any(param.type is ParamType.JSON for param in bundle.job.params.values())
-    return bool(_READS_ANY_VALUE.search(template)) or (has_json and ".params" in template)
+def _with_empty_nil(template: str) -> str:
+    """Return a template that prints nothing for nil, as `env` does. In `config`, printing nil is an error."""
+
+    def guarded(action: re.Match[str]) -> str:
+        opening, value, closing = action.groups()
+        if _PRINTS_NOTHING.match(value):
+            return action[0]
+        return opening + " $printed := " + value + " }}{{ if ne $printed nil }}{{ $printed }}{{ end " + closing
+
+    return _ACTION.sub(guarded, template)
 
 
 def _has_hook_for_failures(bundle: Bundle) -> bool:

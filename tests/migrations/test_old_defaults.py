@@ -113,6 +113,23 @@ def test_a_jobs_own_config_still_ranks_above_the_old_variables():
     assert environment(stored(keys), "shell")["PROJECT"] == "warehouse"
 
 
+@pytest.mark.parametrize(
+    ("template", "value"),
+    [
+        ('{{ if true }}--full {{ end }}{{ index .params "omitted" }}', "--full"),
+        ('{{ index .params "omitted" }}\n', ""),
+        ('{{ index .params "omitted" | and false }} {{- 0 -}} ', "false0"),
+        ('{{ range $n := list "a" "b" }}{{ $n }} {{ end }}{{ 2.5 }} {{/* "a" */}}', "a b 2.5"),
+        ('{{ toDate "2006-01-02" "2026-03-01" }} ', "2026-03-01 00:00:00 +0000 UTC"),
+        ('{{ $text := " }} " }}{{ $text }}{{ "{{ " }}', "}} {{"),
+        ("{{ .secret.PADDED }}", "a b"),
+    ],
+)
+def test_an_env_template_is_trimmed_and_prints_nothing_for_nil(template, value):
+    bundle = stored(shell() | {"env": {"A": template}, "params": {"omitted": {"required": False}}})
+    assert environment(bundle, "shell", {"PADDED": " a b\t"})["A"] == value
+
+
 def test_a_fail_hook_still_runs_without_a_missing_secret():
     hook = {"name": "shell", "instance": "tell", "hooktype": "fail", "config": {"SCRIPT": "true"}}
     bundle = stored(shell() | {"secrets": ["TOKEN"], "env": {"A": " a "}, "hooks": [hook]})

@@ -85,7 +85,19 @@ UNAFFECTED = {
 OTHERS = {"function": Case({}, "p function True", instance="python")}
 DAILY = shell("true", schedule={"start_date": "2026-03-01", "end_date": "2026-03-03", "interval": "0 2 * * *"})
 DAILY["task"]["window"] = {"size": "1d"}
-AFFECTED = sorted([*CASES, *OTHERS, "daily", "family"])
+AFFECTED = sorted([*CASES, *OTHERS, "daily", "family", "staged"])
+
+
+def versioned(code):
+    return DAILY | {"edition": 2027, "task": DAILY["task"] | {"config": {"SCRIPT": f"echo {code}"}}}
+
+
+def staged(load):
+    scripts = {"fetch": "echo fetched once >> rows", "load": load}
+    steps = {name: {"task": "shell", "config": {"SCRIPT": script}} for name, script in scripts.items()}
+    steps["load"]["after"] = ["fetch"]
+    schedule = {"start_date": "2026-03-01", "end_date": "2026-03-02T12:00:00Z", "interval": "0 2 * * *"}
+    return {"schedule": schedule, "window": {"size": "1d"}, "workdir": "shared", "steps": steps}
 
 
 class Site:
@@ -110,6 +122,10 @@ class Site:
 
     def prime(self, *words):
         return prime("--host", self.agent.url, *words, folder=self.folder)
+
+    def apply_as_released(self, what, *options):
+        command = [*self.agent.prefix, *PROGRAM, "--host", self.agent.url, what, "apply", *options]
+        subprocess.run(command, cwd=self.folder, check=True)
 
     def start_run(self, job):
         body = {"scheduled_at": "2026-03-02T02:00:00Z"}
@@ -142,6 +158,8 @@ def stored(tmp_path_factory):
         for asset, text in (case.assets or {}).items():
             site.write(f"jobs/{name}/assets/{asset}", text)
     site.write_job("daily", DAILY)
+    site.write_job("versions", versioned("first"))
+    site.write_job("staged", staged("false"))
     site.write_job(
         "family", shell("echo $JOB_NAME; test $PRIME_ATTEMPT != 1 -o $JOB_NAME = family.eu", partitions=["eu", "us"])
     )
@@ -149,13 +167,15 @@ def stored(tmp_path_factory):
     site.agent.prefix = Installation(unpack_earlier(tmp_path_factory.mktemp("release"), RELEASE)).prefix()
     site.agent.start()
     try:
-        for words in (("plugin", "apply"), ("job", "apply", "--python", sys.executable)):
-            subprocess.run(
-                [*site.agent.prefix, *PROGRAM, "--host", site.agent.url, *words], cwd=site.folder, check=True
-            )
+        site.apply_as_released("plugin")
+        site.apply_as_released("job", "--python", sys.executable)
         site.agent.client().put(path("projects", "p", "secrets", "TOKEN"), {"value": "open-sesame "})
         site.check_writes()
-        assert site.prime("backfill", "daily", "--day", "2026-03-01", "--yes", "--wait").code == 0
+        for name, code in (("daily", 0), ("versions", 0), ("staged", 1)):
+            assert site.prime("backfill", name, "--day", "2026-03-01", "--yes", "--wait").code == code
+        site.write_job("versions", versioned("second"))
+        site.write_job("staged", staged("cat rows"))
+        site.apply_as_released("job", "--python", sys.executable)
         failed = site.start_run("family.us")
         assert site.output(failed) == ("failed", "family.us")
     finally:
@@ -199,8 +219,10 @@ def test_problems_names_the_jobs_without_failing(site):
 
 def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
     (site.folder / "jobs/jobs.py").unlink()
-    for name in CASES.keys() - {"continues", "secret", "asset", "padded"} | {"family"}:  # today's checks reject most
-        shutil.rmtree(site.folder / "jobs" / name)
+    accepted = {"continues", "secret", "asset", "padded", "daily", *UNAFFECTED}  # today's checks reject most others
+    for folder in (site.folder / "jobs").iterdir():
+        if folder.name not in accepted:
+            shutil.rmtree(folder)
     site.write_settings(REGION="us")
     client = site.agent.client()
     before = client.get(path("projects", "p", "jobs"))["jobs"]
@@ -221,8 +243,21 @@ def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
     assert site.prime("job", "apply", "--accept-defaults").code == 0
     assert plans.keys().isdisjoint(old_defaults(site))
     assert site.output(site.start_run("continues"))[0] == "failed"
-    assert client.get(path("projects", "p", "old-code"))["jobs"] == []
+    assert [job["job"] for job in client.get(path("projects", "p", "old-code"))["jobs"]] == ["p/versions"]
     assert site.prime("job", "apply", "--force").code == 0
+
+
+def test_a_repair_under_new_code_keeps_the_folder_and_the_steps(site):
+    assert site.prime("repair", "staged", "--yes", "--wait").code == 0
+    (run, _failed) = site.agent.client().get(("runs",), job="staged")["runs"]
+    assert site.output(run["id"], "load") == ("success", "fetched once")
+    assert [instance["name"] for instance in site.agent.run(run["id"])["instances"] if instance["attempts"]] == ["load"]
+
+
+def test_a_revert_gives_a_job_with_an_edition_its_code_version_back(site):
+    site.write_job("versions", versioned("first"))
+    assert site.prime("job", "apply", "jobs/versions").code == 0
+    assert site.agent.client().get(path("projects", "p", "old-code"))["jobs"] == []
 
 
 def test_an_api_client_must_accept_the_defaults_too(site):

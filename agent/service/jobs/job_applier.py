@@ -17,7 +17,7 @@ from agent.jobspec.bundle import INCREMENTAL
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.plain_wording import hides_ticks
-from agent.jobspec.python_calls import Kind, is_dag, step_kind
+from agent.jobspec.python_calls import Kind, is_from_airflow, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.jobspec.watchers import SUFFIX
 from agent.lineage import job_links, partitions
@@ -276,7 +276,7 @@ class JobApplier:
         """Make jobs and their assets durable (P1), and return their rows."""
         blobs = checked.blobs
         if self._table.rows.level < levels.SAFE_DEFAULTS:  # 0.30.0 would backdate a tagged DAG's manual runs
-            blobs = [_without_edition(blob) if is_dag(blob.job) else blob for blob in blobs]
+            blobs = [_without_edition(blob) if is_from_airflow(blob.job) else blob for blob in blobs]
 
         def encode() -> tuple[list[bytes], set[str]]:
             specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs]

@@ -338,6 +338,10 @@ the variables below in: {run: ". in/.env", errors: [wrong_folder]}
 the secrets by their full path: {run: 'cd /tmp; source "${JOB_DIR}/in/.secret"', errors: [wrong_folder]}
 variables that are read only if they exist: {run: 'if [ -f "$JOB_DIR/in/.env" ]; then . "$JOB_DIR/in/.env"; fi'}
 variables that the script writes: {run: 'printenv > $JOB_DIR/in/.env; load $JOB_DIR/in/.env'}
+variables that the script deletes: {run: 'rm -f "$JOB_DIR/in/.env" "$JOB_DIR/in/.secret"; tar cf /tmp/a.tar .'}
+variables that tee writes: {run: 'printenv | tee "$JOB_DIR/in/.env"'}
+variables that are written by another path: {run: 'echo A=1 > .env; . "$JOB_DIR/in/.env"'}
+any file below an unpacked in: {run: 'unzip -o batch.zip; wc -l in/*', assets: {batch.zip: ""}}
 variables in a workdir: {job: {workdir: shared}, run: '. "$JOB_DIR/in/.env"'}
 a file by its own path: {run: 'psql -f sql/a.sql -f "$JOB_DIR/in/sql/a.sql"', files: *queries}
 a file in the job's own in: {run: cat in/a.csv, files: {in/a.csv: "", a.csv: ""}}

@@ -145,7 +145,7 @@ class EarlierRuns:
 
         The risk is worded like those of `risks_of_keeping`. repeated: the instances of the run that run again.
         """
-        if run.workspace is None or is_allowed(spelled_out(bundle).job, Check.OLD_FILES):
+        if run.workspace is None or is_allowed(bundle.job, Check.OLD_FILES):
             return []
         begun = [task for task in tasks_in(run) if task.plan.name in repeated and (task.attempts or task.kept)]
         try:
@@ -214,7 +214,7 @@ class EarlierRuns:
 
     async def _needs_new_folder(self, run: Run, bundle: Bundle) -> bool:
         """Return whether a changed job must start without the files that its old version wrote. Raises BlobError."""
-        if run.workspace is None or is_allowed(bundle.job, Check.OLD_FILES):
+        if run.workspace is None or is_allowed(spelled_out(bundle).job, Check.OLD_FILES):
             return False
         if is_dag(bundle.job):  # Airflow keeps a run's successful tasks under a new version of its DAG
             return False

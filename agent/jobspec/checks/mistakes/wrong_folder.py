@@ -24,7 +24,7 @@ _BEFORE_PATH: Final = re.compile(r"^(--[\w-]+=)?(\./)?")
 _MAY_PASS_ON_OUTPUTS: Final = re.compile(r"JOB_DIR\b(?!\}?\"?/in\b)|\.\./out\b")
 _BEFORE_PROGRAM: Final = re.compile(r"if|then|elif|else|while|until|do|!|\{|exec|time|sudo|env|export|\w+=.*")
 _CHANGES_FOLDER: Final = frozenset({"cd", "pushd"})
-_TESTS: Final = frozenset({"test", "[", "[["})
+_NEEDS_NO_FILE: Final = frozenset({"test", "[", "[[", "rm", "tee", "touch"})
 _HAS_OTHER_PATHS: Final = frozenset({"echo", "printf", "ssh", "sftp", "lftp", "docker", "podman", "kubectl", "make"})
 
 
@@ -58,7 +58,7 @@ class _Script:
             is_relative_input = lacks_in and path.startswith("in/")
             inside = path.removeprefix("in/") if is_relative_input else "".join(_IN_JOB_DIR.split(path)[1:])
             if inside in _OF_PLUGINS:
-                if not self._tests_or_writes(path):
+                if not self._can_do_without(inside):
                     yield f"reads {path}, which a shell task does not get", "remove it, and read the variables directly"
             elif is_relative_input and self._is_beside(inside):
                 yield f"names {path}, but starts in $JOB_DIR/in", f"write ./{inside}"
@@ -68,6 +68,8 @@ class _Script:
     def _is_beside(self, path: str) -> bool:
         """Return whether a path names a file of the job or of prime, which the script does not also name correctly."""
         first = path.partition("/")[0]
+        if first == "*":  # it would match any file
+            return False
         is_known = first in _PRIMES_FILES or any(fnmatchcase(name, first) for name in self._names)
         return is_known and path not in self._paths
 
@@ -83,10 +85,12 @@ class _Script:
     def _may_have_own_out(self) -> bool:
         return "out" in self._names or bool(_MAY_PASS_ON_OUTPUTS.search(self._text))
 
-    def _tests_or_writes(self, path: str) -> bool:
+    def _can_do_without(self, name: str) -> bool:
+        """Return whether the script tests for a file of that name, or writes or deletes one."""
         for words in self._commands:
-            targets = words if words[0] in _TESTS else [word for sign, word in pairwise(words) if sign.startswith(">")]
-            if any(word.endswith(path) for word in targets):
+            redirected = [word for sign, word in pairwise(words) if sign.startswith(">")]
+            targets = words if words[0] in _NEEDS_NO_FILE else redirected
+            if any(word.rpartition("/")[2] == name for word in targets):
                 return True
         return False
 

@@ -135,7 +135,7 @@ class CodeChanges:
             return Edit(new.job, None, None)
         difference = await self._difference(old, new)
         spec = "" if row is None else row.spec
-        change = CodeChange(spec) if difference is None else self._change(key, spec, difference)
+        change = CodeChange(spec) if difference is None else await self._change(key, spec, difference, new)
         is_revised = old is not None and (old.job.revision or 1) != (new.job.revision or 1)
         has_new_files = row is not None and old is not None and old.files != new.files
         return Edit(new.job, difference, change if is_recorded else None, is_revised, has_new_files)
@@ -148,11 +148,11 @@ class CodeChanges:
                 return Version.of_bundle(bundle)
         return None
 
-    def _change(self, key: JobKey, spec: str, difference: Difference) -> CodeChange:
-        """Return a difference for the run table. Reverting to a code that 0.26.0 recorded restores its number."""
-        known = Codes.unpacked(record_of(self._table, key).codes).known
-        is_legacy = any(code.digest == difference.legacy_after for code in known)
-        return CodeChange(spec, difference.before, difference.legacy_after if is_legacy else difference.after)
+    async def _change(self, key: JobKey, spec: str, difference: Difference, new: Version) -> CodeChange:
+        """Return a difference for the run table. A revert restores a code's number, whichever release hashed it."""
+        known = {code.digest for code in Codes.unpacked(record_of(self._table, key).codes).known if code.digest}
+        legacy = known.intersection(await self._comparison.legacy_digests(new)) if known else ()
+        return CodeChange(spec, difference.before, min(legacy, default=difference.after))
 
     async def of_applied(self, row: Job | None, old: JobBlob | None, new: JobBlob, namespace: str) -> Edit:
         """Return `edit` for an apply to a namespace. old: the content of `row`, if it can be read."""
@@ -212,12 +212,13 @@ class CodeChanges:
             log.warning("the code of a job cannot be compared", extra={"job": new.job.name, "error": str(error)})
         try:
             code = await self._comparison.fingerprint(new)
+            legacy = await self._comparison.legacy_digests(new)
         except BlobError:  # only variables change, and the job cannot run until it is applied again
             return None
         present = Codes.unpacked(record_of(self._table, (self._project, new.job.name)).codes).known[-1]
-        if present.digest in (code.digest, code.legacy_digest):
+        if present.digest in (code.digest, *legacy):
             return None
-        return Difference(b"", code.digest, [], code.legacy_digest)
+        return Difference(b"", code.digest, [])
 
     def _is_recorded(self, key: JobKey, old: Version | None, new: Version) -> bool:
         """Return whether the codes of a job get numbers. That goes on once it has had days of its own."""

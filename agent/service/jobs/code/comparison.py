@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import PurePosixPath
 from posixpath import normpath
 from typing import Final, NamedTuple
@@ -34,13 +35,11 @@ class Difference(NamedTuple):
     Attributes:
         before, after: the hashes of both.
         parts: those that differ.
-        legacy_after: the hash under which 0.26.0 may have recorded the new version.
     """
 
     before: bytes
     after: bytes
     parts: list[Part]
-    legacy_after: bytes
 
 
 class CodeComparison:
@@ -93,7 +92,7 @@ class CodeComparison:
             after = find_after()
             if before.digest == after.digest or before.legacy_digest == after.legacy_digest:
                 return None
-            return Difference(before.digest, after.digest, changed_parts(before, after), after.legacy_digest)
+            return Difference(before.digest, after.digest, changed_parts(before, after))
 
         return await asyncio.to_thread(compare)
 
@@ -101,6 +100,11 @@ class CodeComparison:
         """Return the code of a version."""
         self._make_room(version)
         return await asyncio.to_thread(await self._finder(version))
+
+    async def legacy_digests(self, version: Version) -> tuple[bytes, ...]:
+        """Return the hashes under which earlier releases may have recorded the code of a version."""
+        with_edition = await self.fingerprint(replace(version, edition="2027"))
+        return (await self.fingerprint(version)).legacy_digest, with_edition.digest
 
     async def _finder(self, version: Version) -> Callable[[], Fingerprint]:
         """Read the files of a version, and return a function that finds its code. That function blocks."""

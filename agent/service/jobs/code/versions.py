@@ -45,6 +45,8 @@ class Version:
     files: Mapping[str, str]
     variables: Mapping[str, str]
     plugins: Mapping[str, Plugin]
+    edition: str = ""
+    """Only set to find the hash under which 0.30.0 recorded the code of a job with an edition."""
 
     @staticmethod
     def of_blob(blob: JobBlob, variables: Mapping[str, str], plugins: Mapping[str, Plugin]) -> Version:
@@ -110,6 +112,8 @@ class Version:
             yield "for_each", "\n".join(spec.for_each.values)
         if condition := condition_of(spec):
             yield "when", condition
+        if self.edition:
+            yield "edition", self.edition
 
     def templates(self, spec: TaskSpec | HookSpec) -> list[str]:
         """Return the templates in the spec of an instance. That of its image is left out: each deploy has a new tag."""
