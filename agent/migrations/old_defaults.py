@@ -147,7 +147,7 @@ _OF_EDITION_2027: Final = (
     Change(
         "exact_environment",
         "the values of `env` and `secrets` keep their leading and trailing spaces",
-        "remove the spaces; in a template, write `{{-` and `-}}`",
+        "remove the spaces from the value or secret, or set the variable in `config`, which trims it",
         may_pad_a_variable,
         with_trimmed_variables,
     ),
@@ -175,7 +175,7 @@ _OF_EDITION_2027: Final = (
     Change(
         "serial_success_runs",
         "the runs that `trigger.success` starts take turns",
-        "set `overlap: allow`",
+        "set `behavior: {overlap: allow}`",
         _gets_a_limit,
     ),
     Change(
@@ -186,7 +186,7 @@ _OF_EDITION_2027: Final = (
     ),
     Change(
         "manual_run_at_latest_tick",
-        "a manual run loads the latest complete period instead of the current one",
+        "since the upgrade, a manual run loads the latest complete period instead of the current one",
         "pass `--at now`",
         _is_incremental_script,
     ),

@@ -203,6 +203,11 @@ def test_a_star_import_keeps_the_users_own_event():
 def test_a_copy_of_the_python_plugin_from_before_batches_is_rejected():
     spec = bundle(task=shell(name="python", config={})).job
     current = shipped()["python"]
-    old = replace(current, sources={digest: text.replace(BATCH, "") for digest, text in current.sources.items()})
+    newer = ("lib/prime/_typed.py", "lib/prime/_file_patterns.py")
+    old = replace(
+        current,
+        programs={path: digest for path, digest in current.programs.items() if path not in newer},
+        sources={digest: text.replace(BATCH, "") for digest, text in current.sources.items()},
+    )
     for plugin, is_rejected in ((current, False), (old, True)):
         assert (KEY in [problem.key for problem in check_job(spec, {"python": plugin}, "job.yaml")]) == is_rejected

@@ -48,7 +48,6 @@ task:
   window: {{size: 1d}}                  # the day before
   config:
     SCRIPT: |
-      set -e                          # stop at the first command that fails
       echo "hello, {{{{ .START_DATE }}}}"
       echo '{{"rows": 42}}' > "$JOB_DIR/out/outputs.json"
 """

@@ -37,7 +37,7 @@ def stop_for(defaults: Sequence[api.NewDefaultView]) -> NoReturn:
     fail(
         f"nothing was applied, because {count(len(jobs), 'job')} from an earlier release would get these new defaults",
         REFUSED,
-        hint="edit any job that relies on an old default, then apply with --accept-defaults",
+        hint="edit jobs that rely on an old default (they stay in this list), then apply with --accept-defaults",
     )
 
 

@@ -25,6 +25,7 @@ PATIENCE: Final = 6  # hours that other work or other alerts may delay a message
 POSTPONEMENT: Final = 10 * MINUTE  # the same for a backfill of other days that holds up an automatic repair
 ROOTS_MAX: Final = 20  # that prime remembers for the stale days of one job
 STALE: Final = "stale"
+_OF_EVENTS: Final = ("failed_events", "triggered_events")  # the kinds of `stale` and of `problem` alerts
 _EXPIRED: Final = "its run is no longer kept"  # the cause of any failure, once its run has expired
 _FAILURE: Final = re.compile(r"exit code \d+|^marked")
 
@@ -166,7 +167,7 @@ class AlertOracle:
         if message.kind == STALE:
             return self._stale_days([root], message.namespace)
         days = {day for day in self._missing if day.job == root}
-        if message.kind == "failed_events" or self._days.jobs[root].namespace != message.namespace:
+        if message.kind in _OF_EVENTS or self._days.jobs[root].namespace != message.namespace:
             return days  # events share an alert whatever their errors, and another team's errors are hidden
         if _EXPIRED in message.why:
             return days
@@ -274,7 +275,7 @@ class AlertOracle:
         """Return whether a day is wrong, is not running, and belongs to no open alert."""
         days = self._days
         job = days.jobs[day.job]
-        is_subscribed = self._story.on_call or (day in days.missing and job.kind != "event")
+        is_subscribed = self._story.on_call or day in days.missing
         if not is_subscribed or days.is_running(day) or not days.is_wrong(day):
             return False
         alerts = self._alerts_in(job.namespace)
@@ -327,7 +328,7 @@ class AlertOracle:
             others = (one for one in self._alerts_in(message.namespace) if one.first.key != message.key)
             named = named.difference(*(other.days for other in others if not other.is_stale))
         untouched = {day for day in named if days.is_wrong(day) and days[day].ran_at < message.at}
-        if message.kind == "failed_events" and untouched != named:  # the command retries one event
+        if message.kind in _OF_EVENTS and untouched != named:  # the command retries one event
             return
         if message.kind == STALE and all(days.jobs[root].compares for root in message.roots):
             # An unchanged reload is not to blame for a day that another job has made stale.

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from agent.days.alerts import day_sets, reconciler, stale_sources
+from agent.days.alerts import day_sets, reconciler, trigger_alerts
 from agent.days.alerts.open_alerts import Comparison
 from agent.days.alerts.pending_work import PendingWork
 from agent.days.alerts.stale_causes import StaleCauses
@@ -169,9 +169,7 @@ MUTANTS: Final = {
     "a backfill mutes the alerts for other days": Mutant(
         [(StaleCauses, "_stale_because_of", _stale_unless_job_is_in_repair)], "wide"
     ),
-    "a running retry resolves the alert": Mutant(
-        [(stale_sources._FailedEvents, "in_progress", _returning(()))], "wide"
-    ),
+    "a running retry resolves the alert": Mutant([(trigger_alerts._Failures, "in_progress", _returning(()))], "wide"),
     "an unrelated backfill repeats the alert": Mutant([(PendingWork, "repaired_ms", _repair_of_any_day_ms)], "wide"),
 }
 KEY_MUTANTS: Final = {name: Mutant(patches, "keys") for name, patches in KEY_PATCHES.items()}

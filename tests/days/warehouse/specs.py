@@ -108,6 +108,7 @@ class Spec:
 def document(spec: Spec, names: Mapping[str, str]) -> dict[str, Any]:
     """Return the job file of a spec. names: of the jobs, by table."""
     file: dict[str, Any] = {"version": spec.format, "name": names[spec.table], "owner": "data@example.com"}
+    file["allow"] = ["lost_ticks", "silent_alert"]  # the search draws every combination of keys
     file["schedule"] = spec.timetable.written() if spec.timetable else {"after": names[spec.after]}
     file["task"] = _instance(spec, TASK)
     hooks = [{**_instance(spec, hook["instance"]), **hook} for hook in spec.hooks]

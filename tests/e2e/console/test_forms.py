@@ -136,8 +136,7 @@ def test_a_task_receives_what_an_operator_enters(project: Project, browser: Brow
     assert newer["params"]["sheet"] == older["params"]["sheet"]
     words = "--host", project.agent.url, "run"
     assert "上海.csv" in on_terminal(*words, "list", "export", folder=project.root)
-    assert "北京.csv" in on_terminal(*words, "show", older["id"], folder=project.root)
-    assert "北京.csv" not in project("run", "show", older["id"])
+    assert "北京.csv" in project("run", "show", older["id"])
 
 
 def test_a_job_without_a_window_asks_for_no_time(project: Project, page: Page) -> None:

@@ -31,7 +31,7 @@ CONFIG: Final = effort(short={"INSTALL": "false", "PYTHON": sys.executable}, lon
 JOBS: Final = """
 BUCKET = {{"pattern": "s3://logs/in/*.csv", "every": "1s", "backlog": 4}}
 
-@prime.job(trigger={{"files": BUCKET}}, env={environment}, task={{"config": {config}}})
+@prime.job(trigger={{"files": BUCKET}}, env={environment}, task={{"config": {config}}})  # not a secret
 def ship(event, run):
     write("ship", event["path"], run.id)
     while (DATA / "hold").exists():
