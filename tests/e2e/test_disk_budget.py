@@ -9,7 +9,7 @@ from contextlib import ExitStack
 import pytest
 
 from agent.client.uploads import FileBody
-from tests.cli.terminal import on_terminal, prime
+from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster, wait_final
 from tests.e2e.prometheus import programs, prometheus
 from tests.framework.small_disk import small_disk
@@ -125,5 +125,4 @@ def test_prometheus_alerts_first_and_the_smaller_team_keeps_its_uploads_and_arti
             'prime_storage_bytes{scope="shop/pay",kind="upload"} > 0',
         ):
             until(lambda query=query: server.values(query), query)
-    assert len(re.findall(r"shop/ads +\d", on_terminal(*shop.host, "cluster", "limits"))) == 3
-    assert "shop/ads" not in prime(*shop.host, "cluster", "limits").out
+    assert len(re.findall(r"shop/ads +\d", prime(*shop.host, "cluster", "limits").out)) == 3

@@ -102,7 +102,7 @@ def test_an_empty_search_reports_its_reach_on_stderr(limited_by: str) -> None:
     ],
 )
 def test_an_empty_search_says_why_an_event_may_have_no_run(wanted: str, status: dict, shown: set[str]) -> None:
-    page = {"runs": [], "next_cursor": None, "unchecked": 0, "notes": []}
+    page = {"runs": [], "next_cursor": None, "unchecked": 0, "notes": [], "named": False, "searched": None}
     watcher = {"job": "load", "source": "/in/*.csv", "state": "watching", "waiting": None} | status
     with serving(says(page), says({}), says({"watchers": [watcher]}), says({"former_names": []})) as server:
         done = prime("--host", server.url, "run", "list", "p/load", "--param", wanted)
