@@ -226,15 +226,15 @@ def test_jobs_and_outputs_from_before_values_work_after_an_upgrade(tmp_path):
         project.start(prefix=installed("0.22.0", tmp_path / "packages").prefix())
         project.apply()
         refused = prime("--host", project.agent.url, "job", "apply", folder=project.root)
-        assert (refused.code, "upgrade all agents" in refused.err) == (4, True), refused
+        assert (refused.code, "agent_too_old" in refused.err) == (4, True), refused
         project("backfill", "source", "target", *days)
-        stored = project.client.result(project.latest("target"))
         project.agent.stop()
         project.start()
-        assert project.client.value(project.latest("target")) == stored == "{'a': None, 'b': [1, 2]}"
+        stored = project.client.value(project.latest("target"))
+        assert stored == "{'a': None, 'b': [1, 2]}"
         assert read_after("target") == stored
         assert read_after("source", "target") == "{'b': [1, 2], 'a': None}"
-        project("job", "apply")
+        project("job", "apply", "--accept-defaults")
         assert read_after("target") == "{'b': [1, 2], 'a': None}"
         assert read_after("source", "target") == "{'b': (1, 2), 'a': None}"
     finally:

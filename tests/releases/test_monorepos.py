@@ -56,7 +56,7 @@ def test_days_become_old_code_with_an_edit_of_a_member_and_not_with_the_upgrade(
     def repaired() -> list[str]:
         """Apply the project, and return what a repair of the days with old code writes."""
         notes.write_text("")
-        prime("job apply")
+        prime("job apply --accept-defaults")
         prime("repair tax other --old-code --yes --wait")
         return notes.read_text().split()
 

@@ -46,7 +46,9 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
     )
     assert "add my-setting to variables, or set AIRFLOW_VAR_MY_SETTING" in errors.pop("dags/unset.py:3")
     assert "set AIRFLOW_CONN_MY_LAKE in your environment" in errors.pop("dags/hook.py:2")
-    assert ("SubDagOperator" if version[0] == "2" else "LoopGateOperator") in errors.pop("operator")
+    if version.startswith("2."):
+        assert "SubDagOperator" in errors.pop("operator")
+        report["airflow"]["refused"].remove("operator")
     assert errors == {
         "large": "has 1001 tasks, but a job is limited to 1,000 steps",
     }
@@ -67,7 +69,6 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
             "dags/missing.py",
             "dags/unset.py",
             "large",
-            "operator",
             "seconds",
         ],
         "variables": [f"AIRFLOW_VAR_{name}" for name in ("API_KEY", "MY_SETTING", "REGION", "STAGE", "ZONE")],

@@ -67,7 +67,7 @@ def test_a_run_of_the_earlier_release_ends_and_its_stored_jobs_still_start_warm(
         assert project.result(project.start("produces"))[0] == project.runs("consumes", 2)[1]["state"] == "success"
         assert project.marked("tries") == [1, 2]
         assert project.marked("is_dated") == [project.version.startswith("2.")] * 2  # with either release's worker
-        project.prime("job", "apply")
+        project.prime("job", "apply", "--accept-defaults")
         codes = json.loads(project.prime("job", "code", "daily", "-o", "json"))["codes"]
         assert [code["code"] for code in codes] == [1]
     finally:

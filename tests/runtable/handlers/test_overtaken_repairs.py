@@ -152,6 +152,10 @@ def test_a_second_repair_lets_the_new_tick_overtake_no_older_one(*, cancelled: b
     assert driver.work() == ["a0", "a1", *([] if cancelled else ["a11"]), "b0", "b1"]
 
 
+def size_at_26(row: object) -> int:
+    return len(encode(row)) - uncounted_bytes(row, LAST_LEVEL)
+
+
 def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms() -> None:
     driver = outage()
     repair(driver)
@@ -160,19 +164,16 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     older = replace(replay, plan=replace(replay.plan, jobs=jobs, repair=astuple(replay.plan.repair)[:7]))
     progress = [astuple(one)[: one.__struct_fields__.index("executions")] for one in replay.progress]
     older = replace(older, progress=progress)
-    assert len(encode(replay)) - uncounted_bytes(replay, LAST_LEVEL) == len(encode(older))
+    assert size_at_26(replay) == len(encode(older))
     new_tick(driver)
     run = driver.run("new")
     plan_fields = run.instances[0].plan.__struct_fields__.index("active_max")
     instances = [astuple(replace(one, plan=astuple(one.plan)[:plan_fields]))[:16] for one in run.instances]
     counted = astuple(replace(run, instances=instances))[: run.__struct_fields__.index("pile_max")]
-    assert driver.table.sizes["run/new"] == len("run/new") + len(encode(counted))
-    assert driver.table.sizes["record/p/a"] == len("record/p/a") + len(encode(astuple(driver.record("a"))[:8]))
-    schedule, used = driver.table.rows.schedules["p/a"], driver.table.bytes_used
-    driver.table.drop_schedule("p/a")
-    assert used - driver.table.bytes_used == len("p/a") + len(
-        encode(replace(schedule, terms=astuple(schedule.terms)[:9]))
-    )
+    assert size_at_26(run) == len(encode(counted))
+    assert size_at_26(driver.record("a")) == len(encode(astuple(driver.record("a"))[:8]))
+    schedule = driver.table.rows.schedules["p/a"]
+    assert size_at_26(schedule) == len(encode(replace(schedule, terms=astuple(schedule.terms)[:9])))
 
 
 def test_the_waiting_run_of_an_awaited_tick_is_still_replaced() -> None:

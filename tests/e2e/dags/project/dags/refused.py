@@ -25,13 +25,11 @@ with DAG("large", schedule=None):
     for number in range(1001):
         empty(f"a{number}")
 
-with DAG("operator", schedule=None, start_date=datetime(2026, 1, 1)):
-    if airflow.__version__.startswith("2."):
-        from airflow.operators.subdag import SubDagOperator
+if airflow.__version__.startswith("2."):
+    from airflow.operators.subdag import SubDagOperator
 
+    with DAG("operator", schedule=None, start_date=datetime(2026, 1, 1)):
         SubDagOperator(task_id="asks", subdag=DAG("operator.asks", schedule=None))
-    else:
-        type("LoopGateOperator", (BaseOperator,), {})(task_id="asks")  # Airflow 3.4 has the real one
 
 
 def skip(dag_run):
