@@ -64,7 +64,7 @@ def test_p8_a_password_in_a_hosts_url_is_not_shown(host: str) -> None:
 
 
 def test_a_list_of_jobs_that_is_empty_says_of_what() -> None:
-    with serving(says({"jobs": []})) as server:
+    with serving(says({"jobs": [], "notes": []})) as server:
         done = prime("--host", server.url, "job", "list", "--project", "shop", "--namespace", "slaes")
     assert (done.code, "'slaes'" in done.err) == (0, True)
 

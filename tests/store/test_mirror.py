@@ -380,7 +380,7 @@ from tests.store.mirrors import Attempt, Instance, Plan, Run
 from agent.store.history.history import History
 from agent.store.mirror.fencing import Owner, Writer
 from msgspec import structs
-writer = lambda: Writer(Owner("c1", -1), 1, 1, True)
+writer = lambda: Writer(Owner("c1", -1), 1, 1)
 die_at, steps, url, path = int(sys.argv[4]), int(sys.argv[5]), sys.argv[3], Path(sys.argv[2])
 decoded = 0
 def decode(run):
