@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from agent.plugins.programs.airflow import runs
+from prime._dag_runs import Traits
 from tests.api.harness import in_loop, prime
 from tests.api.tasks import apply, running
 
@@ -31,6 +32,8 @@ async def test_an_old_unfinished_run_is_seen_behind_the_newest_ended_ones(
             def request(self, path: str, body: object = None, key: str = "") -> Any:
                 return asyncio.run_coroutine_threadsafe(task.ask(path), loop).result()[1]
 
-        found = await asyncio.to_thread(OfTask("dag", 2, {}).matching, "dag", None, None)
+        found = await asyncio.to_thread(
+            OfTask("dag", Traits((2, 11), has_partition_ticks=False), {}).matching, "dag", None, None
+        )
         assert [run.state for run in found] == ["failed", "failed", "running"]
         assert "last 2 finished runs" in capfd.readouterr().err

@@ -159,7 +159,8 @@ async def test_p5_a_leader_that_was_cut_off_writes_nothing_after_the_next_one(tm
 async def test_p5_a_database_in_use_by_a_later_writer_is_left_alone_and_tried_again(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path, size=1) as one:
         (leader,) = one.up
-        Mirror(url, decode).step(leader.history, writer(generation=9, term=9))
+        later = writer(cluster=leader.replica.table.rows.cluster, generation=9, term=9)
+        Mirror(url, decode).step(leader.history, later)
         mirror = watch(leader, url)
         await finish(leader, "r")
         await async_until(lambda: "was written by generation 9" in (mirror.status().last_error or ""))

@@ -102,7 +102,12 @@ async def test_what_was_compiled_is_given_with_the_real_secret_to_the_attempt_al
 
 @pytest.mark.parametrize(
     ("text", "times", "value"),
-    [("{{ .DSTART }}", 1, "T"), ("x{{ .secret.A }}", 2, SECRET), ("{{ . }}", 2, SECRET), ("{{ len .secret }}", 2, "2")],
+    [
+        ("{{ .DSTART }}", 1, "T"),
+        ("x{{ .secret.A }}", 2, SECRET),
+        ("{{ toJson . }}", 2, SECRET),
+        ("{{ len .secret }}", 2, "2"),
+    ],
 )
 @in_loop
 async def test_p8_what_depends_on_no_secret_is_rendered_once(
