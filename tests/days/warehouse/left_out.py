@@ -39,7 +39,6 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     },
     "workdir": "it is a workspace that starts with the job's files, and the tasks here read no files",
     "edition": "it has no effect",
-    "allow": "it only silences checks",
     "volumes": _ENGINE,
     "run_name": "no task or rule reads it",
     **{f"{owner}artifacts": "no task or rule reads them" for owner in ("", "task.", "hooks[].")},
