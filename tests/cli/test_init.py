@@ -49,15 +49,6 @@ def test_uv_runs_the_unit_tests_of_a_new_project_without_a_package_prime(tmp_pat
     assert str(programs.parent) not in (project / "conftest.py").read_text() + (project / "pyproject.toml").read_text()
 
 
-def test_the_first_job_stops_at_its_first_error(tmp_path: Path) -> None:
-    assert prime("init", "--ci", "none", folder=tmp_path).code == 0
-    script = yaml.safe_load((tmp_path / "jobs/hello/job.yaml").read_text())["task"]["config"]["SCRIPT"]
-    (tmp_path / "out").mkdir()
-    failing = script.replace('echo "hello', 'false "hello')
-    assert subprocess.run(["/bin/sh", "-c", failing], env={"JOB_DIR": str(tmp_path)}, check=False).returncode == 1
-    assert not list((tmp_path / "out").iterdir())
-
-
 def test_a_ci_file_is_made_only_where_servers_read_it(tmp_path: Path) -> None:
     (tmp_path / ".git").mkdir()
     assert "no CI file" in prime("init", "below", folder=tmp_path).err

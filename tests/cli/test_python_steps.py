@@ -158,6 +158,7 @@ def test_an_argument_has_its_source_or_the_default_of_python(
     assert client.value(given) == (7, "here", "blue", 7, [*event.items()])
     assert client.value(runs["exits"]) is None
     lines = agent.output(runs["exits"], "python").decode().splitlines()
+    lines = [line for line in lines if not line.startswith("waiting:")]  # the runs install the same packages at once
     assert lines == ["INFO own: first", "WARNING library: second", "mine third"]
 
 
