@@ -544,6 +544,7 @@ def test_a_snapshot_whose_receiver_starts_again_on_the_way_arrives(
         away.start()
         await gate.reached.wait()
         stopping = asyncio.ensure_future(away.stop())
+        await asyncio.sleep(0)  # the stop begins before the transfer continues
         gate.open()
         await stopping
         away.start()
