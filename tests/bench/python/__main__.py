@@ -125,7 +125,7 @@ def main() -> None:
             ratio = plan_ratio(agent, Path(folder), given.jobs)
         finally:
             agent.leave()
-        earlier_s, again_s = validation.measure(Path(folder, "validation"))
+        earlier_s, again_s = validation.measure(Path(folder, "validation"), validation.WITH_PANDAS)
     more_s = totals[1] - totals[0]
     print(f"\nthe task `python` costs {more_s:.3f} s more; the limit is {LIMIT_S} s")
     function_s = totals[2] - totals[1]

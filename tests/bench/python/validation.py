@@ -1,9 +1,10 @@
-"""The CPU time of `prime job validate` for a jobs file that imports a large package, beside the previous release."""
+"""The CPU time of `prime job validate` beside the previous release, and a jobs file that imports a large package."""
 
 from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +25,7 @@ def count():
     return len(pandas.DataFrame())
 """
 SETTINGS: Final = "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n"
+WITH_PANDAS: Final = {"optimus.yaml": SETTINGS, "jobs/jobs.py": JOBS}
 
 
 def validate_s(release: Path, project: Path) -> float:
@@ -36,13 +38,13 @@ def validate_s(release: Path, project: Path) -> float:
     return children_cpu_s() - before_s
 
 
-def measure(folder: Path) -> tuple[float, float]:
+def measure(folder: Path, files: Mapping[str, str], rounds: int = 2) -> tuple[float, float]:
     """Return the CPU time of a repeated validation before any task has run: of the previous release, and of this."""
     (folder / "earlier").mkdir(parents=True)
     releases = unpack_earlier(folder / "earlier"), copy_current(folder / "current")
     for release in releases:  # each has its own cache, so that neither finds bytecode of the other
-        write(release / "project", {"optimus.yaml": SETTINGS, "jobs/jobs.py": JOBS})
+        write(release / "project", files)
         validate_s(release, release / "project")
-    pairs = [[validate_s(release, release / "project") for release in releases] for _ in range(2)]
+    pairs = [[validate_s(release, release / "project") for release in releases] for _ in range(rounds)]
     earlier_s, current_s = map(min, zip(*pairs, strict=True))
     return earlier_s, current_s
