@@ -144,9 +144,6 @@ class Calls:
         params = params_of(calls, _trigger_params(self._keys), typed=self._typed)
         more = {"description": inspect.getdoc(function), "params": params}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
-        spec["requires_prime"] = "0.23"
-        if self._typed:
-            spec["requires_prime"] = "0.29"
         task = dict(keys.get("task", {}))
         if len(self._steps) == 1 and "steps" not in keys and _step_keys(function) is None:
             own = {key: value for key, value in self._steps[last].items() if key != "after"}

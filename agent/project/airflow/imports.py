@@ -23,7 +23,7 @@ from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.template.errors import TemplateError
 from agent.project import children
 from agent.project.airflow.facts import Facts, checked_facts
-from agent.project.airflow.jobs import PLUGIN, as_asset, required_release, secrets_of, secrets_read, values_template
+from agent.project.airflow.jobs import PLUGIN, as_asset, secrets_of, secrets_read, values_template
 from agent.project.airflow.surroundings import Surroundings, layout_of, surroundings_of
 from agent.project.children import ChildFailed
 from agent.project.sent_files import Packed, Packer
@@ -186,7 +186,6 @@ class DagImport:
             "version": 3,
             "name": job_name(f"import-of-dags.{self.namespace}"),
             "owner": self.namespace,
-            "requires_prime": required_release(self.source),
             "files": list(self.source.entries),
             "task": {"name": PLUGIN, "config": config | own, **({"executor": executor} if executor else {})},
             "behavior": {"timeout": f"{IMPORT_S}s", "queue_timeout": f"{QUEUE_S}s", "retry": {"count": 0}},

@@ -116,7 +116,6 @@ class Translation:
             "owner": dag.owner or namespace,
             **_given(description=dag.description, hooks=[hook] if dag.callbacks else None),
             **schedules.keys_of(dag.schedule),
-            "requires_prime": "0.30",
             "api": True,
             "files": list(self.source.entries),
             "params": {
@@ -186,7 +185,6 @@ class Translation:
             "version": 3,
             "owner": self.dag.owner or namespace,
             **schedules.keys_of(Timing()),
-            "requires_prime": "0.29",
             "api": True,
             "files": list(self.source.entries),
         }
@@ -371,13 +369,6 @@ def secrets_read(templates: Iterable[str]) -> set[str]:
 def secrets_of(source: AirflowConfig, config: Mapping[str, str]) -> set[str]:
     """Return the names of the secrets that the config and the secret files of a task need."""
     return secrets_read(config.values()) | source.secrets_of_files
-
-
-def required_release(source: AirflowConfig) -> str:
-    """Return the oldest release that gives tasks the files of a namespace; "" = any."""
-    if source.shared_home or source.secret_files:
-        return "0.26"
-    return "0.24" if source.mounts else ""
 
 
 def values_template(secrets: Iterable[str]) -> bytes:
