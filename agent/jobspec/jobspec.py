@@ -322,6 +322,8 @@ class TaskSpec:
     """Templates of environment variables, which override the job's."""
     secrets: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
     """The secrets that it gets as environment variables, in addition to the job's."""
+    requirements: str | UnsetType = key(UNSET, edit=Edit.CODE)
+    """The file with the Python packages of a `shell` command, relative to the project file (`requirements.py`)."""
     artifacts: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
     """Patterns of the files to save after an attempt."""
     inherits_artifacts: bool | UnsetType = key(UNSET, edit=Edit.NONE, compare=False)
@@ -402,6 +404,8 @@ class HookSpec:
     """Templates of environment variables, which override the job's."""
     secrets: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
     """The secrets that it gets as environment variables, in addition to the job's."""
+    requirements: str | UnsetType = key(UNSET, edit=Edit.CODE)
+    """The file with the Python packages of a `shell` command, relative to the project file (`requirements.py`)."""
     artifacts: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
     """Patterns of the files to save after an attempt."""
     inherits_artifacts: bool | UnsetType = key(UNSET, edit=Edit.NONE, compare=False)

@@ -37,6 +37,7 @@ _OF_INSTANCES = {
     "config": {"TABLE": "orders"},
     "env": {"REGION": "eu"},
     "secrets": ("TOKEN",),
+    "requirements": "requirements.txt",
     "artifacts": ("*.csv",),
     "inherits_artifacts": True,
     "executor": "kubernetes",

@@ -16,6 +16,7 @@ from agent.jobspec.files.conditions import read_when, reject_when
 from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
+from agent.jobspec.files.requirements import read_requirements
 from agent.jobspec.files.retry import read_hook_retry
 from agent.jobspec.jobspec import (
     AlertSpec,
@@ -57,6 +58,7 @@ def task_keys(reader: Reader, plugin_key: str, freed: Collection[str]) -> dict[s
         "name": reader.required(plugin_key, INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
         "version": reader.string("version", ""),
         **_config_keys(reader, freed),
+        "requirements": read_requirements(reader),
         **read_artifacts(reader),
         "executor": read_executor(reader),
         "timeout_s": reader.duration("timeout", None),
@@ -77,6 +79,7 @@ def read_hook(reader: Reader, freed: Collection[str]) -> HookSpec:
         after=reader.strings("after"),
         version=reader.string("version", ""),
         **_config_keys(reader, freed),
+        requirements=read_requirements(reader),
         hooktype=reader.choice("hooktype", HookType, None),
         executor=read_executor(reader),
         timeout_s=reader.duration("timeout", None),

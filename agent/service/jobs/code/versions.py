@@ -104,6 +104,8 @@ class Version:
                 yield f"config {key}", text
         for name, text in self.env(spec).items():
             yield f"env {name}", text
+        if spec.requirements:
+            yield "requirements", spec.requirements
         if self.job.workdir and supports_workdir(plugin):
             yield "workdir", self.job.workdir
         if volumes := volumes_of(self.job, spec.executor or plugin.executor or DEFAULT_EXECUTOR):
