@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from agent.jobspec import bundle as bundles
+from agent.jobspec.errors import SecretsNeeded
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.compile import compile_instance
@@ -130,11 +131,32 @@ def test_an_env_template_is_trimmed_and_prints_nothing_for_nil(template, value):
     assert environment(bundle, "shell", {"PADDED": " a b\t"})["A"] == value
 
 
-def test_a_fail_hook_still_runs_without_a_missing_secret():
-    hook = {"name": "shell", "instance": "tell", "hooktype": "fail", "config": {"SCRIPT": "true"}}
-    bundle = stored(shell() | {"secrets": ["TOKEN"], "env": {"A": " a "}, "hooks": [hook]})
-    variables = environment(bundle, "tell")
-    assert (variables["A"], "TOKEN" in variables) == ("a", False)
+def with_hook(hooktype):
+    """Return a stored job with padded variables, and a hook that reads one of the task's."""
+    config = {"SCRIPT": "true", "SEEN": "<{{ .task.REGION }}>"}
+    hook = {"name": "shell", "instance": "tell", "hooktype": hooktype, "config": config}
+    env = {"A": " a ", "REGION": "{{ .secret.REGION }}", "FLAG": "{{ if .secret.TOKEN }} --token {{ end }}"}
+    return stored(shell() | {"secrets": ["TOKEN"], "env": env, "hooks": [hook]})
+
+
+@pytest.mark.parametrize("hooktype", ["pre", "post", "fail", "teardown"])
+def test_the_task_and_every_hook_get_trimmed_variables(hooktype):
+    secrets = {"TOKEN": " open ", "REGION": "eu\t"}
+    trimmed = {"A": "a", "REGION": "eu", "FLAG": "--token", "TOKEN": "open"}
+    assert environment(with_hook(hooktype), "shell", secrets).items() >= trimmed.items()
+    assert environment(with_hook(hooktype), "tell", secrets).items() >= (trimmed | {"SEEN": "<eu>"}).items()
+
+
+@pytest.mark.parametrize("hooktype", ["fail", "teardown"])
+def test_a_fail_or_teardown_hook_still_runs_without_a_missing_secret(hooktype):
+    variables = environment(with_hook(hooktype), "tell", {"REGION": "eu "})
+    assert (variables["A"], variables["REGION"], variables.keys() & {"TOKEN", "FLAG"}) == ("a", "eu", set())
+
+
+@pytest.mark.parametrize("instance", ["shell", "tell"])
+def test_a_missing_secret_still_stops_the_task_and_other_hooks(instance):
+    with pytest.raises(SecretsNeeded):
+        environment(with_hook("post"), instance, {"REGION": "eu"})
 
 
 def test_a_blob_that_is_made_from_an_old_job_is_old_too():

@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover, pytest.
 
 RELEASE = "5bb61477"
 NAMES = "$PROJECT $NAMESPACE $JOB_NAME"
+PADDED = {"PADDED": " a "}
 FOLDER = 'echo "${PWD#"$JOB_DIR"}/"'
 PYTHON = "import os\nprint(os.path.relpath('.', os.environ['JOB_DIR']), os.environ['PROJECT'])"
 FUNCTION = """\
@@ -34,14 +35,25 @@ def shell(script, **keys):
     return {"task": {"name": "shell", "config": {"SCRIPT": script}}, **keys}
 
 
+def padded(hooktype, script, secret="TOKEN"):
+    """Return a job whose task and hook print variables that have outer spaces before they are trimmed."""
+    show = 'echo "<$A> <$B> ${#TOKEN}"'
+    hook = {"name": "shell", "instance": "tell", "hooktype": hooktype, "config": {"SCRIPT": show}}
+    env = {"A": "{{ .proj.PADDED }}", "B": f"{{{{ if .secret.{secret} }}}} --token {{{{ end }}}}"}
+    return shell(f"{show}; {script}", env=env, secrets=["TOKEN"], hooks=[hook])
+
+
 @dataclass
 class Case:
     keys: dict
     writes: str
     assets: dict | None = None
     instance: str = "shell"
+    state: str = "success"
 
 
+WITHOUT_SECRET = padded("fail", "false", secret="ABSENT")
+WITHOUT_SECRET["task"]["config"]["B"] = "only the hook reads the secret"
 CASES = {
     "continues": Case(shell("grep -q x /dev/null\necho 'a\\tb'"), "a\tb"),
     "names": Case(shell(f"echo /data/$PROJECT/out {NAMES} $START_DATE"), "/data/p/out p n names 2026-03-02"),
@@ -62,6 +74,10 @@ CASES = {
         ),
         "<a> <full> <> 11",
     ),
+    "padded-task": Case(padded("fail", "true"), "<a> <--token> 11"),
+    "padded-fail-hook": Case(padded("fail", "false"), "<a> <--token> 11", instance="tell", state="failed"),
+    "padded-teardown": Case(padded("teardown", "true"), "<a> <--token> 11", instance="tell"),
+    "missing-secret": Case(WITHOUT_SECRET, "<a> <> 11", instance="tell", state="failed"),
     "edits": Case(shell("echo 2 > in/data/a.csv; echo edited", files=["data"]), "edited"),
     "state": Case(shell("""echo '{"last": 1}' > out/outputs.json; echo moved""", state={"last": 0}), "moved"),
     "container": Case(
@@ -112,7 +128,7 @@ class Site:
         (self.folder / name).write_text(text if isinstance(text, str) else json.dumps(text))
 
     def write_settings(self, **variables):
-        project = {"name": "p", "config": {"executor": "process"}, "variables": variables}
+        project = {"name": "p", "config": {"executor": "process"}, "variables": variables | PADDED}
         self.write(
             "optimus.yaml", {"version": 1, "project": project, "namespaces": [{"name": "n", "job": {"path": "jobs"}}]}
         )
@@ -141,7 +157,7 @@ class Site:
         cases = CASES | UNAFFECTED | OTHERS | {"family.eu": Case({}, "family.eu")}
         runs = {name: self.start_run(name) for name in cases}
         written = {name: self.output(run, cases[name].instance) for name, run in runs.items()}
-        assert written == {name: ("success", case.writes) for name, case in cases.items()}
+        assert written == {name: (case.state, case.writes) for name, case in cases.items()}
 
 
 @pytest.fixture(scope="module")
@@ -237,7 +253,7 @@ def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
         assert named in stopped.err
     assert "optimus" not in stopped.err
     assert client.get(path("projects", "p", "jobs"))["jobs"] == before
-    assert client.get(path("projects", "p"))["variables"] == {"REGION": "eu"}
+    assert client.get(path("projects", "p"))["variables"] == {"REGION": "eu"} | PADDED
     assert site.prime("job", "apply", "jobs/optimus").code == 0
 
     assert site.prime("job", "apply", "--accept-defaults").code == 0

@@ -40,7 +40,7 @@ from agent.jobspec.render.launch import (
 from agent.jobspec.render.template_context import fixed_context, params_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
-from agent.jobspec.template.dialects import ENVIRONMENT, GO, STRICT, Dialect
+from agent.jobspec.template.dialects import ENVIRONMENT, GO, STRICT, TRIMMED_ENVIRONMENT, Dialect
 from agent.jobspec.template.errors import PRINTS_NIL
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
@@ -554,7 +554,8 @@ class _Compiler:
         """
         problems_before = len(self.problems)
         missing_before = len(self.missing)
-        value = self._value(variable.key(path), variable.name, variable.template, ENVIRONMENT)
+        dialect = TRIMMED_ENVIRONMENT if self.bundle.trims_env else ENVIRONMENT
+        value = self._value(variable.key(path), variable.name, variable.template, dialect)
         found = [*self.problems[problems_before:], *self.missing[missing_before:]]
         if not (found and variable.of_job):
             return {variable.name: value}
@@ -589,7 +590,7 @@ class _Compiler:
             key: the key in the spec to which the text belongs.
             asset: the path, if the text is an asset.
             name: the name in the template's own messages.
-            dialect: a plugin's texts have Go's, and those of the job a stricter one.
+            dialect: a plugin's templates follow Go's rules, while a job's templates follow stricter ones.
         """
         if "{{" not in text:
             return text.strip(dialect.trimmed)

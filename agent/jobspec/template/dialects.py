@@ -134,6 +134,7 @@ ENVIRONMENT: Final = replace(
     printed=lambda value: "" if is_nil(value) else _single(value),  # as GitHub Actions passes an omitted input
     trimmed="\r\n",  # YAML blocks and secrets from files end with a line break
 )
+TRIMMED_ENVIRONMENT: Final = replace(ENVIRONMENT, trimmed=None)
 CONDITION: Final = Dialect(
     _strict_truth,
     {
