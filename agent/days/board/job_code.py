@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -80,27 +81,13 @@ async def code_of(
 
     reads_all: False leaves out the text of the `hidden_files`.
     """
-    try:
-        return await _read(context, archives, source, plugins, path, reads_all=reads_all)
-    except BlobError as error:
-        raise Refusal("gone", f"the files of {source.job.name} are not available: {error}", 410) from error
-
-
-async def _read(
-    context: Context,
-    archives: FileArchives,
-    source: JobBlob | Bundle,
-    plugins: Mapping[str, Plugin],
-    path: str | None,
-    *,
-    reads_all: bool,
-) -> JobCode:
     tasks = tasks_of(source.job)
     inline = {_key_path(task, key): task.config[key] for task in tasks.values() for key in _inline_keys(task)}
-    listings = {digest: await archives.listing(digest) for digest in (source.files or {}).values()}
+    with _refusing_gone(source):
+        listings = {digest: await archives.listing(digest) for digest in (source.files or {}).values()}
+        description = await description_of(context, source)
     packed = {name: digest for digest, listing in listings.items() for name in listing.files}
     known = {*inline, *packed, *(name for name in source.assets if not name.startswith(_GENERATED))}
-    description = await description_of(context, source)
     dag = PurePosixPath(description["dags"], description["file"]).as_posix() if description else ""
     dag = source_of(description["mounts"], dag) if description else ""
     found = (_entry(name, task, plugins.get(task.name), known, source.assets, dag) for name, task in tasks.items())
@@ -108,21 +95,30 @@ async def _read(
     first = dict.fromkeys(entry.path for entry in entries)
     paths = [*first, *sorted(known - first.keys(), key=lambda name: (not name.endswith((".py", ".sql")), name))]
     path = next(iter(paths), None) if path is None else path
-    if path is None:
-        file = None
-    elif path not in known:
-        raise Refusal("unknown_file", f"job {source.job.name} has no file {path!r}", 404)
-    elif path in inline:
-        file = _file(path, inline[path].encode(), template=True, language=_INLINE[path.rpartition(".")[2]])
-    elif path in source.assets:
-        file = _file(path, await context.load(source.assets[path]), template=True)
-    elif (size := listings[packed[path]].files[path].size) > TEXT_BYTES_MAX:
-        file = CodeFile(path, "", template=False, size=size, text=None)
-    elif not reads_all and await hidden_files(archives, source.files or {}, [path]):
-        file = CodeFile(path, "", template=False, size=size, text=None, hidden=True)
-    else:
-        file = _file(path, (await archives.contents([packed[path]], [path]))[path], template=False)
+    with _refusing_gone(source):
+        if path is None:
+            file = None
+        elif path not in known:
+            raise Refusal("unknown_file", f"job {source.job.name} has no file {path!r}", 404)
+        elif path in inline:
+            file = _file(path, inline[path].encode(), template=True, language=_INLINE[path.rpartition(".")[2]])
+        elif path in source.assets:
+            file = _file(path, await context.load(source.assets[path]), template=True)
+        elif (size := listings[packed[path]].files[path].size) > TEXT_BYTES_MAX:
+            file = CodeFile(path, "", template=False, size=size, text=None)
+        elif not reads_all and await hidden_files(archives, source.files or {}, [path]):
+            file = CodeFile(path, "", template=False, size=size, text=None, hidden=True)
+        else:
+            file = _file(path, (await archives.contents([packed[path]], [path]))[path], template=False)
     return JobCode(entries, paths[:LISTED_MAX], len(paths), file)
+
+
+@contextmanager
+def _refusing_gone(source: JobBlob | Bundle) -> Iterator[None]:
+    try:
+        yield
+    except BlobError as error:
+        raise Refusal("gone", f"the files of {source.job.name} are not available: {error}", 410) from error
 
 
 def _inline_keys(task: TaskSpec) -> list[str]:
