@@ -56,6 +56,7 @@ COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its tas
 
 PLUGIN_FOLDER: Final = ".prime-plugin"  # in `in/`: the programs of the plugin
 CALL_FILE: Final = ".call.json"  # in `in/`: the call, with the sources that the agent has resolved
+OUTPUTS_CALL_FILE: Final = ".prime-call.json"  # replaces it without VALUES: the return value becomes plain outputs
 INPUTS_FILE: Final = ".inputs.json"  # in `in/` of a job with `inputs`: the outputs of its upstream jobs
 LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
 PARAMS_FOLDER: Final = ".prime-params"  # in `in/`: a folder for each file param, with its upload

@@ -22,6 +22,7 @@ from agent.jobspec.key_roles import Edit, defaults_of
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.volumes import volumes_of
 from agent.jobspec.workdir import starts_in_workdir
+from agent.migrations.old_calls import with_call_file
 from agent.plugins import shipped
 from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import Imports, PythonFiles
@@ -43,8 +44,8 @@ class Edits(NamedTuple):
 
 def as_upgraded(old: Bundle, new: Bundle) -> Bundle:
     """Return an old bundle with prime's own plugins as the new one has them, so that an upgrade counts as no edit."""
-    ours = shipped()
-    plugins = dict(old.plugins)
+    ours = with_call_file(new.job, shipped())
+    plugins = with_call_file(old.job, old.plugins)
     for name, plugin in new.plugins.items():
         is_shipped = name in ours and plugin == replace(ours[name], sources=UNSET)
         if is_shipped:
