@@ -11,6 +11,7 @@ from msgspec import UNSET, UnsetType
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
+from agent.migrations.old_plugins import with_program_names
 
 
 class _Tags(msgspec.Struct, frozen=True, gc=False):
@@ -43,7 +44,10 @@ def load_bundle(data: bytes) -> Bundle:
     """
     bundle = _bundles.decode(data)
     job = _with_stored_tags(bundle.job, data)
-    return bundle if job is bundle.job else replace(bundle, job=job)
+    if job is bundle.job:
+        return bundle
+    plugins = {name: with_program_names(plugin) for name, plugin in bundle.plugins.items()}
+    return replace(bundle, job=job, plugins=plugins)
 
 
 def _with_stored_tags(job: JobSpec, data: bytes) -> JobSpec:

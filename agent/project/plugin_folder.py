@@ -45,7 +45,7 @@ def _with_programs(folder: Reader, text: str, programs: list[Path]) -> str:
 
 def read_plugins(folder: Reader, *, shared: bool) -> PluginFolder:
     """Return the plugins of a project, and add their problems. shared: the folder also has plugins of Airflow."""
-    from agent.jobspec.files.plugin import parse_plugin
+    from agent.migrations.old_plugins import load_plugin
 
     names: dict[str, str] = {}
     base = folder.root / PLUGINS
@@ -71,7 +71,7 @@ def read_plugins(folder: Reader, *, shared: bool) -> PluginFolder:
         found.texts.append((name, text))
         if not text and any(problem.file == name for problem in folder.problems):  # it cannot be read
             continue
-        plugin, problems = parse_plugin(text, name)
+        plugin, problems = load_plugin(text, name)
         folder.problems += problems
         if plugin is None:
             continue

@@ -125,6 +125,7 @@ def exec_(
     from agent.cli.project.foreground import Execution, closed_folder, execute, job_dir
     from agent.jobspec.bundle import spec_of
     from agent.jobspec.python_calls import step_kind
+    from agent.migrations.old_plugins import variables_without_run
     from agent.project.checks.offline_checks import packed_files
     from prime._dag_contract import EARLIER_FILE
 
@@ -168,9 +169,9 @@ def exec_(
     files, sent = source.inputs(bundle, instance, label) if source is not None else ({}, [])
     if is_dag and (outputs or source):  # its task has no agent from which it could read them
         files[EARLIER_FILE] = outputs.read_bytes() if outputs else as_file(earlier)
-    compiled = replace(
-        compiled, files={**compiled.files, **files}, environment={**compiled.environment, **_preview(bundle)}
-    )
+    for_old_copy = variables_without_run(bundle, bundle.plugins[spec_of(bundle.job, instance).name])
+    variables = {**for_old_copy, **compiled.environment, **_preview(bundle)}
+    compiled = replace(compiled, files={**compiled.files, **files}, environment=variables)
     compiled = _with_debugger(bundle, compiled) if debug else compiled
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
     values = f"environment {environment.name}" if environment else folder.project_file

@@ -43,8 +43,6 @@ _ORIGINS: Final = {  # the first program of each shipped plugin
     "programs/airflow/start.py": "airflow",
     "programs/sql/start.py": "sql",
     "programs/dbt/start.py": "dbt",
-    "programs/sql_start.py": "sql",  # these two are in copies made up to 0.22.0
-    "programs/dbt_start.py": "dbt",
 }
 
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from agent.client.client import path
-from tests.e2e.agents import AgentProcess
+from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.dags.mounted_project import HEAD, check_mounted_runs, mount_files
 from tests.framework.effort import effort
 from tests.plugins.namespaces import needs_mounts
+from tests.releases.installations import Installation, unpack_earlier
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.system, needs_mounts]
 FAULTY = """
@@ -88,6 +91,17 @@ def test_the_apply_and_the_run_name_the_cure_for_a_file_in_the_home(applied: tup
     assert project.result(run) == ("failed", {"success": "writes", "failed": "reads"}), project.logs(run)
     (writes,) = (one for one in project.agent.run(run)["instances"] if one["name"] == "writes")
     assert all(text in writes["attempts"][0]["message"] for text in ("trips.csv", "airflow.keep"))
+
+
+def test_exec_finds_the_mounts_with_a_copy_of_the_plugin_from_0_30_0(
+    applied: tuple[DagProject, str], tmp_path: Path
+) -> None:
+    project = mount_files(DagProject(tmp_path, applied[0].agent, applied[0].version, []), env={})
+    (tmp_path / "release").mkdir()
+    earlier = Installation(unpack_earlier(tmp_path / "release", "5bb61477"))
+    subprocess.run([*earlier.prefix(), *PROGRAM, "plugin", "add", "airflow"], cwd=project.root, check=True)
+    (project.root / "billing/sales.py").unlink()
+    assert '"return_value": 1' in project.prime("job", "exec", "plain", "--instance", "one")
 
 
 @long
