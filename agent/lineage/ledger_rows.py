@@ -223,7 +223,7 @@ def encode(ledger: Ledger) -> bytes:
 
 
 def _packed(ledger: Ledger) -> bytes:
-    """Return a ledger in compressed parts, so that its head can be read alone. 0.25.0 can read only two parts."""
+    """Return a ledger in compressed parts, so that its head can be read alone."""
     parts: list[object] = [replace(ledger, tables={}, unread={}, origins=NO_ORIGINS), (ledger.tables, ledger.unread)]
     if ledger.origins != NO_ORIGINS:
         parts.append(ledger.origins)

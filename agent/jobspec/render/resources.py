@@ -319,7 +319,7 @@ def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
     task = next(iter(listed_tasks(bundle).values()))
     key = f"{task_path(task)}.config.{dbt_models.KEY}"
     if LISTING not in assets:
-        text = "the dbt model list is missing; fix the job's errors, and apply it with prime 0.22.0 or later"
+        text = "the dbt model list is missing; fix the job's errors, and apply it again"
         return Resources(problems=(_warning(bundle, key, text),) if task.config[dbt_models.KEY] == "true" else ())
     try:
         graph = dbt_models.decode(assets[LISTING])

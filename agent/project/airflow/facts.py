@@ -178,7 +178,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
         file: its path in the folder of the DAGs.
         awaited: the definitions of the assets in its schedule, as in `Task.assets`.
         callbacks: `success` and `failure`, if it has one for them.
-        options, more_options: its settings that have no effect in prime. The CLI of 0.27 fails on unknown `options`.
+        options, more_options: its settings that have no effect in prime. Readers from 0.30.0 send both.
         sources: the project's files with its code, by their names in the project.
         secrets: the Variables and Connections that it seems to use, by the names of their secrets.
     """

@@ -36,7 +36,7 @@ def refusal(timing: Timing) -> str:
     is_known = not timing.is_own and name in known
     if name in _PARTITIONED and not timing.is_own:
         if not timing.partitioned:
-            return f"the timetable {name} needs Airflow 3.3 and prime 0.29, and cannot be inside another timetable"
+            return f"the timetable {name} needs Airflow 3.3, and cannot be inside another timetable"
     elif not is_known and timing.listed is None:
         return f"the timetable {name} is not supported; {cure}"
     if timing.on_assets and timing.condition is None:
