@@ -15,7 +15,7 @@ from typing import Final
 
 from agent.migrations import released
 from agent.migrations.released.encoding import released_fields
-from agent.plugins import shipped_texts
+from agent.plugins import requirements_programs, shipped_texts
 from agent.service.jobs.newer_keys import released_keys
 from executors.local import programs
 
@@ -31,6 +31,7 @@ def keep_in_memory() -> None:
     sys.meta_path.insert(0, _Finder({name: _Source(name, path) for name, path in modules if name not in sys.modules}))
     programs.archive()
     shipped_texts()
+    requirements_programs()
     released.archives()
     for level in released.LEVELS:
         released_fields(level)

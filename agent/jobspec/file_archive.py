@@ -22,6 +22,7 @@ import msgspec
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
 from agent.jobspec.file_entries import place_of
 from agent.jobspec.limits import ARCHIVE_BYTES_MAX, FILES_BYTES_MAX, FILES_MAX, RESERVED, leaves_folder, name_problem
+from agent.jobspec.requirements import requirements_in
 from agent.jobspec.yaml_document import shorten
 from prime._contract import CALL_FILE, LEFT_FILE, VALUES_FOLDER
 
@@ -260,7 +261,7 @@ def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> It
         yield "it contains no files, or all of them are excluded; see .primeignore"
     elif place and not f"{listing.common}/".startswith(f"{place}/"):
         yield f"expected only files at or below {shorten(place)} in its archive"
-    for name in sorted(listing.tops):
+    for name in () if requirements_in(place) else sorted(listing.tops):
         if name in (*RESERVED, LEFT_FILE, CALL_FILE, VALUES_FOLDER) or name.startswith(OWN_PREFIX):
             yield f"prime itself writes {shorten(f'in/{name}')}; rename the file, or {LEAVE_OUT}"
     for asset in sorted(assets):

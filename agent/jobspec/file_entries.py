@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from agent.jobspec.limits import leaves_folder, name_problem
+from agent.jobspec.package_assets import REQUIREMENTS_FOLDER
 from agent.jobspec.yaml_document import shorten
 
 KEY: Final = "files"
@@ -23,6 +24,8 @@ def normal_entry(text: str) -> str:
             f"expected a path in the project, got {shorten(text)}; use a path without '..', relative to the project "
             f"or, with a {OF_JOB} prefix, to the job's folder"
         )
+    if place.partition("/")[0] == REQUIREMENTS_FOLDER:
+        raise ValueError(f"{REQUIREMENTS_FOLDER} is reserved; rename the folder")
     if place and (message := name_problem(place)):
         raise ValueError(f"{shorten(text)} {message}")
     return f"{OF_JOB}{place}" if text.startswith(OF_JOB) else place or WHOLE_PROJECT

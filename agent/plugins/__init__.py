@@ -12,6 +12,10 @@ from agent.jobspec.files.plugin_programs import listed_programs, with_programs
 
 FOLDER: Final = Path(__file__).parent
 FILE_PREFIX: Final = "optimus-plugin-"
+_OF_REQUIREMENTS: Final = (
+    *(f"programs/{name}.py" for name in ("__init__", "command_start", "environment", "packages", "uv_settings")),
+    "lib/prime/_contract.py",
+)
 
 
 @cache
@@ -30,6 +34,13 @@ def shipped_texts() -> Mapping[str, str]:
 def shipped() -> Mapping[str, Plugin]:
     """Return the shipped plugins by name."""
     return {name: _parse(text, shipped_files()[name]) for name, text in shipped_texts().items()}
+
+
+@cache
+def requirements_programs() -> dict[str, bytes]:
+    """Return the programs that start a shell command with `requirements`, by path."""
+    programs = {path: program_file(path).read_bytes() for path in _OF_REQUIREMENTS}
+    return programs | {"lib/prime/__init__.py": b""}  # they need nothing else of that package
 
 
 def with_shipped(own: Mapping[str, Plugin]) -> dict[str, Plugin]:

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
+from agent.project.command_packages import JobPacker
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
 from agent.project.followers import Followers, WrittenProject
 from agent.project.kept_imports import KeptImports
@@ -144,7 +145,7 @@ class Folder(Reader):
 
     def __post_init__(self) -> None:
         Reader.__post_init__(self)
-        self.packer = Packer(self.root, self.project_file)
+        self.packer = JobPacker(self.root, self.project_file)
         self.set_project(self.project)
         self.importer = jobs_files.Importer(self._real_root, self.packer)
         self.followers = Followers(self._as_written)
@@ -587,11 +588,14 @@ class Folder(Reader):
 
 
 def entries_of(file: JobOnDisk) -> tuple[str, ...]:
-    """Return the valid entries of a job's `files`, also of one with errors."""
-    if not any("files" in text for text in (file.text, *(text for _path, text in file.parents))):
+    """Return the valid entries of a job's `files` and `requirements`, also of one with errors."""
+    texts = (file.text, *(text for _path, text in file.parents))
+    if not any("files" in text or "requirements" in text for text in texts):
         return ()  # saves parsing
+    from agent.jobspec.requirements import requirements_keys
+
     draft = file.parsed.draft
-    return (draft.files or ()) if draft is not None else ()
+    return (*(draft.files or ()), *requirements_keys(draft)) if draft is not None else ()
 
 
 def load_project(root: Path, expected: str = OPTIMUS_FILE) -> Folder:

@@ -1,7 +1,8 @@
 """The packages of a jobs file. Its import at apply and its functions' tasks install them from the same files.
 
 The first of these sources decides: the file's script block, its namespace's `job.requirements`, and the project's
-pyproject.toml. An inherited REQUIREMENTS outranks `job.requirements`.
+pyproject.toml. An inherited REQUIREMENTS outranks `job.requirements`. A shell command's `requirements` is read in the
+same way as `job.requirements`.
 """
 
 from __future__ import annotations
@@ -14,14 +15,15 @@ from pathlib import Path
 from posixpath import basename, dirname, join, normpath
 from typing import Any, Final
 
-from agent.jobspec.package_assets import PINS_ASSET
+from agent.jobspec.package_assets import PINS_ASSET, PIPENV, POETRY
 from agent.project.children import ChildFailed
 from agent.project.local_packages import MANIFEST, local_packages, parent_workspace
 from agent.project.sent_files import Packed, Packer
 from agent.util.encoding import NotUtf8, utf8_text
 
 PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
-UV_PROJECT: Final = (MANIFEST, "uv.lock", "uv.toml")
+UV_LOCK: Final = "uv.lock"
+UV_PROJECT: Final = (MANIFEST, UV_LOCK, "uv.toml")
 USUAL_FILES: Final = ("requirements.txt", "poetry.lock", "Pipfile.lock")
 _OWN_PACKAGE: Final = re.compile(r"""(?i)["'](prime[-_.](?:client|engine))(?![\w.-])[^"'@]*["']""")  # without a URL
 _OWN_REQUIREMENT: Final = re.compile(r"(?im)^\s*(prime(?:[-_.](?:client|engine))?)(?![\w.-])[^@\n]*$")
@@ -31,8 +33,10 @@ _LOCATION: Final = re.compile(  # what a line installs from: a path, a URL or a 
     r"(?m)^\s*(?P<before>(?:-e|--editable|-f|--find-links)[ =]*|[\w.-]+\s*@\s*)?(?:file:)?(?P<text>[\w.][^\s#;\[]*)"
 )
 _ARCHIVES: Final = (".whl", ".tar.gz", ".zip")
+_NOT_REQUIREMENTS: Final = re.compile(r"Pipfile|pdm\.lock|(?!pylock\.).*\.(toml|py|cfg|ya?ml|json)")
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
 _MOVE_INSIDE: Final = "move it into the project, or build it with `uv build --wheel -o wheels` and `uv add` the wheel"
+_NAME_EXPORT: Final = "name the exported file instead"
 _FROM_AGENT: Final = "remove it, because tasks get `prime` from the agent"
 
 
@@ -77,11 +81,16 @@ class Packages:
 
 
 class PackageFinder:
-    """Reads the declarations of packages in a project. Its methods raise ChildFailed, OSError and UnicodeError."""
+    """Reads the declarations of packages in a project. Its methods raise ChildFailed, OSError and UnicodeError.
+
+    Attributes:
+        consulted: the files that it has looked for so far, and the local packages.
+    """
 
     def __init__(self, root: Path, packer: Packer) -> None:
         self._root = root
         self._packer = packer
+        self.consulted: dict[str, None] = {}
 
     def of_script(self, file: str, text: str) -> Packages | None:
         """Return the packages in the script block of a jobs file, or None if it has no block."""
@@ -107,16 +116,59 @@ class PackageFinder:
 
     def of_namespace(self, file: str, path: str, python: str) -> Packages:
         """Return the packages in the file that `job.requirements` names."""
-        from agent.project import lock_files
-
         if not (self._root / path).is_file():
             hint = f"correct `job.requirements` in {self._packer.project_file}; the path is relative to that file"
             raise ChildFailed(f"the requirements file {path} does not exist", hint=hint)
         if path in UV_PROJECT:
             return self._of_own_project(file)
-        if basename(path) == lock_files.PIPENV:
+        return self._of_file(file, path, python)
+
+    def of_command(self, path: str) -> Packages:
+        """Return the packages in the file that a shell command's `requirements` names."""
+        name = basename(path)
+        if not self._exists(path):
+            wrong = "is a folder" if (self._root / path).is_dir() else "does not exist"
+            hint = f"name a requirements file or lock file, by its path from {self._packer.project_file}"
+            raise ChildFailed(f"{path} {wrong}", hint=hint)
+        if name in (MANIFEST, UV_LOCK):
+            packages = self._of_uv_project(dirname(path))
+        elif _NOT_REQUIREMENTS.fullmatch(name):
+            hint = f"name a requirements file, pylock.toml, {MANIFEST}, {UV_LOCK}, {POETRY} or {PIPENV}"
+            raise ChildFailed(f"cannot install packages from {path}", hint=hint)
+        else:
+            packages = self._of_file("", path, "")
+        if obstacles := (*packages.unsent, *packages.notes):
+            raise ChildFailed("; ".join(obstacles))
+        return packages
+
+    def _of_uv_project(self, folder: str) -> Packages:
+        """Return the packages of the pyproject.toml in a folder, unless a task would get different ones."""
+        manifest, lock, settings = (join(folder, name) for name in UV_PROJECT)
+        texts = {manifest: self._read(manifest), **self._texts(lock, settings)}
+        document = _declaration(manifest, texts[manifest])
+        for other in () if lock in texts else (join(folder, name) for name in (POETRY, "pdm.lock")):
+            if self._exists(other):
+                hint = f"name {other} instead" if other.endswith(POETRY) else f"run `pdm export`, and {_NAME_EXPORT}"
+                raise ChildFailed(f"installing {manifest} would ignore the versions in {other}", hint=hint)
+        if workspace := parent_workspace(self._root / folder):
+            where = os.path.relpath(workspace / MANIFEST, self._root)
+            hint = f"run `uv export --no-dev --no-emit-project -o requirements.txt` in its folder, and {_NAME_EXPORT}"
+            raise ChildFailed(f"{manifest} is only a member of the uv workspace in {where}", hint=hint)
+        if not re.search(r"(?m)^\s*\[(project|tool\.uv\.workspace)\]", texts[manifest]):
+            hint = f"name a requirements file, or {POETRY} for a Poetry project"
+            raise ChildFailed(f"{manifest} has no [project] table", hint=hint)
+        if "dependencies" in document.get("project", {}).get("dynamic", ()):
+            hint = "name the requirements file that lists them"
+            raise ChildFailed(f"{manifest} has dynamic dependencies", hint=hint)
+        return self._of_uv("", document, manifest, texts)
+
+    def _of_file(self, file: str, path: str, python: str) -> Packages:
+        """Return the packages in a requirements file, or in a lock file of Pipenv or Poetry."""
+        from agent.project import lock_files
+
+        if basename(path) == PIPENV:
             return self._of_pins(path, lock_files.pipenv_assets(self._read(path)), python)
-        if basename(path) == lock_files.POETRY:
+        if basename(path) == POETRY:
             pyproject = self._read(join(dirname(path), MANIFEST))
             return self._of_pins(path, lock_files.poetry_assets(self._read(path), pyproject), python)
         texts, paths = self._requirement_files(path)
@@ -146,10 +198,12 @@ class PackageFinder:
 
     def _of_uv(self, file: str, document: Mapping[str, Any], name: str, texts: Mapping[str, str]) -> Packages:
         """Return the packages that a pyproject.toml or a script block declares, including the local ones."""
+        folder = dirname(name)
         try:
-            paths = local_packages(self._root, document, is_locked="uv.lock" in texts)
+            paths = local_packages(self._root / folder, document, is_locked=join(folder, UV_LOCK) in texts)
         except (AttributeError, TypeError):  # a value has the wrong type, which uv reports with its line
             paths = []
+        paths = [normpath(join(folder, path)) for path in paths]
         notes = list(_unpublished(document, texts, name))
         if name == MANIFEST and (workspace := parent_workspace(self._root)):
             notes.append(
@@ -162,7 +216,9 @@ class PackageFinder:
 
     def _pack_local(self, file: str, paths: Sequence[str]) -> tuple[dict[str, Packed], list[str]]:
         outside = [path for path in paths if path.startswith(("..", "/"))]
-        local, messages = self._packer.pack(file, [path for path in paths if path not in outside])
+        inside = [path for path in paths if path not in outside]
+        self.consulted |= dict.fromkeys(inside)
+        local, messages = self._packer.pack(file, inside)
         messages += [f"{path}: the path is outside the project; {_MOVE_INSIDE}" for path in outside]
         return local, [f"cannot upload the local package {text}" for text in messages]
 
@@ -195,10 +251,15 @@ class PackageFinder:
                 yield text
 
     def _texts(self, *names: str) -> dict[str, str]:
-        return {name: self._read(name) for name in names if (self._root / name).is_file()}
+        return {name: self._read(name) for name in names if self._exists(name)}
+
+    def _exists(self, path: str) -> bool:
+        self.consulted[path] = None
+        return (self._root / path).is_file()
 
     def _read(self, path: str) -> str:
         """Return the text of a file."""
+        self.consulted[path] = None
         try:
             return utf8_text((self._root / path).read_bytes(), path).replace("\r\n", "\n")
         except OSError as error:
@@ -226,7 +287,7 @@ def _declaration(file: str, declaration: str) -> Mapping[str, Any]:
 def _unpublished(document: Mapping[str, Any], texts: Mapping[str, str], name: str) -> Iterator[str]:
     """Warn if one of prime's own packages would come from PyPI, where anyone can register a name."""
     tools = document.get("tool")
-    may_name_source = (isinstance(tools, dict) and "uv" in tools) or "uv.toml" in texts
+    may_name_source = (isinstance(tools, dict) and "uv" in tools) or "uv.toml" in map(basename, texts)
     if not may_name_source and (found := _OWN_PACKAGE.search(texts[name])):
         yield f"the dependency {found[1]} is not published on PyPI, so anyone could claim that name; {_FROM_AGENT}"
 

@@ -14,11 +14,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET
+from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET, PIPENV, POETRY
 from agent.project.children import ChildFailed
 
-PIPENV: Final = "Pipfile.lock"
-POETRY: Final = "poetry.lock"
 POETRY_EXPORT: Final = "poetry self add poetry-plugin-export && poetry export -o requirements.txt"
 _EXPORTS: Final = {PIPENV: "pipenv requirements > requirements.txt", POETRY: POETRY_EXPORT}
 _PYPI: Final = frozenset({"pypi.org", "pypi.python.org", "www.pypi.org"})

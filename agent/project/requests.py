@@ -5,10 +5,11 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 from agent.client.errors import Refused
 from agent.jobspec.errors import Problem
+from agent.project.command_packages import unpackable_requirements
 from agent.project.folder import Folder, FolderJob, JobOnDisk, entries_of
 from agent.project.job_digests import job_digest
 from agent.project.sent_files import Packed
@@ -52,13 +53,12 @@ def _as_sent(job: FolderJob) -> JobOnDisk:
 
     listed, problems = with_models(job)
     if problems:
-        text = f"{job.file.path}: {problems[0].key}: {problems[0].message}"
-        raise Refused(422, "spec_invalid", text, [asdict(problem) for problem in problems])
+        _refuse(job.file, problems)
     return listed.file
 
 
 def archives_of(job: FolderJob) -> dict[str, Packed]:
-    """Return the archives of a job's `files` by entry. Raises Refused if an entry has errors."""
+    """Return the archives of a job's `files` and `requirements` by entry. Raises Refused if an entry has errors."""
     file = job.file
     entries = entries_of(job.file)
     if job.packer is None or not entries:
@@ -69,9 +69,14 @@ def archives_of(job: FolderJob) -> dict[str, Packed]:
 
         messages += passwords_in_used(packed, spec, file.assets, job.packer.project_file)
     if messages:
-        problems = [asdict(Problem(*file.parsed.positions[FILES], FILES, message)) for message in messages]
-        raise Refused(422, "spec_invalid", f"{file.path}: {FILES}: {messages[0]}", problems)
+        problems = unpackable_requirements(job.packer, file.path, file.parsed)
+        _refuse(file, problems or [Problem(*file.parsed.positions[FILES], FILES, message) for message in messages])
     return packed
+
+
+def _refuse(file: JobOnDisk, problems: Sequence[Problem]) -> NoReturn:
+    text = f"{file.path}: {problems[0].key}: {problems[0].message}"
+    raise Refused(422, "spec_invalid", text, [asdict(problem) for problem in problems])
 
 
 def send_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:

@@ -83,18 +83,22 @@ class Packer:
         packed = {}
         messages = []
         for entry in entries:
-            start = self.start(job, entry)
-            if start not in self._packed:
-                try:
-                    self._packed[start] = self._pack(*start)
-                except ArchiveError as error:
-                    self._packed[start] = str(error)
-            result = self._packed[start]
+            result = self.pack_entry(job, entry)
             if isinstance(result, str):
                 messages.append(f"{entry}: {result}{self._other_start(job, entry)}")
             else:
                 packed[entry] = result
         return packed, messages
+
+    def pack_entry(self, job: str, entry: str) -> Packed | str:
+        """Return the archive of an entry, or why it has none."""
+        start = self.start(job, entry)
+        if start not in self._packed:
+            try:
+                self._packed[start] = self._pack(*start)
+            except ArchiveError as error:
+                self._packed[start] = str(error)
+        return self._packed[start]
 
     def paths(self, job: str, entries: Iterable[str]) -> Iterator[Path]:
         """Yield the paths whose change can change these entries: files, folders and `.primeignore` files.

@@ -33,6 +33,7 @@ from agent.jobspec.secret_search import Sought, sought
 from agent.jobspec.template_lookups import MASK, Masked
 from agent.migrations.blobs import load_bundle
 from agent.migrations.old_defaults import spelled_out
+from agent.plugins import requirements_programs
 from agent.rendering import task_outputs
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
@@ -296,8 +297,9 @@ class Renderer:
         if instance.left is not None:
             files = {LEFT_FILE: self.blobs.get(instance.left), **files}
         reads_secrets = not isinstance(secrets, Masked) or secrets.was_read
-        plugin = bundle.plugins[bundles.spec_of(bundle.job, instance.plan.in_job).name]
-        programs = self._programs(tuple((plugin.programs or {}).items()))
+        spec = bundles.spec_of(bundle.job, instance.plan.in_job)
+        of_plugin = tuple((bundle.plugins[spec.name].programs or {}).items())
+        programs = requirements_programs() if spec.requirements else self._programs(of_plugin)
         return replace(compiled, instance=name, files=files, reads_secrets=reads_secrets, programs=programs)
 
     def items(self, run: Run, name: str, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:

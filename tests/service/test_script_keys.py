@@ -10,11 +10,12 @@ import pytest
 
 from agent.days.repair.reuse.job_edits import changed_steps
 from agent.jobspec.bundle import Bundle, used_plugins
+from agent.jobspec.requirements import entry_for
 from agent.plugins import shipped
 from agent.runtable.rows.model import Run
 from agent.service.jobs.code.fingerprints import Fingerprinter
 from agent.service.jobs.code.python_modules import ModuleParser
-from agent.service.jobs.code.sources import FileSet, Sources
+from agent.service.jobs.code.sources import FileSet, Source, Sources
 from agent.service.jobs.code.versions import Version
 from agent.service.jobs.code.work import Edits, has_same_spec
 from tests.jobspec.specs import job
@@ -42,6 +43,7 @@ def code_of(made: Bundle, step: str) -> list[str]:
     [
         ({"env": {"REGION": "eu"}}, {}, {"shell", "image"}),
         ({}, {"env": {"REGION": "eu"}}, {"shell"}),
+        ({}, {"requirements": "uv.lock"}, {"shell"}),
         ({"secrets": ["TOKEN"]}, {"secrets": ["DB"]}, set()),
         ({"workdir": "shared"}, {}, {"shell", "image"}),
         ({"volumes": ["archive:/archive"]}, {}, {"image"}),
@@ -76,3 +78,21 @@ def test_a_step_changes_with_a_script_in_its_command(script: str, workdir: str, 
     without_failed_steps = cast("Run", SimpleNamespace(instances=()))
     changed = changed_steps(without_failed_steps, made, made, Edits({"scripts", "scripts/export.py"}))
     assert changed == ({"shell"} if is_changed else set())
+
+
+@pytest.mark.parametrize(("edited", "changed"), [("Pipfile.lock", {"shell"}), ("other.txt", set())])
+def test_a_repair_reruns_the_step_whose_requirements_were_edited(edited: str, changed: set[str]) -> None:
+    made = bundle({}, {"requirements": "Pipfile.lock"})
+    run = cast("Run", SimpleNamespace(instances=()))
+    assert changed_steps(run, made, made, Edits({entry_for(edited)})) == changed
+
+
+@pytest.mark.parametrize(("file", "is_code"), [("prime-pins.txt", False), ("libs/rules/tax.py", True)])
+def test_local_packages_are_code_but_the_versions_of_others_are_not(file: str, is_code: bool) -> None:
+    version = Version.of_bundle(bundle({}, {"requirements": "Pipfile.lock"}))
+
+    def code(text: str) -> bytes:
+        source = Source(f"{entry_for('Pipfile.lock')}/{file}", text, text.encode(), is_template=False)
+        return Fingerprinter(Sources(FileSet([source]), FileSet([])), ModuleParser()).of(version, None).digest
+
+    assert (code("a = 1") != code("a = 2")) == is_code

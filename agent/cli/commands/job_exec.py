@@ -450,7 +450,7 @@ def _render(
     from agent.jobspec.guarded_secrets import guarded
     from agent.jobspec.render.compile import compile_instance, with_secrets_apart
     from agent.jobspec.template_lookups import Masked
-    from agent.plugins import with_shipped
+    from agent.plugins import requirements_programs, with_shipped
     from agent.project.checks.offline_checks import placed_problems
 
     named = environment.secrets if environment is not None else {}
@@ -472,9 +472,10 @@ def _render(
             compiled = with_secrets_apart(render(secrets=secrets, item=item), masked)
     except SpecError as error:
         raise SpecError([_advised(problem, environment) for problem in error.problems]) from error
-    name = spec_of(bundle.job, instance).name
-    plugin = with_shipped(folder.plugins).get(name, bundle.plugins[name])  # a bundle has no texts of programs
+    spec = spec_of(bundle.job, instance)
+    plugin = with_shipped(folder.plugins).get(spec.name, bundle.plugins[spec.name])  # a bundle has no texts of programs
     programs = {path: (plugin.sources or {})[digest].encode() for path, digest in (plugin.programs or {}).items()}
+    programs = requirements_programs() if spec.requirements else programs
     return replace(compiled, programs=programs, secret_values=guarded(secrets, compiled.environment))
 
 

@@ -18,6 +18,7 @@ from agent.jobspec.artifacts import artifact_problems
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.delivery_checks import delivery_problems
 from agent.jobspec.checks.event_warnings import event_warnings
+from agent.jobspec.checks.requirements_checks import requirements_problems
 from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.checks.workdir_checks import workdir_problems
 from agent.jobspec.environment import environment_of
@@ -88,6 +89,7 @@ def try_bundle(
         return Trial((Problem(spec_file(bundle.job), 1, 1, "hooks", str(error)),), (), ())
     problems = [*_workspace_problems(bundle, planned), *volume_problems(bundle.job, planned, spec_file(bundle.job))]
     problems += misread_files(bundle.job, assets)
+    problems += requirements_problems(bundle)
     missing: list[Problem] = []
     warnings: list[Problem] = []
     deliveries = delivery_problems(bundle.job, bundle.variables)

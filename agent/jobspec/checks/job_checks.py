@@ -336,7 +336,9 @@ def _check_instance(
     config = {**plugin.default_config, **instance.config}
     if plugin is CONTAINER and not config.get(CONTAINER.image_key, "").strip():
         report(f"{path}.config", "the container plugin requires IMAGE in its config; set it to the image to run")
-    if plugin.programs and any(path.partition("/")[0] == PLUGIN_FOLDER for path in assets or ()):
+    if (plugin.programs or instance.requirements) and any(
+        path.partition("/")[0] == PLUGIN_FOLDER for path in assets or ()
+    ):
         report("assets", f"{PLUGIN_FOLDER} is reserved for the {plugin.name} plugin's programs; rename the asset")
     if plugin.executor == "process" and not instance.executor and instance.config.get(plugin.image_key):
         message = "has no effect, because the plugin runs as a local process; set executor to docker or kubernetes"

@@ -9,6 +9,7 @@ from msgspec import UNSET, UnsetType
 
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.limits import leaves_folder, name_problem
+from agent.jobspec.package_assets import REQUIREMENTS_FOLDER
 from agent.jobspec.yaml_document import shorten
 
 KEY: Final = "requirements"
@@ -29,6 +30,8 @@ def _normal_path(text: str, own_folder: str) -> str:
         raise ValueError("cannot be a template, because the file is uploaded when the job is applied; write its path")
     if leaves_folder(text):
         raise ValueError(f"expected a file in the project, got {shorten(text)}; use a relative path without '..'")
+    if normpath(text).partition("/")[0] == REQUIREMENTS_FOLDER:
+        raise ValueError(f"{REQUIREMENTS_FOLDER} is reserved; rename the folder")
     if message := name_problem(text):
         raise ValueError(f"{shorten(text)} {message}")
     if own_folder and text.startswith("./"):  # in `files`, this prefix means the job's folder

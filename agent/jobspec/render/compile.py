@@ -39,6 +39,7 @@ from agent.jobspec.render.launch import (
 )
 from agent.jobspec.render.template_context import fixed_context, params_context, reads_params, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
+from agent.jobspec.requirements import archives_for
 from agent.jobspec.template import Budget, Template, TemplateError, join, parse
 from agent.jobspec.template.dialects import ENVIRONMENT, GO, STRICT, TRIMMED_ENVIRONMENT, Dialect
 from agent.jobspec.template.errors import PRINTS_NIL
@@ -94,7 +95,7 @@ class Compiled:
         secret_values: the secrets that its texts have read, by name. Only an agent adds them.
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
-        archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
+        archives: {entry of `files` or of its `requirements`: hash of its archive}. They are unpacked, never rendered.
         omitted: {name: reason} for the job's environment variables that a fail or teardown hook runs without.
         beside_files: whether it is a shell script that starts in `in/`.
     """
@@ -444,7 +445,7 @@ class _Compiler:
             params=self.bundle.params,
             left_out={path: problem.message for path, problem in self.left_out.items()},
             executable=frozenset(self.bundle.executable) & files.keys(),
-            archives=self.bundle.files or {},
+            archives=archives_for(spec, self.bundle.files or {}),
             omitted=self.omitted,
             beside_files=starts_beside_files(self.bundle, spec),
             script=script_file(self.bundle.plugins[spec.name], given),

@@ -25,7 +25,7 @@ import os
 import shlex
 import signal
 import sys
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -50,6 +50,7 @@ SOURCES: Final = "PRIME_SOURCES"
 """The variable with folders that an environment searches after its packages, as it would an editable install."""
 OWN_FILES: Final = (PLUGIN_FOLDER, ".env", ".secret", LEFT_FILE, INPUTS_FILE)  # prime's, in `in/`
 _ADD_SOURCES: Final = f"import os, sys; sys.path += filter(None, os.environ.get('{SOURCES}', '').split(os.pathsep))\n"
+_LOCK_DESCRIPTOR_MIN: Final = 10  # a shell script may redirect any lower one
 _ROOM_BYTES: Final = 256 * 2**20  # with less free space, the cache keeps no downloads
 
 
@@ -133,24 +134,37 @@ def prepare(
     """
     enter_inputs()
     if flag("INSTALL", default=True):
-        settings = with_pip_settings(os.environ) | ({"UV_COMPILE_BYTECODE": "1"} if compiles else {})
-        try:
-            request = request_of(settings, packages, script)
-            warn(*unused(settings, request, script))
-            folder = _of_image(request) or _environment(request, settings, may_build=may_build)
-            warn(*() if settings.get("PYTHON") else unused_version(request, script, folder))
-        except RequestError as error:
-            fail(str(error))
-        except _BuildError as error:  # after the cache has made room: a full disk would drop this line
-            fail(str(error), NOT_INSTALLED)
-        except OSError as error:
-            fail(f"the environment cannot be made: {error}", NOT_INSTALLED)
-        os.environ["VIRTUAL_ENV"] = str(folder)
-        python = folder / "bin" / "python"
+        variables = {**os.environ, "UV_COMPILE_BYTECODE": "1"} if compiles else os.environ
+        python = install(variables, packages, script, may_build=may_build)
     else:
         python = _installed_python()
-    os.environ["PATH"] = os.pathsep.join((str(python.parent), os.environ.get("PATH", os.defpath)))
+    put_on_path(python)
     return python
+
+
+def install(
+    variables: Mapping[str, str], packages: Sequence[str] = (), script: Path | None = None, *, may_build: bool = True
+) -> Path:
+    """Return the interpreter of the environment that these variables ask for, as seen from the working directory."""
+    settings = with_pip_settings(variables)
+    try:
+        request = request_of(settings, packages, script)
+        warn(*unused(settings, request, script))
+        folder = _of_image(request) or _environment(request, settings, may_build=may_build)
+        warn(*() if settings.get("PYTHON") else unused_version(request, script, folder))
+    except RequestError as error:
+        fail(str(error))
+    except _BuildError as error:  # after the cache has made room: a full disk would drop this line
+        fail(str(error), NOT_INSTALLED)
+    except OSError as error:
+        fail(f"the environment cannot be made: {error}", NOT_INSTALLED)
+    os.environ["VIRTUAL_ENV"] = str(folder)
+    return folder / "bin" / "python"
+
+
+def put_on_path(python: Path) -> None:
+    """Put the folder of an interpreter first on the PATH."""
+    os.environ["PATH"] = os.pathsep.join((str(python.parent), os.environ.get("PATH", os.defpath)))
 
 
 def execute(program: Path, *arguments: str) -> NoReturn:
@@ -209,7 +223,9 @@ def _environment(request: Request, settings: dict[str, str], *, may_build: bool)
     cache = Path(settings.get(CACHE) or _own_cache())
     folder = cache / "environments" / request.key
     folder.parent.mkdir(parents=True, exist_ok=True)
-    os.set_inheritable(_lock(folder.with_suffix(".use"), fcntl.LOCK_SH), True)
+    in_use = _lock(folder.with_suffix(".use"), fcntl.LOCK_SH)
+    fcntl.fcntl(in_use, fcntl.F_DUPFD, _LOCK_DESCRIPTOR_MIN)  # the task inherits this copy
+    os.close(in_use)
     if not _is_ready(folder):
         if not may_build:
             raise NotBuilt

@@ -66,7 +66,8 @@ from agent.project.checks.python_syntax import syntax_problems
 from agent.project.checks.task_inputs import input_warnings
 from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
 from agent.project.checks.unsent_files import unsent_file_warnings
-from agent.project.folder import Folder, FolderJob, JobOnDisk
+from agent.project.command_packages import unpackable_requirements
+from agent.project.folder import Folder, FolderJob, JobOnDisk, entries_of
 from agent.project.layout import ASSETS
 from agent.project.plugin_folder import likely_name
 from agent.project.sent_files import Packed
@@ -413,24 +414,26 @@ def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:
 
 
 def files_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
-    """Return the problems of the entries of a job's `files`, which are packed for that."""
+    """Return the problems of a job's `files` and `requirements`, which are packed for that."""
     file = job.file
     spec = parsed.draft
+    of_requirements = unpackable_requirements(folder.packer, file.path, parsed)
     if spec is None or not spec.files:
-        return []
+        return of_requirements
     packed, messages = folder.packer.pack(file.path, spec.files)
     listings = {entry: archive.listing for entry, archive in packed.items()}
     messages += check_files(spec, {**BUILTIN, **folder.plugins}, listings, file.assets)
     messages += passwords_in_used(packed, spec, file.assets, folder.project_file)
-    return [relocate(Problem(file.path, 1, 1, "files", message), file.path, parsed.positions) for message in messages]
+    problems = (Problem(file.path, 1, 1, "files", message) for message in messages)
+    return [*(relocate(problem, file.path, parsed.positions) for problem in problems), *of_requirements]
 
 
 def packed_files(folder: Folder, job: FolderJob) -> dict[str, Packed]:
-    """Return the archives of a job's `files` by entry. Raises SpecError."""
+    """Return the archives of a job's `files` and `requirements` by entry. Raises SpecError."""
     parsed = job.file.parsed
     if problems := files_problems(folder, job, parsed):
         raise SpecError(problems)
-    return folder.packer.pack(job.file.path, (parsed.draft.files if parsed.draft is not None else None) or ())[0]
+    return folder.packer.pack(job.file.path, entries_of(job.file))[0]
 
 
 def plugins_named(spec: JobSpec) -> dict[str, str]:

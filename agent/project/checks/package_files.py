@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from agent.project.lock_files import POETRY, POETRY_EXPORT
+from agent.jobspec.package_assets import POETRY
+from agent.project.lock_files import POETRY_EXPORT
 from prime._contract import CALL
 
 _PROJECT_FILES: Final = ("pyproject.toml", "uv.lock")

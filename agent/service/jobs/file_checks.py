@@ -14,6 +14,7 @@ from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.requirements import requirements_keys
 from agent.jobspec.yaml_document import shorten
 from agent.service.context import JobFile
 from agent.service.file_archives import FileArchives
@@ -30,7 +31,11 @@ def sent_files_problems(
     """Return the problems of the archives that a request names for a job. listings: by hash."""
     if parsed.job is None:
         return []
-    entries = parsed.job.files or ()
+    of_requirements = requirements_keys(parsed.job)
+    if unsent := [key for entry, key in of_requirements.items() if entry not in file.files]:
+        message = "the request does not include this file; apply the job with prime 0.31 or later"
+        return [relocate(Problem(file.path, 1, 1, key, message), file.path, parsed.positions) for key in unsent]
+    entries = (*(parsed.job.files or ()), *of_requirements)
     messages = [f"{entry}: the request has no archive for it" for entry in entries if entry not in file.files]
     if other := sorted(file.files.keys() - set(entries)):
         messages.append(f"the request has an archive for {shorten(other[0])}, which is not an entry of the job")

@@ -31,6 +31,7 @@ from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationTarget, unresolved
 from agent.jobspec.render.resources import job_resources
+from agent.jobspec.requirements import without_requirements
 from agent.jobspec.watchers import watcher_spec
 from agent.leader.notify.notifier import SECRET_CHECKS
 from agent.project.resource_rows import resource_row
@@ -223,7 +224,7 @@ def check_assets(files: Sequence[JobFile]) -> None:
 
 def _archives(file: JobFile, sent: Mapping[str, bytes], load: Callable[[str], bytes]) -> Iterator[bytes]:
     """Yield the archives of a job's `files`, which the request has brought or this agent has stored. It blocks."""
-    for digest in file.files.values():
+    for digest in without_requirements(file.files).values():
         with suppress(BlobError):  # lost since it was received; storing the job reports that
             yield sent.get(digest) or load(digest)
 

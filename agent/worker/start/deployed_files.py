@@ -18,6 +18,7 @@ from typing import Final
 import msgspec
 
 from agent.jobspec.file_archive import OWN_PREFIX, Member, Unpacker
+from agent.jobspec.requirements import without_requirements
 from agent.util.files import closing_fd, open_if, sync_file_system, write_all, write_whole
 
 _RECORD: Final = "deployed"
@@ -68,6 +69,7 @@ class Workdir:
 
         read: returns the pieces of the archive with a hash.
         """
+        archives = without_requirements(archives)
         with closing_fd(os.open(self.folder.with_name(_LOCK), os.O_RDWR | os.O_CREAT, 0o600)) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             record = self._record()

@@ -1,9 +1,13 @@
 """What an agent refuses while the cluster still has agents of an earlier release."""
 
+import base64
+import hashlib
 from pathlib import Path
 
 import pytest
 
+from agent.jobspec.file_archive import pack
+from agent.jobspec.requirements import entry_for
 from agent.runtable import levels
 from agent.service.jobs import newer_keys
 from tests.api.harness import in_loop, job_yaml, prime
@@ -40,6 +44,22 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         assert named in refusal["detail"]
         agent.replica.table.rows.level = levels.NEWEST
         await agent.ok("POST", JOBS, sent)
+
+
+@in_loop
+async def test_requirements_need_their_archive_and_wait_for_the_last_upgrade(tmp_path: Path) -> None:
+    entry = entry_for("a.txt")
+    data, _listing = pack({f"{entry}/a.txt": b""})
+    digest = hashlib.sha256(data).hexdigest()
+    hook = "hooks: [{name: shell, instance: tell, requirements: a.txt, config: {SCRIPT: 'true'}}]\n"
+    without = {"path": "new/job.yaml", "yaml": job_yaml("new", hook)}
+    whole = without | {"files": {entry: digest}, "archives": {digest: base64.b64encode(data).decode()}}
+    async with prime(tmp_path) as agent:
+        assert await agent.refused("POST", JOBS, {"specs": [without]}) == (422, "spec_invalid")
+        agent.replica.table.rows.level = levels.PREVIOUS
+        assert await agent.refused("POST", JOBS, {"specs": [whole]}) == REFUSED
+        agent.replica.table.rows.level = levels.NEWEST
+        await agent.ok("POST", JOBS, {"specs": [whole]})
 
 
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:

@@ -13,6 +13,7 @@ from agent.jobspec.jobspec import HookSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.jobspec.render.compile import raw_config
 from agent.jobspec.render.launch import starts_beside_files
+from agent.jobspec.requirements import entry_for
 from agent.jobspec.workdir import has_workdir
 from agent.runtable.rows.model import InstanceKind, InstanceState, Run
 from agent.service.jobs.code.fingerprints import paths_in
@@ -83,6 +84,8 @@ def _names_any(bundle: Bundle, spec: TaskSpec | HookSpec, edited_paths: Collecti
 def _named_paths(bundle: Bundle, step: TaskSpec | HookSpec) -> set[str]:
     """Return each value in the config of a step as a path, because any of them may name a file or a folder."""
     values = {normpath(text.strip()) for text in raw_config(bundle, step).values()}
+    if step.requirements:
+        values.add(entry_for(step.requirements))
     return values | _paths_in_commands(bundle, step)
 
 

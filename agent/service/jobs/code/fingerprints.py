@@ -14,6 +14,7 @@ from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
 from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET
 from agent.jobspec.python_calls import Kind, step_kind
+from agent.jobspec.requirements import declarations
 from agent.jobspec.tables import dbt_models
 from agent.service.jobs.code import prints
 from agent.service.jobs.code.python_code import Imports, PythonFiles
@@ -145,25 +146,30 @@ class Fingerprinter:
         tasks = tasks_of(version.job)
         named = {name: self._named_by_config(version, task) for name, task in tasks.items()}
         named_by_any = frozenset().union(*named.values())
+        of_packages = declarations(version.job)
         steps = {}
         for name, task in tasks.items():
-            steps[name] = (*common, *self._of_task(version, task, named[name], named_by_any - named[name]))
+            left_out = (named_by_any - named[name]) | of_packages
+            steps[name] = (*common, *self._of_task(version, task, named[name] - of_packages, left_out))
         return Fingerprint(steps)
 
     # -- instances -----------------------------------------------------------------------------------------------------
 
-    def _of_task(self, version: Version, task: TaskSpec, named: set[str], of_others: frozenset[str]) -> list[Section]:
-        """Return the code of a task or a step. named, of_others: the files that it names, and that only others name."""
+    def _of_task(self, version: Version, task: TaskSpec, named: set[str], left_out: frozenset[str]) -> list[Section]:
+        """Return the code of a task or a step.
+
+        named: the files that it names. left_out: those that only others name, and the `requirements` files.
+        """
         prefix = f"{task.instance}: " if isinstance(task, StepSpec) else ""
         step = step_kind(task.config)
         if step.kind is Kind.SPLIT:  # it is generated, and calls nothing
             return []
         if step.kind is Kind.FUNCTION:
-            own_assets = set(self.sources.assets) - of_others - _LOCKED_PACKAGES
+            own_assets = set(self.sources.assets) - left_out - _LOCKED_PACKAGES
             data = {path for path in named | own_assets if not path.endswith(PYTHON)}
             files = [self._of_function(step.function), self._files(data)]
         else:
-            files = [self._of_script(of_others, task.config.get("CHECKS", _CHECKS))]
+            files = [self._of_script(left_out, task.config.get("CHECKS", _CHECKS))]
         return [*files, *self._of_spec(version, task, prefix, files)]
 
     def _of_hook(self, version: Version, hook: HookSpec) -> list[Section]:
