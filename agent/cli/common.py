@@ -285,8 +285,8 @@ def _apply_advice(error: Refused) -> str:
     if error.project != project:
         return ""
     if error.code == "unknown_job":
-        from agent.project.checks.offline_checks import has_job
         from agent.project.folder import load_folder
+        from agent.project.job_search import has_job
 
         params = click.get_current_context().params
         if params.get("partitions"):

@@ -226,3 +226,8 @@ def named_jobs(job: JobSpec) -> Iterator[NamedJob]:
     if job.trigger:
         yield from (NamedJob(Relation.TRIGGER, "trigger.success", name) for name in job.trigger.success or ())
     yield from (NamedJob(Relation.INPUT, "inputs", name) for name in job.inputs or ())
+
+
+def plugins_named(spec: JobSpec) -> dict[str, str]:
+    """Return the plugins that a job uses, by key: `{"task.name": "sql", "hooks[0].name": "tell"}`."""
+    return {plugin_key(path): instance.name for path, instance in written_instances(spec)}

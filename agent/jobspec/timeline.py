@@ -21,6 +21,7 @@ from agent.util.timestamps import milliseconds, moment
 
 BEGINNING_MS: Final = -1  # before all ticks
 END_MS: Final = 253_339_228_800_000  # the year 9998, after all ticks
+FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
 _BLOCK_TICKS: Final = 32  # a block of time has so many ticks, or up to twice as many, if they are evenly spaced
 _BLOCK_MS_MAX: Final = 2**30  # twelve days, in case they are not
 _TICK_MS: Final = attrgetter("tick_ms")

@@ -44,6 +44,11 @@ def job_named(project: str, name: str) -> JobKey:
     return (project if named_project == tested_project(project) else named_project), name
 
 
+def relative_name(project: str, key: JobKey) -> str:
+    """Return the name of a job as used within `project`: other projects' jobs have their project in front."""
+    return key[1] if key[0] == project else "/".join(key)
+
+
 def path_in(row: Run | FinishedRow | GatePlan) -> str:
     """Return the path of the job that a run belongs to, or that a gate waits for."""
     return f"{row.project}/{row.job}"

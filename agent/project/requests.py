@@ -8,7 +8,7 @@ from dataclasses import asdict
 from typing import Any, Final, NoReturn, TypeVar
 
 from agent.client.errors import Refused
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Problem, has_errors
 from agent.project.command_packages import unpackable_requirements
 from agent.project.folder import Folder, FolderJob, JobOnDisk, entries_of
 from agent.project.job_digests import job_digest
@@ -49,10 +49,10 @@ def _as_sent(job: FolderJob) -> JobOnDisk:
     """Return a job with the graph of its dbt models. Raises Refused if they cannot be listed."""
     if not job.may_have_models:
         return job.file
-    from agent.project.checks.offline_checks import with_models
+    from agent.project.job_bundles import with_models
 
     listed, problems = with_models(job)
-    if problems:
+    if has_errors(problems):
         _refuse(job.file, problems)
     return listed.file
 

@@ -16,6 +16,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import data_of
 from agent.jobspec.manual_windows import open_window_warning, window_notes
 from agent.lineage import job_links, partitions
+from agent.lineage.job_keys import relative_name
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
@@ -32,7 +33,6 @@ from agent.service.auth.reach import UNLIMITED, Reach, stopped_at
 from agent.service.auth.rights import ALL, Rights
 from agent.service.context import Context, RunRequest, naming_job, new_id, one_line, refuse_large
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope as NamespaceScope
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.queries import CANDIDATES_MAX, Queries

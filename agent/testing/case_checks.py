@@ -12,7 +12,7 @@ from agent.jobspec.files import params
 from agent.jobspec.given import INPUT
 from agent.jobspec.partitions import family_of
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, closest, nearest, shorten
-from agent.project.checks.offline_checks import names_of_config
+from agent.project.job_bundles import names_of_config
 from agent.testing.case import HTTP, Address, Case, World, address_of, in_folder
 from agent.testing.case_uploads import files_of, local_values
 from agent.testing.job_index import IndexedJob, JobIndex

@@ -13,9 +13,9 @@ from typing import Final
 from agent.errors import PrimeError
 from agent.jobspec.errors import SpecError, has_errors
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin
+from agent.jobspec.instances import plugins_named
 from agent.jobspec.partitions import family_of
 from agent.jobspec.project_files import is_inline
-from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, entries_of, load_folder
 from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, project_files
 from agent.testing.case import Case, Scope

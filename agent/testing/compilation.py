@@ -27,7 +27,7 @@ from agent.jobspec.template_lookups import Masked, TaskOutputs
 from agent.jobspec.ticks import next_tick
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.yaml_document import MappingNode, Node, Sequence
-from agent.project.checks.offline_checks import bundle_of
+from agent.project.job_bundles import bundle_of
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
 from agent.testing.case_uploads import local_values

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import PurePosixPath
-from typing import Final
 
 from agent.jobspec.bundle import Planned, plan
 from agent.jobspec.errors import Position, SpecError, has_errors
@@ -14,12 +13,12 @@ from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.partitions import member_name, member_spec, split_member
-from agent.project.checks.offline_checks import bundle_of, graph_of, resources_of_job
+from agent.jobspec.timeline import FOLLOWED_MAX
 from agent.project.folder import Folder, FolderJob
+from agent.project.folder_graph import graph_of
+from agent.project.job_bundles import bundle_of, resources_of_job
 from agent.project.layout import JOB_FILE
 from agent.runtable.indexes.job_graph import JobGraph
-
-FOLLOWED_MAX: Final = 100  # jobs that run after each other, followed to the one with a timetable
 
 
 @dataclass(frozen=True, slots=True)

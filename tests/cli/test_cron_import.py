@@ -20,8 +20,8 @@ from agent.cli.cron.names import job_name
 from agent.cli.cron.schedules import split_entry
 from agent.cli.cron.secrets import has_password
 from agent.jobspec.template import render
-from agent.project.checks.offline_checks import find_job
 from agent.project.folder import load_folder
+from agent.project.job_search import find_job
 from tests.cli.terminal import UNUSED_URL, prime
 
 DEBIAN = Cron("Europe/Berlin", {"PATH": "/usr/bin:/bin", "SHELL": "/bin/sh"}, accounts=frozenset({"www-data"}))

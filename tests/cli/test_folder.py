@@ -10,8 +10,8 @@ import pytest
 from agent.cli.common import problem_view
 from agent.cli.terminal import formatting
 from agent.jobspec.errors import Problem
-from agent.project.checks.offline_checks import NoSuchJob, find_job
 from agent.project.folder import Folder, load_folder
+from agent.project.job_search import NoSuchJob, find_job
 from agent.project.layout import find_folder
 from tests.cli.terminal import SHOP
 

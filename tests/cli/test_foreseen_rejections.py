@@ -41,7 +41,7 @@ CASES = {
     "one end of the window": ({}, {"load": BATCHED | {"script": "load $DSTART"}}, "only the start", 1),
     "a cycle": ({}, {"load": after("total"), "total": after("load")}, "cycle", 1),
     "a reserved name": ({}, {"load": {"partitions": ["eu"]}, "load.us": {}}, "reserve", 1),
-    "a consumed batch": ({}, {"load": BATCHED, "total": CONSUMER}, "consumes the return value", 0),
+    "a consumed batch": ({}, {"load": BATCHED, "total": CONSUMER}, "consumes the return value", 1),
     "an unknown plugin": ({}, {"load": {"plugin": "nothing"}}, "no plugin", 1),
     "an applied consumer": ({"load": {}, "total": CONSUMER}, {"load": BATCHED}, "consumes the return value", None),
     "an applied batch": ({"load": BATCHED}, {"total": CONSUMER}, "consumes the return value", None),

@@ -13,8 +13,10 @@ import pytest
 
 from agent.config.sources import gather
 from agent.jobspec.errors import Severity
-from agent.project.checks.offline_checks import bundle_of, compile_job, find_job, validate
+from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
+from agent.project.job_bundles import bundle_of, compile_job
+from agent.project.job_search import find_job
 from agent.security import key_file, token_file
 from tests.cli.terminal import prime
 

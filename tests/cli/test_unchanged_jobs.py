@@ -317,13 +317,13 @@ async def test_a_large_request_is_one_command_with_bounded_verdicts(
 
 
 @in_loop
-async def test_checks_that_appear_beside_an_unchanged_job_are_reported(
+async def test_checks_that_appear_beside_an_unchanged_job_reject_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with shop(tmp_path, monkeypatch) as made:
         write(made.root, {"m/checked/checks/a.sql": ""})
         done, stored = await made.apply()
-        assert (done.code, stored, "[allow: ignored_setting]" in done.err) == (0, set(), True)
+        assert (done.code, stored, "[allow: ignored_setting]" in done.err) == (4, set(), True)
 
 
 @pytest.mark.parametrize("limit", ["", "VERDICT_BYTES_MAX", "VERDICTS_BYTES_MAX"])

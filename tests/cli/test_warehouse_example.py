@@ -17,7 +17,7 @@ def test_each_job_depends_on_the_writers_of_what_it_reads() -> None:
     resources: dict[str, Resources] = {}
     written: dict[str, str] = {}
     for job in folder.jobs():
-        parsed, _problems, found = check(folder, job)
+        parsed, found = job.file.parsed, check(folder, job).resources
         assert parsed.job is not None
         resources[parsed.job.name] = found
         if parsed.job.dependencies:

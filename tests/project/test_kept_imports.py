@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent.project import jobs_files, kept_imports
-from agent.project.checks.offline_checks import find_job
 from agent.project.folder import load_folder
+from agent.project.job_search import find_job
 from agent.testing.selection import Selection, select
 from tests.cli.functions import folder  # noqa: F401
 from tests.cli.terminal import prime

@@ -11,9 +11,9 @@ import pytest
 from agent.client.errors import Refused
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.project.airflow.imports import DagImport
-from agent.project.checks.offline_checks import files_problems
 from agent.project.children import ChildFailed
 from agent.project.folder import load_folder
+from agent.project.job_bundles import packing_problems
 from agent.project.passwords import default_places, find_passwords
 from agent.project.requests import archives_of
 from agent.project.sent_files import Packer
@@ -128,7 +128,7 @@ def test_of_a_whole_project_only_the_files_that_a_job_uses_are_refused(tmp_path,
     write(tmp_path, {**REPOSITORY, "optimus.yaml": project, "jobs/load/job.yaml": json.dumps(spec)})
     folder = load_folder(tmp_path)
     (job,) = folder.jobs()
-    messages = [problem.message for problem in files_problems(folder, job, job.file.parsed)]
+    messages = [problem.message for problem in packing_problems(folder, job)]
     assert re.findall(r"password in (\S+),", "".join(messages)) == places
     assert len(messages) == len(places)
     if places:

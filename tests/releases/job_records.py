@@ -21,8 +21,9 @@ from agent.jobspec.errors import SpecError
 from agent.jobspec.partitions import member_spec
 from agent.jobspec.render.launch import attempt_environment, launch
 from agent.plugins import with_shipped
-from agent.project.checks.offline_checks import TRIAL_AT, bundle_of, compile_job, validate
+from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
+from agent.project.job_bundles import TRIAL_AT, bundle_of, compile_job
 from agent.project.requests import archives_of
 from agent.service.auth.caller import ANONYMOUS
 from agent.service.context import JobFile

@@ -425,7 +425,7 @@ def _add_source(folder: Path, source: Source) -> None:
 
 def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     """Return the name of an existing project and the folder of its first namespace. Exits if a job would not work."""
-    from agent.project.checks.offline_checks import has_job
+    from agent.project.job_search import has_job
 
     folder = open_folder(root)
     paths = [space.job_path for space in folder.valid_project.namespaces if space.job_path]

@@ -230,7 +230,7 @@ def run(
     body = with_reason(body, reason)
     if file is not None:
         from agent.jobspec.intervals import zone_of
-        from agent.project.checks.offline_checks import names_of_config
+        from agent.project.job_bundles import names_of_config
         from agent.project.requests import job_body
 
         if scope is not None or check_dependencies:
@@ -697,7 +697,7 @@ def compile_(
     from agent.jobspec.render.resources import run_resources, with_declared
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.template_lookups import MASK, Masked
-    from agent.project.checks import offline_checks
+    from agent.project import job_bundles
 
     folder, job, bundle = local_run(name, since, until, asset, config, param, upload)
     has_at = click.get_current_context().get_parameter_source("at") is click.core.ParameterSource.COMMANDLINE
@@ -707,13 +707,13 @@ def compile_(
     moment = local_time(bundle, at, day)
     data = local_data(bundle, moment)
     instance = instance_of(folder, bundle, instance)
-    compiled = checked(folder, lambda: offline_checks.compile_job(bundle, job, moment, instance))
+    compiled = checked(folder, lambda: job_bundles.compile_job(bundle, job, moment, instance))
     texts = {path: _text(content) for path, content in compiled.files.items()}
-    packed = checked(folder, lambda: offline_checks.packed_files(folder, job))
+    packed = checked(folder, lambda: job_bundles.packed_files(folder, job))
     if formatting.wants_document():
         task = compiled
         if compiled.instance not in tasks_of(bundle.job):
-            task = checked(folder, lambda: offline_checks.compile_job(bundle, job, moment))
+            task = checked(folder, lambda: job_bundles.compile_job(bundle, job, moment))
         resources = with_declared(bundle, [run_resources(bundle, task, moment, Masked(), job.file.assets)], moment)
         formatting.show_json(
             {
@@ -760,7 +760,7 @@ def next_(name: str, after: Time | None, number: int) -> None:
     from agent.jobspec.errors import SpecError
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.ticks import next_ticks
-    from agent.project.checks.offline_checks import bundle_of
+    from agent.project.job_bundles import bundle_of
 
     moment = read_moment(after or now())
     folder, job, spec = find(name)

@@ -126,7 +126,7 @@ def exec_(
     from agent.jobspec.bundle import spec_of
     from agent.jobspec.python_calls import step_kind
     from agent.migrations.old_plugins import variables_without_run
-    from agent.project.checks.offline_checks import packed_files
+    from agent.project.job_bundles import packed_files
     from prime._dag_contract import EARLIER_FILE
 
     if from_run and (at or day or outputs or inputs):
@@ -393,7 +393,7 @@ def _item(
     """
     from agent.jobspec.instances import has_items
     from agent.jobspec.render.for_each import items_of
-    from agent.project.checks.offline_checks import placed_problems
+    from agent.project.job_bundles import placed_problems
 
     if not has_items(bundle.job, instance):
         if text is not None:
@@ -451,7 +451,7 @@ def _render(
     from agent.jobspec.render.compile import compile_instance, with_secrets_apart
     from agent.jobspec.template_lookups import Masked
     from agent.plugins import requirements_programs, with_shipped
-    from agent.project.checks.offline_checks import placed_problems
+    from agent.project.job_bundles import placed_problems
 
     named = environment.secrets if environment is not None else {}
     values = {name: one if isinstance(one, str) else os.environ.get(one.name) for name, one in named.items()}

@@ -39,7 +39,8 @@ def install(target: Path) -> None:
     Tasks find them there if the image sets PRIME_BUILT to FOLDER. `prime init --image` writes such a Dockerfile.
     """
     from agent.jobspec.errors import has_errors
-    from agent.project.checks.offline_checks import bundle_of, folder_problems
+    from agent.project.checks.offline_checks import folder_problems
+    from agent.project.job_bundles import bundle_of
 
     if target.exists() and any(target.iterdir()):
         fail(f"{target} is not empty; choose a new folder", USAGE)
@@ -68,8 +69,8 @@ def install(target: Path) -> None:
 def _has_packages(folder: Folder, job: FolderJob) -> bool:
     """Return whether a job uses a shipped plugin, and otherwise only plugins that the folder knows."""
     from agent.jobspec.files.plugin import BUILTIN
+    from agent.jobspec.instances import plugins_named
     from agent.plugins import shipped
-    from agent.project.checks.offline_checks import plugins_named
 
     assert job.file.parsed.job is not None
     names = set(plugins_named(job.file.parsed.job).values())
@@ -87,7 +88,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
     from agent.jobspec.environment import written_config
     from agent.jobspec.python_calls import Kind, step_kind
     from agent.jobspec.render.launch import uses_built_packages
-    from agent.project.checks.offline_checks import TRIAL_AT, packed_files
+    from agent.project.job_bundles import TRIAL_AT, packed_files
 
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
     files = hash(tuple(archives.items()))
@@ -128,8 +129,8 @@ def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: P
     from agent.jobspec.render.compile import render_instance
     from agent.jobspec.template_lookups import Masked
     from agent.plugins import with_shipped
-    from agent.project.checks.offline_checks import TRIAL_AT
     from agent.project.children import own_variables
+    from agent.project.job_bundles import TRIAL_AT
 
     render = partial(render_instance, bundle, name, scheduled_at=TRIAL_AT, started_at=TRIAL_AT, secrets=Masked())
     made = checked(folder, lambda: render(assets=job.file.assets)).compiled

@@ -36,7 +36,7 @@ def local_run(
     from agent.jobspec.files import params
     from agent.jobspec.intervals import on_clock_of_window, zone_of
     from agent.jobspec.jobspec import ParamType
-    from agent.project.checks import offline_checks
+    from agent.project import job_bundles
 
     folder, job, spec = find(name, keeps_imports=keeps_imports, allows_watcher=True)
     if spec.partitions and not spec.partition:
@@ -45,7 +45,7 @@ def local_run(
     spec = _with_ticks(folder, spec)
 
     def with_defaults() -> Bundle:
-        return checked(folder, lambda: offline_checks.bundle_of(folder, job, spec))
+        return checked(folder, lambda: job_bundles.bundle_of(folder, job, spec))
 
     interval = interval_of(since, until, lambda: [zone_of(with_defaults()).key])
     given = local_params(param, spec, with_defaults)
@@ -56,7 +56,7 @@ def local_run(
     values, invalid = params.values(spec.params, given)
     if invalid:
         fail("; ".join(f"params.{parameter}: {message}" for parameter, message in invalid.items()), USAGE)
-    bundle = checked(folder, lambda: offline_checks.bundle_of(folder, job, spec, values))
+    bundle = checked(folder, lambda: job_bundles.bundle_of(folder, job, spec, values))
     if interval is not None:
         bundle = replace(bundle, interval=on_clock_of_window(bundle, interval))
     return folder, job, bundle
@@ -89,7 +89,7 @@ def _changed(
     """Return a job with other values of the task's config and other assets, as `job run` changes them for one run."""
     from agent.jobspec.bundle import check_asset_names
     from agent.jobspec.instances import with_config
-    from agent.project.checks.offline_checks import names_of_config
+    from agent.project.job_bundles import names_of_config
 
     with exit_on(ValueError):
         check_asset_names(job.file.assets, assets)
@@ -101,8 +101,8 @@ def find(name: str, *, keeps_imports: bool = False, allows_watcher: bool = False
     """Return a job of the current project folder. Errors elsewhere in the folder do not matter."""
     from agent.jobspec.python_calls import is_publisher
     from agent.jobspec.watchers import SUFFIX, watcher_spec
-    from agent.project.checks.offline_checks import NoSuchJob, find_job
     from agent.project.folder import load_folder
+    from agent.project.job_search import NoSuchJob, find_job
 
     folder = in_environment(load_folder(Path()))
     if folder.project is None:

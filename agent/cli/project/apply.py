@@ -38,7 +38,7 @@ def apply_jobs(
     accept_defaults: give this release's defaults to jobs that an earlier one has stored.
     """
     from agent.cli.project.plugin_files import refuse_unapplied
-    from agent.cli.project.warnings import missing_input_warnings, recheck_across_requests
+    from agent.cli.project.warnings import disk_warnings, recheck_across_requests
 
     folder = selection.folder
     jobs = selection.jobs
@@ -61,7 +61,7 @@ def apply_jobs(
     _drop_settled_tables(client, responses)
     recheck_across_requests(client, selection, responses)
     if responses:
-        responses[-1]["warnings"] += missing_input_warnings(selection)
+        responses[-1]["warnings"] += disk_warnings(selection)
     return responses
 
 

@@ -20,7 +20,8 @@ from agent.cli.terminal import formatting
 from agent.client.errors import Refused
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
-from agent.project.checks.offline_checks import duplicate_names, folder_problems
+from agent.project.checks.between.names import duplicate_names
+from agent.project.checks.offline_checks import folder_problems
 from agent.project.environments import DEV, enter, read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_folder, load_project
 from agent.project.layout import ENVIRONMENTS_FILE, project_files

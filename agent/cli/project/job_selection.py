@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from http import HTTPStatus
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 OF_OPTIMUS: Final = frozenset({"storage_path", "scheduler_host"})  # Optimus needs them in the config of every project
 
 
-@dataclass(slots=True)
+@dataclass
 class Selection:
     """Jobs of a project folder.
 
@@ -84,6 +85,24 @@ class Selection:
         }:
             fail(f"skipped {count(len(refused), 'rejected DAG')}; their applied jobs were not changed", RUN_FAILED)
 
+    @cached_property
+    def disk_problems(self) -> dict[str, list[Problem]]:
+        """The problems that only the project's folder shows, by the path of each job that can have some."""
+        from agent.project.checks.disk_checks import check_on_disk
+
+        jobs = filter(self._depends_on_disk, self.jobs)
+        return {job.file.path: check_on_disk(self.folder, job, elsewhere=True).problems for job in jobs}
+
+    def _depends_on_disk(self, job: FolderJob) -> bool:
+        """Return whether a job can have such problems. Even an unchanged one can, from a new file in the folder."""
+        from agent.project.checks.task_inputs import has_loose_checks
+        from agent.project.folder import entries_of
+
+        unchanged = self.unchanged.get(job.file.path)
+        if unchanged is None or unchanged["lacks_inputs"]:
+            return True
+        return bool(entries_of(job.file)) or has_loose_checks(self.folder, job)
+
     def errors(self) -> list[api.ProblemView]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""
         from agent.project.checks.offline_checks import validate
@@ -94,9 +113,10 @@ class Selection:
         return [problem_view(problem) for problem in report.of(Severity.ERROR)]
 
     def suspects(self) -> list[FolderJob]:
-        """Return the jobs that can have errors: changed ones, and those that share a name or a circle with one."""
+        """Return the changed jobs, those that share a name or a circle with one, and those with errors on disk."""
         names = {self.name_of(job) for job in self.changed}
         names.update(self._circle())
+        names.update(self.name_of(job) for job in self.jobs if has_errors(self.disk_problems.get(job.file.path, ())))
         return [job for job in self.jobs if self.name_of(job) in names]
 
     def _circle(self) -> list[str]:
@@ -213,29 +233,18 @@ def _unchanged(
             yield from ((by_digest[job["digest"]], job) for job in found["jobs"])
 
 
-def _promoted_input_warnings(folder: Folder, job: FolderJob) -> list[Problem]:
-    """Return the problems that may reject a job, but that an agent cannot find without the project's folder."""
-    from agent.jobspec.checks.review import review
-    from agent.project.checks.task_inputs import input_warnings
-
-    spec = job.file.parsed.job
-    return review(spec, input_warnings(folder, job, job.file.parsed)) if spec is not None else []
-
-
 def _refuse_errors(selection: Selection, where: Path) -> None:
-    from agent.project.checks.offline_checks import duplicate_names, files_problems, folder_problems, with_models
+    """Exit before anything is sent if a job cannot be parsed, or has errors that an agent cannot see."""
+    from agent.project.checks.between.names import duplicate_names
+    from agent.project.checks.offline_checks import folder_problems
 
     folder = selection.folder
     changed = selection.changed
     problems = folder_problems(folder)
     with Progress("parsing jobs", len(changed)) as progress:
         for job in progress.over(changed):
-            problems += (
-                *job.file.parsed.problems,
-                *files_problems(folder, job, job.file.parsed),
-                *with_models(job)[1],
-                *_promoted_input_warnings(folder, job),
-            )
+            problems += job.file.parsed.problems
+    problems += chain.from_iterable(selection.disk_problems.values())
     problems += duplicate_names((job.file.path, job.file.parsed) for job in selection.suspects())
     if has_errors(problems):
         errors = selection.errors()

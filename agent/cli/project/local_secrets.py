@@ -14,9 +14,9 @@ from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.errors import Code
 from agent.jobspec.partitions import secret_suffix
 from agent.jobspec.template_lookups import Masked
-from agent.project.checks.offline_checks import bundle_of
 from agent.project.environments import Environment, EnvironmentVariable, Secret
 from agent.project.folder import Folder
+from agent.project.job_bundles import bundle_of
 from agent.testing.job_index import IndexedJob, JobIndex
 
 _NAMED: Final = re.compile(r"\.(partition_)?secret\.(\w+)")

@@ -13,8 +13,8 @@ from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
 from agent.jobspec.files.plugin import BUILTIN
+from agent.jobspec.instances import plugins_named
 from agent.plugins import FILE_PREFIX, program_file, shipped, shipped_files
-from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import PLUGINS
 

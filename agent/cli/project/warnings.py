@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import problem_view
@@ -16,7 +16,6 @@ from agent.project.requests import APPLY_S
 if TYPE_CHECKING:
     from agent.cli import api
     from agent.cli.project.job_selection import Selection
-    from agent.project.folder import FolderJob
 
 _REJECTIONS: Final = (409, 422)  # the statuses with which an agent rejects the jobs, and not the request
 
@@ -27,7 +26,7 @@ def planned_warnings(
     """Return the warnings and notes that applying the planned jobs would print."""
     from agent.cli.project.plugin_files import with_plugin_advice
 
-    warnings = list(missing_input_warnings(selection))
+    warnings = disk_warnings(selection)
     settings = own_settings(selection.folder, selection.own)
     body: api.WarningPlanBody = {
         "previews": [job["preview"] for job in planned],
@@ -56,30 +55,9 @@ def recheck_across_requests(client: api.Client, selection: Selection, responses:
     responses[-1]["warnings"] += final["warnings"]
 
 
-def missing_input_warnings(selection: Selection) -> Iterator[api.ProblemView]:
-    """Yield the warnings about missing files. Only the CLI can find these, because agents cannot see the folder."""
-    from agent.jobspec.checks.review import review
-    from agent.project.checks.task_inputs import input_warnings
-    from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
-    from agent.project.checks.unsent_files import unsent_file_warnings
-
-    for job in selection.jobs:
-        if _may_lack_files(selection, job) and (spec := job.file.parsed.job) is not None:
-            warnings = input_warnings(selection.folder, job, job.file.parsed)
-            warnings += unsent_dotenv_warnings(selection.folder, job, job.file.parsed)
-            warnings += unsent_file_warnings(selection.folder, job, job.file.parsed)
-            yield from map(problem_view, review(spec, warnings, promote=False))
-
-
-def _may_lack_files(selection: Selection, job: FolderJob) -> bool:
-    """Return whether a job can get such a warning. Even an unchanged one can, from a new file in the folder."""
-    from agent.project.checks.task_inputs import has_loose_checks
-    from agent.project.folder import entries_of
-
-    unchanged = selection.unchanged.get(job.file.path)
-    if unchanged is None or unchanged["lacks_inputs"]:
-        return True
-    return bool(entries_of(job.file)) or has_loose_checks(selection.folder, job)
+def disk_warnings(selection: Selection) -> list[api.ProblemView]:
+    """Return the warnings that only the CLI can find, because agents cannot see the project's folder."""
+    return [problem_view(as_forecast(one)) for problems in selection.disk_problems.values() for one in problems]
 
 
 def _request(client: api.Client, selection: Selection, body: api.WarningPlanBody) -> api.WarningPlanView:

@@ -19,7 +19,7 @@ from agent.days.problems.survey.root_causes import cause_of, jobs_in_causes
 from agent.days.problems.survey.survey import Census, stale_id
 from agent.days.problems.survey.wait_graph import WaitGraph, open_below, reachable
 from agent.days.problems.tick_ranges import UNFINISHED, one_tick
-from agent.lineage.job_keys import job_of, path_in, present_path
+from agent.lineage.job_keys import job_of, path_in, present_path, relative_name
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run
@@ -27,7 +27,6 @@ from agent.runtable.rows.tick_rows import StaleCause, TickState
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.data_days import JobWindows
-from agent.service.jobs.dependencies import relative_name
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, in_slices, paced
 from agent.util.suggested_commands import Argument

@@ -16,9 +16,9 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.jobspec import ScheduleSpec
-from agent.jobspec.timeline import Timeline
+from agent.jobspec.timeline import FOLLOWED_MAX, Timeline
 from agent.leader.schedules.earlier_ticks import EarlierRuns, Known, Result, earlier_periods, earlier_spans
-from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.leader.schedules.timelines import timeline_of
 from agent.migrations.blobs import load_bundle
 from agent.replication.replica import Replica
 from agent.runtable.commands import FillRecord

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import pairwise
-from typing import Final
 
 from msgspec.structs import astuple
 
@@ -13,6 +12,7 @@ from agent.jobspec.jobspec import WindowSpec
 from agent.jobspec.timeline import (
     BEGINNING_MS,
     END_MS,
+    FOLLOWED_MAX,
     AddedTick,
     Era,
     FormerWindow,
@@ -27,8 +27,6 @@ from agent.runtable.rows.tick_rows import Period, TickRecord
 from agent.runtable.rows.window_rows import Added, WindowTerms, WindowUntil
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
-
-FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
 
 
 def timeline_of(table: Table, project: str, job: str) -> Timeline:

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
-from functools import partial
-from itertools import pairwise
-from typing import Final
+from collections.abc import Iterable, Mapping
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
@@ -14,31 +10,16 @@ from agent.jobspec.jobspec import DependencySpec, JobSpec
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.yaml_document import nearest_to_few
 from agent.lineage import job_links
+from agent.lineage.job_keys import applied_job, relative_name
 from agent.lineage.readers import job_key
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, edges_of
-from agent.runtable.indexes.job_graph import Circle, JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
-from agent.runtable.runs.gates import GATES_MAX
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.jobs.job_validation import invalid, placed, warning_at
+from agent.service.jobs.job_validation import invalid, placed
 from agent.service.schedules.terms import followed_key
 from agent.util.graphs import circle
-
-ENTANGLED: Final = (
-    "more than 1000 dependencies form cycles between jobs that read from each other, so this job does not wait for them"
-)
-BY_WILDCARD: Final = "a table that matches a wildcard"
-CROWDED: Final = (
-    f"it depends on more than {GATES_MAX} jobs, so its scheduled runs cannot start; "
-    "put /* @ignoreupstream */ before some tables, and list the jobs that matter under `dependencies`"
-)
-
-
-def relative_name(project: str, key: JobKey) -> str:
-    """Return the name of a job as used within `project`: other projects' jobs have their project in front."""
-    return key[1] if key[0] == project else "/".join(key)
 
 
 def dependency_rows(project: str, job: JobSpec) -> tuple[Dependency, ...]:
@@ -103,40 +84,10 @@ def missing_jobs(
     return tuple(_problem(project, blob, key, text(blob, key), Severity.WARNING) for blob, key in missing)
 
 
-def seen_resource(graph: JobGraph, key: JobKey, upstream: JobKey, is_own: Callable[[JobKey], bool]) -> str:
-    """Return what one job reads and another writes, unless only a wildcard has found another team's table (P8)."""
-    return graph.resource(key, upstream, wildcards=is_own(upstream)) or BY_WILDCARD
-
-
-def circle_text(graph: JobGraph, found: Circle, project: str, is_own: Callable[[JobKey], bool]) -> str:
-    """Return the description of a circle, with the tables that the caller may see."""
-    links = zip(pairwise(found.jobs), found.resources, strict=True)
-    seen = (resource and any(map(is_own, pair)) and seen_resource(graph, *pair, is_own) for pair, resource in links)
-    return replace(found, resources=tuple(name or "" for name in seen)).text(project)
-
-
-def broken_circles(
-    table: Table, project: str, blobs: Mapping[str, JobBlob], reach: Reach = UNLIMITED
-) -> tuple[Problem, ...]:
-    """Return warnings about the inferred dependencies of these jobs: circles, and too many. blobs: by name."""
-    graph = table.graph
-    found = []
-    for cycle in graph.circles:
-        names = [name for owner, name in cycle.jobs if owner == project and name in blobs]
-        if names:
-            text = circle_text(graph, cycle, project, partial(reach.has_job, table))
-            found.append(warning_at(blobs[names[0]], "", text))
-    found += [warning_at(blobs[name], "", ENTANGLED) for name in sorted(blobs) if (project, name) in graph.entangled]
-    found += [warning_at(blobs[name], "", CROWDED) for name in sorted(blobs) if is_crowded(graph, (project, name))]
-    return tuple(found)
-
-
 def may_be_warned_of(table: Table, project: str, names: Iterable[str]) -> dict[str, Job]:
     """Return those of these applied jobs for which the warnings about other jobs need the spec, by name."""
     jobs = table.rows.jobs
-    graph = table.graph
     schedules = table.rows.schedules
-    in_circles = graph.entangled.union(*(cycle.jobs for cycle in graph.circles))
     found = {}
     for name in names:
         key = (project, name)
@@ -147,15 +98,15 @@ def may_be_warned_of(table: Table, project: str, names: Iterable[str]) -> dict[s
         follows = bool(job.interval and job.dependencies) and (schedule is None or bool(schedule.terms.after))
         misses = bool(job.dependencies) and any(other not in jobs.get(owner, {}) for owner, other in awaited_jobs(job))
         has_lookback = schedule is not None and bool(schedule.terms.lookback_ms)  # its readers can miss late rows
-        if any((follows, misses, has_lookback, key in in_circles, is_crowded(graph, key))):
+        if any((follows, misses, has_lookback, bool(job.interval) and _has_unscheduled_source(table, key))):
             found[name] = job
     return found
 
 
-def is_crowded(graph: JobGraph, key: JobKey) -> bool:
-    """Return whether a job has more upstreams than a run can wait for. Fan-ins have their own check."""
-    upstreams = graph.upstreams(key)
-    return len(upstreams) > GATES_MAX and not any(map(graph.is_member, upstreams))
+def _has_unscheduled_source(table: Table, key: JobKey) -> bool:
+    """Return whether a job waits for a job without a schedule or reads its tables. That may be an event job."""
+    upstreams = (applied_job(table, upstream) for upstream in table.graph.upstreams(key))
+    return any(row is not None and not row.interval for row in upstreams) or bool(table.graph.unscheduled(key))
 
 
 def _problem(project: str, blob: JobBlob, upstream: JobKey, text: str, severity: Severity) -> Problem:

@@ -15,6 +15,8 @@ from agent.jobspec.checks.dry_run import trial_time
 from agent.jobspec.errors import PluginError
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.resources import tried_resources
+from agent.lineage.graph_warnings import CROWDED, ENTANGLED, circle_text, is_crowded, seen_resource
+from agent.lineage.job_keys import relative_name
 from agent.lineage.lost_writers import AbandonedTable, abandoned_tables, dropped_tables
 from agent.lineage.readers import job_key
 from agent.project.resource_rows import resource_row
@@ -27,15 +29,7 @@ from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.jobs.dependencies import (
-    CROWDED,
-    ENTANGLED,
-    circle_text,
-    dependency_rows,
-    is_crowded,
-    relative_name,
-    seen_resource,
-)
+from agent.service.jobs.dependencies import dependency_rows
 from agent.service.jobs.job_validation import Scope
 from agent.service.schedules.terms import terms_of
 from agent.service.unused_state import UnusedStateView

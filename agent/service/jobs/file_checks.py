@@ -7,12 +7,10 @@ from typing import Final
 
 import msgspec
 
-from agent.jobspec.checks.job_checks import check_files, relocate
+from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.errors import Problem
-from agent.jobspec.file_archive import Listing
 from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job import ParsedJob
-from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.requirements import requirements_keys
 from agent.jobspec.yaml_document import shorten
@@ -25,10 +23,8 @@ from agent.util.text import listed
 NAMED_MAX: Final = 10  # changed files that a note lists
 
 
-def sent_files_problems(
-    file: JobFile, parsed: ParsedJob, plugins: Mapping[str, Plugin], listings: Mapping[str, Listing]
-) -> list[Problem]:
-    """Return the problems of the archives that a request names for a job. listings: by hash."""
+def unmatched_archives(file: JobFile, parsed: ParsedJob) -> list[Problem]:
+    """Return an error for each entry of a job's `files` without an archive in the request, and for the reverse."""
     if parsed.job is None:
         return []
     of_requirements = requirements_keys(parsed.job)
@@ -39,9 +35,6 @@ def sent_files_problems(
     messages = [f"{entry}: the request has no archive for it" for entry in entries if entry not in file.files]
     if other := sorted(file.files.keys() - set(entries)):
         messages.append(f"the request has an archive for {shorten(other[0])}, which is not an entry of the job")
-    if entries and not messages:
-        by_entry = {entry: listings[file.files[entry]] for entry in entries}
-        messages += check_files(parsed.job, plugins, by_entry, file.assets)
     return [relocate(Problem(file.path, 1, 1, KEY, message), file.path, parsed.positions) for message in messages]
 
 

@@ -6,7 +6,6 @@ import asyncio
 import dataclasses
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -21,6 +20,7 @@ from agent.jobspec.python_calls import Kind, is_from_airflow, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.jobspec.watchers import SUFFIX
 from agent.lineage import job_links, partitions
+from agent.lineage.job_keys import relative_name
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes import families
@@ -40,9 +40,6 @@ from agent.service.event_room import open_failure
 from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dag_datings import ending_datings
-from agent.service.jobs.dependencies import (
-    relative_name,
-)
 from agent.service.jobs.file_checks import keep_unchanged
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, job_row, put_command, store_jobs
@@ -149,8 +146,8 @@ class JobApplier:
             *await models.before_apply({name: rows.blobs[name] for name in changed}),
             *await reload_warnings(self._catalog, project, namespace, blobs, self._catalog.project(project)),
         )
-        batch_readers = BatchReaders(context, project, rows.blobs, partial(self._catalog.applied_spec, project))
-        closed = await batch_readers.closed_ticks()
+        batch_readers = BatchReaders(context, self._catalog, project)
+        closed = await batch_readers.closed_ticks(blobs, namespace)
         names += kept
         before = schedules_before(self._table, project, names)
         replaced = Replaced.of(self._table, project, rows.jobs)

@@ -6,34 +6,28 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
 from functools import cache, partial
 from typing import Final, NamedTuple
 
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec.bundle import plan
-from agent.jobspec.checks.code_checks import code_problems
-from agent.jobspec.checks.compare_checks import compare_problems
-from agent.jobspec.checks.dry_run import can_be_tried, trial_time, unrelated, without_reported
-from agent.jobspec.checks.job_checks import check_job, encoding_problems, relocate
-from agent.jobspec.checks.lookback_checks import lookback_problems
-from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
-from agent.jobspec.checks.review import review
-from agent.jobspec.checks.window_checks import window_warnings
-from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
+from agent.jobspec.bundle import Bundle, Planned, plan
+from agent.jobspec.checks.job_findings import DryRun, JobSource, Surroundings, findings_of
+from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.file_archive import Listing
 from agent.jobspec.files.job import JOB_NAME, ParsedJob, names_in, parse_job
 from agent.jobspec.job_blob import JobBlob, param_order
+from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.limits import size_problems
 from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render import notifications
-from agent.jobspec.render.notifications import NotificationTarget, unresolved
-from agent.jobspec.render.resources import job_resources
+from agent.jobspec.render.notifications import NotificationTarget
+from agent.jobspec.render.resources import Resources
 from agent.jobspec.requirements import without_requirements
 from agent.jobspec.watchers import watcher_spec
 from agent.leader.notify.notifier import SECRET_CHECKS
+from agent.project.checks.between.names import duplicate_names
 from agent.project.resource_rows import resource_row
 from agent.rendering.renderer import SecretUnread
 from agent.runtable.rows.catalog_rows import (
@@ -46,9 +40,8 @@ from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
 from agent.service.jobs import pod_templates
-from agent.service.jobs.batched_values import batched_value_problems
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.file_checks import sent_files_problems
+from agent.service.jobs.file_checks import unmatched_archives
 from agent.service.jobs.job_policy import claim_warnings, policy_problems
 from agent.service.jobs.job_validation import (
     Scope,
@@ -58,8 +51,7 @@ from agent.service.jobs.job_validation import (
     known_queues,
     scope_of,
 )
-from agent.service.jobs.late_rows import follower_window_problems
-from agent.service.jobs.trigger_links import trigger_problems
+from agent.service.jobs.linked_jobs import LinkedJobs
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of, within_budget
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
@@ -69,8 +61,6 @@ from agent.worker.start.attempt_folder import safe_path
 JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
 
 JobParser = Callable[[JobFile], ParsedJob]
-
-SecretCheck = Callable[[NotificationTarget], None]
 
 
 class CheckedFile(NamedTuple):
@@ -124,21 +114,16 @@ class JobChecker:
                 project, lambda batch: list(map(check, batch)), files[first : first + JOBS_AT_A_TIME]
             )
         accepted = await asyncio.to_thread(self._accept, files, checked, surroundings)
-        of_followers = await follower_window_problems(
-            self._catalog.table, project, accepted.blobs, self._catalog.with_ticks
-        )
         if trial_namespace is not None:
-            of_followers += await batched_value_problems(self._catalog, project, accepted.blobs)
             namespaces = {blob.job.name: trial_namespace for blob in accepted.blobs}
-            of_followers += trigger_problems(self._catalog.table, project, accepted.blobs, namespaces)
-        if has_errors(of_followers):
-            raise invalid(of_followers)
-        return accepted._replace(warnings=(*accepted.warnings, *of_followers))
+            if errors := await LinkedJobs(self._catalog, project).errors(accepted.blobs, namespaces):
+                raise invalid(errors)
+        return accepted
 
     def _accept(self, files: Sequence[JobFile], checked: Sequence[CheckedFile], surroundings: str) -> CheckedJobs:
         """Store the assets of checked jobs, or raise Refusal. It blocks. surroundings: "" = they get no verdicts."""
         problems = [problem for result in checked for problem in result.problems]
-        problems += _duplicate_names(files, [result.parsed for result in checked])
+        problems += duplicate_names((file.path, result.parsed) for file, result in zip(files, checked, strict=True))
         if has_errors(problems):
             raise invalid(list(dict.fromkeys(problems)))  # several jobs may report the same error in a this.yaml
         digests = iter(self._context.blobs.put_all(data for file in files for data in file.assets.values()))
@@ -169,45 +154,39 @@ class JobChecker:
         """
         table = self._context.replica.table
         row = settings or table.rows.projects.get(project, Project())
-        presets = tuple(row.presets)
-        pools = row.slots
-        queues = known_queues(table)
-        plugins = self._catalog.plugins(project)
-        executors = known_executors(table)
-        scope = scope_of(self._context, project, trial_namespace, plugins, row) if trial_namespace is not None else None
-        now = moment(self._context.now_ms())
-        renderer = self._context.renderer
-        check_secret = partial(_check_secret, renderer.opened(renderer.secrets(table, project, trial_namespace or "")))
+        surroundings = Surroundings(
+            plugins=self._catalog.plugins(project),
+            presets=tuple(row.presets),
+            executors=known_executors(table),
+            pools=row.slots,
+            queues=known_queues(table),
+            dry_run=None if trial_namespace is None else self._dry_run(project, trial_namespace, row),
+        )
         sent = {digest: data for file in files for digest, data in file.archives.items()}
 
         def judge(file: JobFile) -> CheckedFile:
             parsed = parse(file)
-            resources = JobResources()
-            if parsed.draft is None:
-                return CheckedFile(parsed, list(parsed.problems), resources)
-            spec_problems = check_job(
-                parsed.draft,
-                plugins,
-                file.path,
-                positions=parsed.positions,
-                presets=presets,
-                assets=tuple(file.assets),
-                executors=executors,
-                pools=pools,
-                queues=queues,
-            )
-            problems = [*parsed.problems, *unrelated(spec_problems, parsed.problems)]
-            if scope is not None and can_be_tried([*parsed.problems, *spec_problems]):
-                launch = not has_errors(problems)
-                archives = list(_archives(file, sent, self._context.blobs.get))
-                trial_problems, resources = _trial(scope, file, parsed, archives, now, check_secret, launch=launch)
-                problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
-            problems += encoding_problems(file.assets, file.path)
-            problems += sent_files_problems(file, parsed, plugins, listings)
-            problems = review(parsed.draft, problems, promote=scope is not None)
-            return CheckedFile(parsed, in_text_order(problems, file.path), resources)
+            unmatched = unmatched_archives(file, parsed)
+            is_matched = parsed.job is not None and not unmatched
+            by_entry = {entry: listings[digest] for entry, digest in file.files.items()} if is_matched else None
+            archives = list(_archives(file, sent, self._context.blobs.get)) if surroundings.dry_run else []
+            found = findings_of(JobSource(file.path, parsed, file.assets, by_entry, archives), surroundings)
+            return CheckedFile(parsed, found.problems + unmatched, resource_row(found.resources))
 
         return judge
+
+    def _dry_run(self, project: str, namespace: str, settings: Project) -> DryRun:
+        scope = scope_of(self._context, project, namespace, self._catalog.plugins(project), settings)
+        renderer = self._context.renderer
+        secrets = renderer.opened(renderer.secrets(self._context.replica.table, project, namespace))
+        return DryRun(
+            bundle_of=lambda job, assets: scope.bundle(JobBlob(job, dict.fromkeys(assets, ""))),
+            now=moment(self._context.now_ms()),
+            secrets=scope.secrets,
+            executor_of=scope.executor_of,
+            check_channel=partial(_check_secret, secrets),
+            check_cluster=partial(_cluster_problems, scope),
+        )
 
 
 def check_assets(files: Sequence[JobFile]) -> None:
@@ -229,63 +208,26 @@ def _archives(file: JobFile, sent: Mapping[str, bytes], load: Callable[[str], by
             yield sent.get(digest) or load(digest)
 
 
-def _trial(
-    scope: Scope,
-    file: JobFile,
-    parsed: ParsedJob,
-    archives: Sequence[bytes],
-    now: datetime,
-    check_secret: SecretCheck,
-    *,
-    launch: bool,
-) -> tuple[list[Problem], JobResources]:
-    """Return the problems of a trial rendering, and what the task reads and writes.
-
-    A missing secret is only a warning, because it can still be set before the first run.
-
-    launch: whether to check what would be executed, too.
-    """
-    assert parsed.draft is not None
-    blob = JobBlob(parsed.draft, dict.fromkeys(file.assets, ""), file.path, dict(parsed.positions))
-    bundle = scope.bundle(blob)
-    at = trial_time(parsed.draft, now)
-    trial = scope.attempt(bundle, blob, at, file.assets, launch=launch)
-    missing = [replace(problem, severity=Severity.WARNING) for problem in trial.missing]
-    warnings = [*unresolved(bundle, scope.secrets, file.path, check_secret), *window_warnings(bundle, now, file.path)]
-    if missing_template := scope.missing_template(parsed.draft, trial.planned):
-        at_key = parsed.positions.get(pod_templates.KEY, Position(file.path, 1, 1))
-        missing.append(Problem(*at_key, pod_templates.KEY, missing_template, Severity.WARNING))
-    found = job_resources(bundle, trial.tasks, at, scope.secrets, file.assets)
-    warnings += (*found.problems, *lookback_problems(bundle, file.path), *compare_problems(bundle, file.path))
-    warnings += code_problems(bundle, file.assets, file.path, archives)
-    warnings += likely_mistakes(bundle, file.assets, archives) if launch and not trial.problems else ()
-    resources = resource_row(found)
-    warnings += (*policy_problems(scope, parsed.draft, trial.planned), *claim_warnings(scope, resources))
-    warnings += _watcher_problems(scope, blob)
-    placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)
-    return [*trial.problems, *missing, *trial.warnings, *placed], resources
+def _cluster_problems(
+    scope: Scope, bundle: Bundle, planned: Sequence[Planned], resources: Resources
+) -> Iterator[Problem]:
+    """Yield what the cluster's agents and its access file have against a job."""
+    if no_volume := scope.missing_volume(bundle.job, planned):
+        yield Problem("", 1, 1, "", no_volume)
+    if no_template := scope.missing_template(bundle.job, planned):
+        yield Problem("", 1, 1, pod_templates.KEY, no_template, Severity.WARNING)
+    yield from policy_problems(scope, bundle.job, planned)
+    yield from claim_warnings(scope, resource_row(resources))
+    yield from _watcher_problems(scope, bundle.job)
 
 
-def _watcher_problems(scope: Scope, blob: JobBlob) -> list[Problem]:
+def _watcher_problems(scope: Scope, job: JobSpec) -> list[Problem]:
     """Return the policy's objections to a job's watcher, whose `python` task can get another executor than the job."""
-    watcher = watcher_spec(blob.job) if scope.policy is not None else None
-    if watcher is None or has_sources(blob.job):
+    watcher = watcher_spec(job) if scope.policy is not None else None
+    if watcher is None or has_sources(job):
         return []
-    found = policy_problems(scope, watcher, plan(scope.bundle(JobBlob(watcher, path=blob.path))))
+    found = policy_problems(scope, watcher, plan(scope.bundle(JobBlob(watcher))))
     return [replace(problem, key="trigger", message=f"for its watcher, {problem.message}") for problem in found]
-
-
-def _duplicate_names(files: Sequence[JobFile], parsed: Sequence[ParsedJob]) -> Iterator[Problem]:
-    """Yield a problem for each job name that an earlier file already uses."""
-    first: dict[str, str] = {}
-    for file, parsed_job in zip(files, parsed, strict=True):
-        name = parsed_job.draft.name if parsed_job.draft is not None else ""
-        if name in first:
-            at = parsed_job.positions.get("name", Position(file.path, 1, 1))
-            message = f"the job name {name!r} is already used in {first[name]}"
-            yield Problem(*at, "name", message)
-        if name:
-            first.setdefault(name, file.path)
 
 
 def unstored_blobs(files: Sequence[JobFile], parsed: Sequence[ParsedJob]) -> list[JobBlob]:

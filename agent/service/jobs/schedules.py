@@ -21,6 +21,7 @@ from agent.jobspec.files.watcher_keys import WATCHED_NAME_MAX
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.python_calls import is_dag
 from agent.lineage import partitions
+from agent.lineage.job_keys import relative_name
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.handlers.states import rows_of
@@ -42,7 +43,7 @@ from agent.service.context import Accepted, Context, one_line
 from agent.service.event_room import open_failure, why_held
 from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import refuse_circle, relative_name
+from agent.service.jobs.dependencies import refuse_circle
 from agent.service.jobs.job_commands import job_row
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.followed_jobs import follower_notes, stranded

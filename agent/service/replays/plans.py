@@ -23,6 +23,7 @@ from agent.jobspec.timing import time_lists
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
 from agent.lineage import job_links, partitions
+from agent.lineage.job_keys import relative_name
 from agent.lineage.readers import upstream_keys
 from agent.lineage.times import Stretch, merge_overlapping
 from agent.migrations.blobs import load_bundle
@@ -50,7 +51,6 @@ from agent.service.auth.reach import Reach, stopped_at
 from agent.service.auth.rights import Rights
 from agent.service.context import Context, RunRequest, naming_job
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope
 from agent.service.replays.overridden_days import override_notes
 from agent.service.replays.request import ReplayRequest, past_period_of, period_of, text_of

@@ -18,10 +18,10 @@ from agent.jobspec.coverage.seams import window_of
 from agent.jobspec.data_windows import DataDays, DataWindows, data_of
 from agent.jobspec.intervals import rule_of
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.timeline import BEGINNING_MS, END_MS, FormerWindow, Part, Timeline, reaching_back
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, FOLLOWED_MAX, FormerWindow, Part, Timeline, reaching_back
 from agent.jobspec.timing import time_lists
 from agent.leader.schedules.due_ticks import spec_of
-from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.leader.schedules.timelines import timeline_of
 from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.runtable.rows.tick_rows import WROTE, Span, TickState
 from agent.runtable.table import Table

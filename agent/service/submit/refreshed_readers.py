@@ -16,13 +16,12 @@ from agent.lineage.builds import newest_tick
 from agent.lineage.changes import ignores_changes
 from agent.lineage.corrections import ModelReaders
 from agent.lineage.exemptions import refresh_command
-from agent.lineage.job_keys import has_record, record_of
+from agent.lineage.job_keys import has_record, record_of, relative_name
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.models.applied import AppliedModels, readers_need_older
 from agent.store.errors import BlobError
 from agent.util.text import listed

@@ -17,10 +17,10 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob, member_blob
-from agent.jobspec.timeline import Timeline
+from agent.jobspec.timeline import FOLLOWED_MAX, Timeline
 from agent.leader.schedules.scheduler import Tick, Unrunnable
 from agent.leader.schedules.tick_deadlines import without_superseded
-from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.leader.schedules.timelines import timeline_of
 from agent.lineage.readers import Readers
 from agent.runtable import commands as c
 from agent.runtable.indexes.dependencies import JobKey

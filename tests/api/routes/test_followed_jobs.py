@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.jobspec.timeline import FOLLOWED_MAX
+from agent.leader.schedules.timelines import timeline_of
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 
 DAILY = "{start_date: 2024-01-01, interval: '@daily'}"

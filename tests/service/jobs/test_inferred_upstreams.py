@@ -179,7 +179,7 @@ async def test_plan_and_apply_warn_of_more_upstreams_than_a_run_can_wait_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with prime(tmp_path) as agent:
-        monkeypatch.setattr("agent.service.jobs.dependencies.GATES_MAX", 1)
+        monkeypatch.setattr("agent.lineage.graph_warnings.GATES_MAX", 1)
         await apply(agent, job("t_de"), job("t_fr"))
         reader = job("total", reads("t_*"))
         _changes, (warning,) = await planned(agent, [reader])

@@ -8,11 +8,11 @@ from agent.days.repair.planning.plan import Exclusion, LeftOut, PlannedTick, Rep
 from agent.days.repair.planning.planning import Planning
 from agent.days.repair.selection.cursors import needs_first_load
 from agent.jobspec.data_windows import data_of
+from agent.lineage.job_keys import relative_name
 from agent.lineage.times import Tick
 from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.auth.reach import ask_owner
-from agent.service.jobs.dependencies import relative_name
 
 _WAITED_FOR_INPUT: Final = UNDER_WAY | {TickState.UPSTREAM_FAILED, TickState.BLOCKED}
 

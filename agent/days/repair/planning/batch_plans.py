@@ -19,12 +19,13 @@ from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.partitions import family_of
 from agent.jobspec.plugin_copies import Feature, why_too_old
+from agent.project.checks.between.inputs import batched_inputs
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.repair_ticks import doubtful_ticks
 from agent.runtable.table import Table
 from agent.service.context import Context
-from agent.service.jobs.batched_values import batched_value_problems
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.linked_jobs import LinkedJobs
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 
@@ -89,4 +90,5 @@ async def _could_batch(context: Context, catalog: Catalog, bundle: Bundle) -> bo
     assets = {path: await context.load(digest) for path, digest in bundle.assets.items()}
     if not await context.renderer.in_thread(bundle.project, is_fit_for_batches, replace(bundle, job=job), assets):
         return False
-    return not await batched_value_problems(catalog, bundle.project, [JobBlob(job, {}, "", {})])
+    jobs = await LinkedJobs(catalog, bundle.project).before_apply([JobBlob(job)], {job.name: bundle.namespace})
+    return not any(batched_inputs(jobs))

@@ -15,12 +15,12 @@ from agent.jobspec.tables.dbt_models import Incremental
 from agent.lineage import ledger_rows
 from agent.lineage.corrections import has_days, spans_of_days
 from agent.lineage.flag_parents import refresh_warnings
+from agent.lineage.job_keys import relative_name
 from agent.lineage.ledger_sources import can_have_ledger
 from agent.lineage.origins import tables_by_cause
 from agent.lineage.standing import Outdated, Standing
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
-from agent.service.jobs.dependencies import relative_name
 from agent.service.submit.selections import OLD_CODE_CONFIG, days_config, refresh_config
 from agent.util.text import listed
 from agent.util.time_sets import Periods, without

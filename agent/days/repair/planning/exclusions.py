@@ -26,7 +26,7 @@ from agent.days.repair.planning.plan import (
 from agent.days.repair.planning.planning import Candidate, Planning
 from agent.days.repair.selection.cursors import needs_first_load
 from agent.jobspec.state import why_not_repeated
-from agent.lineage.job_keys import key_meant, path_of
+from agent.lineage.job_keys import key_meant, path_of, relative_name
 from agent.lineage.partitions import family_key
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
@@ -37,7 +37,6 @@ from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.auth.reach import ask_owner
-from agent.service.jobs.dependencies import relative_name
 
 
 class Exclusions:

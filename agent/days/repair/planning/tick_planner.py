@@ -26,7 +26,7 @@ from agent.days.risk_kinds import RiskKind
 from agent.jobspec.bundle import Bundle, encode
 from agent.lineage import partitions
 from agent.lineage.changes import can_be_stale, has_data, ignores_changes, may_hide_success
-from agent.lineage.job_keys import record_of
+from agent.lineage.job_keys import record_of, relative_name
 from agent.lineage.readers import Readers
 from agent.lineage.stale_causes import causes_at
 from agent.lineage.times import Tick
@@ -39,7 +39,6 @@ from agent.runtable.runs import past
 from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.kept_steps import risks_of_keeping
-from agent.service.jobs.dependencies import relative_name
 from agent.service.submit.gates import Upstreams
 from agent.store.errors import BlobError
 from agent.util.pacing import in_batches, in_slices

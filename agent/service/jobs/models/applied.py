@@ -13,7 +13,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.tables import dbt_models
 from agent.lineage import job_links, ledger_rows
 from agent.lineage.corrections import ModelReaders
-from agent.lineage.job_keys import path_of, record_of, schedule_of
+from agent.lineage.job_keys import path_of, record_of, relative_name, schedule_of
 from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Ledger
 from agent.lineage.ledger_sources import DbtJob, can_have_ledger
@@ -24,7 +24,6 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import relative_name
 from agent.util.graphs import breadth_first
 from agent.util.pacing import in_slices
 from agent.util.table_names import whole_name

@@ -19,7 +19,7 @@ from agent.jobspec.tables.dbt_models import Graph, Model
 from agent.jobspec.tables.dbt_warnings import keeps_ledger
 from agent.lineage import job_links, ledger_rows
 from agent.lineage.exemptions import trusted_tables, warning_on_trust
-from agent.lineage.job_keys import has_record, path_of, record_of, schedule_of
+from agent.lineage.job_keys import has_record, path_of, record_of, relative_name, schedule_of
 from agent.lineage.ledger_rows import Ledger, OutdatedCause
 from agent.lineage.ledger_sources import first_ledger
 from agent.lineage.listing import Listing
@@ -29,7 +29,6 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, retry_on
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.models.applied import (
     AppliedModels,

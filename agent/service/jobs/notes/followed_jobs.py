@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 from itertools import chain
-from typing import Final
 
-from agent.jobspec.checks.event_readers import is_event_job, why_not_followed
+from agent.jobspec.checks.event_readers import why_not_followed
 from agent.jobspec.checks.job_checks import without_schedule
 from agent.jobspec.errors import Problem
-from agent.leader.schedules.timelines import FOLLOWED_MAX
-from agent.lineage.job_keys import applied_job
+from agent.jobspec.timeline import FOLLOWED_MAX
+from agent.lineage.job_keys import applied_job, key_meant, relative_name
+from agent.project.checks.between.followers import CHAIN_LIMIT
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.base_row import FOR_EVER
 from agent.runtable.rows.schedule_rows import OffReason
@@ -22,7 +22,6 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, triggered
 from agent.runtable.ticks.schedules import key_of
 from agent.service.auth.reach import UNLIMITED, Reach, hidden_cause, namespace_of
-from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import warning_at
 from agent.service.jobs.notes.deployment import Deployment
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX
@@ -32,17 +31,12 @@ from agent.util.pacing import Steps
 from agent.util.phrases import Phrase, Sentence
 from agent.util.text import listed
 
-_BEYOND_LIMIT: Final = (
-    f"an `after` chain is limited to {FOLLOWED_MAX} jobs, and jobs beyond that cannot be backfilled; "
-    "give one job in the chain its own schedule, and replace its `after` with a dependency"
-)
-
 
 async def follower_warnings(deployment: Deployment) -> tuple[Problem, ...]:
-    """Return a warning for each of the deployed jobs that runs after a job without ticks.
+    """Return a warning for each of the deployed jobs that runs after a job whose schedule gives no ticks.
 
-    A job beyond the limit of its chain gets one too.
-    Of a chain of these jobs, only the first gets one. `missing_jobs` reports an upstream that is not applied.
+    Of a chain of these jobs, only the first gets one. Other checks report an upstream job that is not applied, or that
+    has no schedule.
     """
     table, project, blobs = deployment.table, deployment.project, deployment.blobs
     finder = TickFinder()
@@ -52,20 +46,12 @@ async def follower_warnings(deployment: Deployment) -> tuple[Problem, ...]:
             continue
         upstream = followed_key(project, blob.job.schedule.after)
         together = upstream[0] == project and upstream[1] in blobs
-        is_first = not (together and blobs[upstream[1]].job.schedule.after)
-        if is_first and (cause := _first_cause(table, project, upstream, finder, deployment.reach)):
-            if await _is_visible_event_job(deployment, upstream):  # only its spec shows a webhook
-                cause = why_not_followed(relative_name(project, upstream))
+        if together and blobs[upstream[1]].job.schedule.after:
+            continue
+        row = applied_job(table, key_meant(table, key_of(*upstream)))
+        if row and row.interval and (cause := _first_cause(table, project, upstream, finder, deployment.reach)):
             warnings.append(warning_at(blob, "schedule.after", f"will not trigger any runs: {cause}"))
-        above = _count_above(table, (project, blob.job.name))
-        if above == FOLLOWED_MAX or (is_first and above > FOLLOWED_MAX):
-            warnings.append(warning_at(blob, "schedule.after", f"is beyond the limit: {_BEYOND_LIMIT}"))
     return tuple(warnings)
-
-
-async def _is_visible_event_job(deployment: Deployment, job: JobKey) -> bool:
-    is_visible = deployment.reach.has_job(deployment.table, job)
-    return is_visible and is_event_job(await deployment.catalog.applied_spec(*job))
 
 
 def _count_above(table: Table, job: JobKey) -> int:
@@ -94,7 +80,7 @@ def follower_notes(
             notes.append(f"the jobs after {name} will not run ({named}): {cause}")
         if beyond := [key for key in followers if _count_above(table, key) == FOLLOWED_MAX]:
             named = listed([relative_name(project, key) for key in beyond], NAMED_MAX)
-            notes.append(f"the jobs after {name} exceed the limit, starting with {named}: {_BEYOND_LIMIT}")
+            notes.append(f"the jobs after {name} exceed the limit, starting with {named}: {CHAIN_LIMIT}")
     return tuple(notes)
 
 

@@ -1,7 +1,8 @@
 """The checks that `job plan` and `job apply` run once the new jobs are in a run table.
 
-An apply runs them on the live table, and a plan on a scratch copy (`warning_plans.py`). To add a check to both
-commands, list it in `CROSS_JOB_CHECKS` or `EDIT_CHECKS`. Checks of a single file belong in `job_checker.py`.
+An apply runs them on the live table, and a plan on a scratch copy (`warning_plans.py`). `CLUSTER_CHECKS` and
+`EDIT_CHECKS` need the cluster's state. Any other check belongs in `project/checks/between/`, or for a single job in
+`jobspec/checks/job_findings.py`, so that `job validate` runs it too.
 """
 
 from __future__ import annotations
@@ -12,30 +13,26 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
+from agent.lineage.graph_warnings import graph_warnings
 from agent.lineage.job_keys import record_of
 from agent.lineage.lost_writers import abandoned_tables, dropped_tables
-from agent.lineage.near_misses import near_miss_warnings
 from agent.lineage.partitions import family_key
 from agent.runtable.indexes import families
-from agent.service.jobs.dependencies import broken_circles, may_be_warned_of, missing_jobs
+from agent.service.jobs.dependencies import may_be_warned_of, missing_jobs
 from agent.service.jobs.dependency_plans import abandoned_warnings
 from agent.service.jobs.job_validation import warning_at
-from agent.service.jobs.late_rows import LateRows, follower_window_problems
-from agent.service.jobs.notes.batch_readers import BatchReaders
+from agent.service.jobs.linked_jobs import LinkedJobs
 from agent.service.jobs.notes.build_changes import former_build_warnings
 from agent.service.jobs.notes.deployment import Deployment
-from agent.service.jobs.notes.event_readers import event_reader_warnings
-from agent.service.jobs.notes.fan_in_capacity import capacity_warnings
 from agent.service.jobs.notes.followed_jobs import follower_warnings
 from agent.service.jobs.notes.locked_params import locked_param_warnings
-from agent.service.jobs.notes.repeated_values import repeated_value_warnings
 from agent.service.jobs.notes.schedule_notes import revision_warnings
 from agent.service.jobs.notes.shared_tables import shared_table_warnings
 from agent.service.jobs.notes.value_expiry import expiry_warnings
-from agent.store.errors import BlobError
 from agent.util.pacing import paced
+from agent.util.timestamps import moment
 
 Check = Callable[[Deployment], Awaitable[Iterable[Problem]]]
 
@@ -44,13 +41,14 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     """Check how the deployed jobs, and the unchanged jobs of the same command, fit in with all other jobs."""
     await asyncio.sleep(0)  # applying the command has used up this turn of the event loop
     await paced(deployment.table.graph_steps())
-    of_families = await _run([shared_table_warnings], deployment)  # including those without a member to sample
-    deployment = deployment.with_samples()
-    unchanged = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
-    blobs = {**deployment.blobs, **await _worth_checking(deployment, unchanged)}
-    near_misses = await _near_misses(deployment, [*deployment.blobs, *unchanged])
-    of_events = await event_reader_warnings(deployment, [*deployment.blobs, *unchanged])
-    return of_families + near_misses + of_events + await _run(CROSS_JOB_CHECKS, replace(deployment, blobs=blobs))
+    found = await shared_table_warnings(deployment)  # including the families without a member to sample
+    sampled = deployment.with_samples()
+    samples = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
+    found += await _of_graph(sampled, dict.fromkeys((*sampled.blobs, *samples)))
+    worth_checking = await _worth_checking(sampled, samples)
+    linked = LinkedJobs(deployment.catalog, deployment.project, deployment.reach)
+    found += await linked.warnings({**deployment.blobs, **worth_checking}, moment(deployment.context.now_ms()))
+    return (*found, *await _run(CLUSTER_CHECKS, replace(sampled, blobs={**sampled.blobs, **worth_checking})))
 
 
 async def edit_warnings(deployment: Deployment) -> tuple[Problem, ...]:
@@ -77,48 +75,20 @@ async def _worth_checking(deployment: Deployment, unchanged: Collection[str]) ->
     return await deployment.catalog.blobs_by_name(project, names)
 
 
-async def _near_misses(deployment: Deployment, readers: Collection[str]) -> tuple[Problem, ...]:
-    """Compare the tables of scheduled jobs. This needs only their rows, so it covers every unchanged job."""
-    table, project = deployment.table, deployment.project
-    own = table.rows.resources.get(project, {})
-    if not any(own[name].reads for name in own.keys() & readers):
-        return ()
-    visible = deployment.reach.jobs_of(table, project)
-    writers = {name: family_key(table, (project, name))[1] for name, job in visible.items() if job.interval}
+async def _of_graph(deployment: Deployment, names: Collection[str]) -> list[Problem]:
+    """Check the inferred dependencies. This needs only rows, so it covers every unchanged job."""
+    table, project, reach = deployment.table, deployment.project, deployment.reach
+    visible = reach.jobs_of(table, project)
+    scheduled = {name: family_key(table, (project, name))[1] for name, job in visible.items() if job.interval}
     resources = {owner: dict(some) for owner, some in table.rows.resources.items()}  # the table changes meanwhile
-    scheduled = writers.keys() & readers
-    found = await asyncio.to_thread(near_miss_warnings, project, table.graph, resources, scheduled, writers)
-    blobs = await deployment.catalog.blobs_by_name(project, list(found))
-    return tuple(warning_at(blob, "task", found[name]) for name, blob in blobs.items())
+    warnings = graph_warnings(project, table.graph, resources, names, scheduled, partial(reach.has_job, table))
+    found = await asyncio.to_thread(lambda: list(warnings))
+    blobs = await deployment.catalog.blobs_by_name(project, {name for name, _key, _text in found})
+    return [warning_at(blobs[name], key, text) for name, key, text in found if name in blobs]
 
 
 async def _missing_upstreams(deployment: Deployment) -> Iterable[Problem]:
     return missing_jobs(deployment.table, deployment.project, deployment.blobs, deployment.reach)
-
-
-async def _inferred_cycles(deployment: Deployment) -> Iterable[Problem]:
-    return broken_circles(deployment.table, deployment.project, deployment.blobs, deployment.reach)
-
-
-async def _missed_batches(deployment: Deployment) -> Iterable[Problem]:
-    spec_of = partial(deployment.catalog.applied_spec, deployment.project)
-    return await BatchReaders(deployment.context, deployment.project, deployment.blobs, spec_of).warnings()
-
-
-async def _missed_late_rows(deployment: Deployment) -> Iterable[Problem]:
-    return await LateRows(deployment.catalog, deployment.project, deployment.blobs).warnings(deployment.reach)
-
-
-async def _follower_windows(deployment: Deployment) -> Iterable[Problem]:
-    """Check windows against the followed job's schedule. An apply rejects the errors that it can see beforehand."""
-    blobs = list(deployment.blobs.values())
-    try:
-        found = await follower_window_problems(
-            deployment.table, deployment.project, blobs, deployment.catalog.with_ticks
-        )
-    except BlobError:  # `prime problems` reports a lost spec
-        return ()
-    return [replace(problem, severity=Severity.WARNING) for problem in found]
 
 
 async def _lost_writers(deployment: Deployment) -> Iterable[Problem]:
@@ -157,16 +127,10 @@ async def _changed_time_zones(deployment: Deployment) -> Iterable[Problem]:
 
 
 # These read only the resulting jobs, so an apply that takes several requests can repeat them after the last one.
-CROSS_JOB_CHECKS: Final[tuple[Check, ...]] = (
+CLUSTER_CHECKS: Final[tuple[Check, ...]] = (
     _missing_upstreams,
-    _inferred_cycles,
     expiry_warnings,
-    repeated_value_warnings,
-    _missed_batches,
-    _missed_late_rows,
     follower_warnings,
-    _follower_windows,
-    capacity_warnings,
     locked_param_warnings,
 )
 EDIT_CHECKS: Final[tuple[Check, ...]] = (

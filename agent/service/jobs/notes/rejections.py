@@ -13,11 +13,10 @@ from agent.errors import Refusal
 from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
 from agent.service.context import Context
-from agent.service.jobs.batched_values import batched_value_problems
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.linked_jobs import LinkedJobs
 from agent.service.jobs.name_owners import refuse_other_namespace
 from agent.service.jobs.newer_keys import refuse_newer_keys
-from agent.service.jobs.trigger_links import trigger_problems
 from agent.util.pacing import in_slices
 
 
@@ -25,8 +24,7 @@ async def foreseen_rejections(
     context: Context, catalog: Catalog, project: str, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]
 ) -> list[Problem]:
     """Check planned jobs against the applied ones and the cluster. `namespaces` has that of each job, by name."""
-    problems = await batched_value_problems(catalog, project, blobs)
-    problems += trigger_problems(catalog.table, project, blobs, namespaces)
+    problems = await LinkedJobs(catalog, project).errors(blobs, namespaces)
     async for blob in in_slices(blobs):
         name = blob.job.name
         try:

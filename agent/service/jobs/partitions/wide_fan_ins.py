@@ -9,8 +9,9 @@ from collections.abc import AsyncIterator, Collection, Iterable
 
 from agent.errors import Refusal
 from agent.jobspec.partitions import NARROW_FAN_IN
-from agent.jobspec.reads import Reader, reads
+from agent.jobspec.reads import Reader
 from agent.lineage import job_links, partitions
+from agent.project.checks.between.fan_in_capacity import awaited_by_next_run
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.runs.gates import FAN_IN_GATES_MAX, FAN_IN_TICKS_MAX
 from agent.runtable.table import Table
@@ -50,7 +51,7 @@ async def _too_wide(catalog: Catalog, changed: Collection[JobKey]) -> AsyncItera
 async def _exceeded_limit(table: Table, reader: Reader, upstreams: Iterable[JobKey]) -> str:
     gates = ticks = 0
     async for upstream in in_slices(upstreams):
-        awaited = awaited_by_next_run(table, reader, upstream)
+        awaited = awaited_by_next_run(reader, upstream, table.rows.time_ms)
         gates += bool(awaited)
         ticks += awaited
         if gates > FAN_IN_GATES_MAX:
@@ -58,11 +59,3 @@ async def _exceeded_limit(table: Table, reader: Reader, upstreams: Iterable[JobK
         if ticks > FAN_IN_TICKS_MAX:
             return f"{FAN_IN_TICKS_MAX} ticks"
     return ""
-
-
-def awaited_by_next_run(table: Table, reader: Reader, upstream: JobKey) -> int:
-    """Return how many ticks of an upstream job the next run of a job waits for."""
-    tick_ms = reader.own.timeline.next_ms(table.rows.time_ms)
-    if tick_ms is None:
-        return 0
-    return len({at_ms for read in reads(reader, tick_ms, FAN_IN_TICKS_MAX, {upstream}) for at_ms in read.awaited})

@@ -1,34 +1,25 @@
-"""Warnings about windows that need two jobs of a project folder: a job and the one that it waits for, or runs after."""
+"""The warnings about a job whose window has data of upstream ticks that it does not wait for."""
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, NamedTuple
+from functools import cache
+from typing import Final, NamedTuple
 
-from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.batch_checks import batch_window_problems
-from agent.jobspec.checks.job_checks import relocate
-from agent.jobspec.checks.lookback_checks import lookback_problems
-from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.files.job import ParsedJob
-from agent.jobspec.jobspec import JobSpec, NeedsTicks, ScheduleSpec
+from agent.jobspec.jobspec import NeedsTicks
 from agent.jobspec.needed_ticks import is_whole_function
 from agent.jobspec.reads import JobKey, Link, Reader, doubt_of_build, reads, takes_whole
-from agent.project.folder import Folder
+from agent.project.checks.between.job_set import Finding, JobSet, warning
+from agent.runtable.runs.gates import TICKS_MAX
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, timestamp
 
-if TYPE_CHECKING:
-    from agent.runtable.indexes.job_graph import JobGraph
-
 TRIED: Final = 2  # ticks of each job
 SETTLED: Final = timedelta(days=400)  # after the start of a job, when its window has upstream ticks all through
-TICKS_MAX: Final = 10_000  # that a run can wait for
 _HOUR_MS: Final = 3_600_000  # by which days can differ
 _WAIT: Final = "set `behavior.wait_for_window: true`"
 _EARLIEST: Final = "2025-01-01"
@@ -41,46 +32,30 @@ class _Lack(NamedTuple):
     above_ms: int
 
 
-def between_windows(
-    folder: Folder, project: str, jobs: Mapping[str, tuple[str, ParsedJob]], graph: JobGraph
-) -> Iterator[Problem]:
-    """Yield the warnings. jobs: the valid ones by name, with the paths of their files."""
-    specs = {name: parsed.job for name, (_path, parsed) in jobs.items() if parsed.job is not None}
-    timed = {name: _timing(folder, project, spec, specs) for name, spec in specs.items()}
-    windows = {name: _endless(bundle) for name, bundle in timed.items() if bundle.job.schedule.interval}
-    links = {(project, name): Link(own.timeline, own) for name, own in windows.items()}
-    direct = {
-        (project, name): Reader(own, {key: links[key] for key in graph.upstreams((project, name)) if key in links})
-        for name, own in windows.items()
-    }
+def wait_warnings(jobs: JobSet) -> Iterator[Finding]:
+    """Warn about each job that can run before its upstream jobs have loaded its whole window."""
+
+    @cache
+    def windows_of(key: JobKey) -> DataWindows | None:
+        timing = jobs.timing(key)
+        try:
+            return _endless(timing) if timing.job.schedule.interval else None
+        except ValueError:  # a wrong window has its own message
+            return None
+
+    @cache
+    def direct(key: JobKey) -> Reader:
+        own = windows_of(key)
+        assert own is not None
+        above = {upstream: windows_of(upstream) for upstream in jobs.visible(jobs.upstreams(key))}
+        return Reader(own, {upstream: Link(one.timeline, one) for upstream, one in above.items() if one is not None})
+
     known: dict[Hashable, _Lack | None] = {}
-    for name in windows:
-        path, parsed = jobs[name]
-        found = []
-        if specs[name].schedule.after:  # its ticks are known only now
-            found += window_warnings(timed[name], datetime.now(UTC), path)
-            found += lookback_problems(timed[name], path) + batch_window_problems(timed[name], path)
-        reader = _with_builds(direct[project, name], direct)
-        messages = (*_unawaited(reader, known), *_undeclared_builds(reader))
-        found += (Problem(path, 1, 1, "task.window", message, Severity.WARNING) for message in messages)
-        yield from (relocate(problem, path, parsed.positions) for problem in found)
-
-
-def _timing(folder: Folder, project: str, spec: JobSpec, specs: Mapping[str, JobSpec]) -> Bundle:
-    """Return a bundle with what decides about a job's ticks and windows."""
-    window = spec.task.window
-    preset = bundles.find_preset(folder.presets, window.preset) if window is not None else None
-    job = replace(bundles.with_window_rules(spec), schedule=_followed(project, spec.schedule, specs))
-    return Bundle(job=job, project=project, namespace="", plugins={}, preset=preset.window if preset else None)
-
-
-def _followed(project: str, schedule: ScheduleSpec, specs: Mapping[str, JobSpec]) -> ScheduleSpec:
-    """Return the schedule that gives a job its ticks, as far as the folder has it."""
-    seen = set()
-    while (name := schedule.after.removeprefix(f"{project}/")) in specs and name not in seen:
-        seen.add(name)
-        schedule = specs[name].schedule
-    return schedule
+    for key in jobs.checked:
+        if jobs.upstreams(key) and windows_of(key) is not None:
+            reader = _with_builds(direct(key), direct)
+            for message in (*_unawaited(reader, known), *_undeclared_builds(reader)):
+                yield warning(key, "task.window", message)
 
 
 def _endless(bundle: Bundle) -> DataWindows:
@@ -88,16 +63,16 @@ def _endless(bundle: Bundle) -> DataWindows:
     return DataWindows.of(replace(bundle, job=replace(bundle.job, schedule=replace(bundle.job.schedule, end_date=""))))
 
 
-def _with_builds(reader: Reader, direct: Mapping[JobKey, Reader]) -> Reader:
+def _with_builds(reader: Reader, direct: Callable[[JobKey], Reader]) -> Reader:
     builds = dict[JobKey, Reader]()
     line = [reader]
     for below in line:  # grows in the loop
         for key in (key for key in below.links if key not in builds):
-            job = direct[key].own.bundle.job
+            job = direct(key).own.bundle.job
             by_default = is_whole_function(job) and takes_whole(reader.own, below.own, key[1])
             if (by_default or job.behavior.needs_ticks is NeedsTicks.LATEST) and not job.state:
-                builds[key] = direct[key]
-                line.append(direct[key])
+                builds[key] = direct(key)
+                line.append(direct(key))
     return replace(reader, builds=builds)
 
 

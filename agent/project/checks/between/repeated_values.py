@@ -2,55 +2,36 @@
 
 from __future__ import annotations
 
-import asyncio
+from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
 from itertools import pairwise
 from typing import Final
 
-from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.errors import Problem
-from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import time_lists
-from agent.lineage.partitions import family_key
-from agent.runtable.indexes import families
+from agent.project.checks.between.job_set import Finding, JobSet, warning
 from agent.runtable.runs.gates import TICKS_MAX
-from agent.service.jobs.job_validation import warning_at
-from agent.service.jobs.notes.deployment import Deployment
-from agent.store.errors import BlobError
-from agent.util.pacing import in_slices
+from agent.util.timestamps import milliseconds
 
 UPCOMING_TICKS: Final = 366  # searched for a break in the upstream schedule
 SAMPLES: Final = 3  # downstream ticks examined after the break begins
 
 
-async def repeated_value_warnings(deployment: Deployment) -> list[Problem]:
-    """Return a warning for each input of these applied jobs whose value would stand in for later days."""
-    blobs = await _with_readers(deployment)
-    timing = partial(deployment.catalog.timing, deployment.project)
-    now_ms = deployment.context.now_ms()
-    warnings: list[Problem] = []
-    async for name, blob in in_slices(blobs.items()):
-        for producer in sorted({*(blob.job.inputs or ())} - {blob.job.schedule.after}):
-            with suppress(Refusal, BlobError, ValueError):  # a missing job and a wrong window have their own messages
-                if text := await asyncio.to_thread(_warning, await timing(name), await timing(producer), now_ms):
-                    warnings.append(warning_at(blob, "inputs", text))
-    return warnings
-
-
-async def _with_readers(deployment: Deployment) -> dict[str, JobBlob]:
-    """Return the deployed jobs, and the readers of those with an end date, which may not be part of the command."""
-    table = deployment.table
-    project = deployment.project
-    ending = [name for name, blob in deployment.blobs.items() if blob.job.schedule.end_date]
-    downstream = {key for name in ending for key in table.graph.downstreams((project, name)) if key[0] == project}
-    visible = {family_key(table, key) for key in downstream if deployment.reach.has_job(table, key)}
-    readers = {families.sample(table.rows, *key) for key in visible} - deployment.blobs.keys()
-    return {**deployment.blobs, **await deployment.catalog.blobs_by_name(project, sorted(readers))}
+def repeated_value_warnings(jobs: JobSet) -> Iterator[Finding]:
+    """Warn about each input whose value would stand in for later days, also in the readers of a job that ends."""
+    now_ms = milliseconds(jobs.now)
+    ending = (key for key, spec in jobs.checked_specs() if spec.schedule.end_date)
+    readers = jobs.visible(reader for key in ending for reader in jobs.downstreams(key) if reader[0] == jobs.project)
+    for key in dict.fromkeys((*jobs.checked, *readers)):
+        spec = jobs.jobs[key].spec
+        producers = ((jobs.project, name) for name in sorted(spec.inputs or ()) if name != spec.schedule.after)
+        for producer in jobs.visible(producers):
+            with suppress(ValueError):  # a wrong window has its own message
+                if text := _warning(jobs.timing(key), jobs.timing(producer), now_ms):
+                    yield warning(key, "inputs", text)
 
 
 def _warning(consumer: Bundle, producer: Bundle, now_ms: int) -> str | None:

@@ -1,0 +1,1 @@
+"""The checks that need several jobs. A project folder and an agent both run them."""

@@ -1,0 +1,26 @@
+"""The check that the jobs of a project have different names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from agent.jobspec.errors import (
+    Position,
+    Problem,
+)
+from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.watchers import SUFFIX
+
+
+def duplicate_names(jobs: Iterable[tuple[str, ParsedJob]]) -> Iterator[Problem]:
+    """Yield a problem for each name that another job of the project has. jobs: with the paths of their files."""
+    listed_jobs = list(jobs)
+    drafts = ((path, parsed.draft) for path, parsed in listed_jobs if parsed.draft is not None)
+    names = {job.name + SUFFIX: f"the watcher of {path}" for path, job in drafts if job.trigger and job.trigger.watcher}
+    for path, parsed in listed_jobs:
+        name = parsed.draft.name if parsed.draft is not None else ""
+        first = names.setdefault(name, path)
+        if name and first != path:
+            at = parsed.positions.get("name", Position(path, 1, 1))
+            message = f"the name {name} is taken by {first}; job names must be unique within a project"
+            yield Problem(*at, "name", message)
