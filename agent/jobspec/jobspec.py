@@ -4,14 +4,14 @@ They consist only of `str int float bool None tuple dict[str, str]`, dataclasses
 decodes them without help. Durations are seconds, in fields named `*_s`; dates are `YYYY-MM-DD`. The keys of the YAML
 are the names of the fields without the unit. UNSET is not encoded, so a job without a newer key keeps its hash.
 
-Each field of a job, task, step or hook declares what editing it does (`key_roles.py`).
+Each field of each type declares what editing it does (`key_roles.py`).
 """
 
 # ruff: noqa: RUF009  `key` returns a `dataclasses.field`
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, fields, replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
 from agent.enums import TriggerRule as TriggerRule
 from agent.enums import WhenDisabled as WhenDisabled
+from agent.jobspec import key_roles
 from agent.jobspec.key_roles import Edit, key
 from agent.jobspec.timing import time_lists, window
 
@@ -112,12 +113,12 @@ class ScheduleSpec:
         continuous: True for `interval: "@continuous"`. Such a job has no ticks, so `interval` and `text` are empty.
     """
 
-    start_date: str = ""
-    end_date: str = ""
-    interval: str = ""
-    location: str = "UTC"
-    after: str = ""
-    continuous: bool | UnsetType = UNSET
+    start_date: str = key("", edit=Edit.NONE)
+    end_date: str = key("", edit=Edit.NONE)
+    interval: str = key("", edit=Edit.NONE)
+    location: str = key("UTC", edit=Edit.NONE)
+    after: str = key("", edit=Edit.NONE)
+    continuous: bool | UnsetType = key(UNSET, edit=Edit.NONE)
 
     @property
     def text(self) -> str:
@@ -129,9 +130,9 @@ class ScheduleSpec:
 class RetryRule:
     """What happens after one exit code; without a delay that of the block applies."""
 
-    exit_code: int
-    action: RetryAction
-    delay_s: float | None = None
+    exit_code: int = key(edit=Edit.NONE)
+    action: RetryAction = key(edit=Edit.NONE)
+    delay_s: float | None = key(None, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,22 +140,22 @@ class RetrySpec:
     """How often and how soon a failed instance is retried."""
 
     # Always dumped: without them the defaults depend on whether there is a block.
-    count: int = field(default=0, metadata={"always": True})
-    delay_s: float = field(default=RETRY_DELAY_S, metadata={"always": True})
-    exponential_backoff: bool = False
-    max_delay_s: float | None = None
-    rules: tuple[RetryRule, ...] = ()
+    count: int = key(0, edit=Edit.NONE, always_dumped=True)
+    delay_s: float = key(RETRY_DELAY_S, edit=Edit.NONE, always_dumped=True)
+    exponential_backoff: bool = key(False, edit=Edit.NONE)
+    max_delay_s: float | None = key(None, edit=Edit.NONE)
+    rules: tuple[RetryRule, ...] = key((), edit=Edit.NESTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HookRetrySpec:
     """The keys of `RetrySpec` that one hook has written; None = as for its job."""
 
-    count: int | None = None
-    delay_s: float | None = None
-    exponential_backoff: bool | None = None
-    max_delay_s: float | None = None
-    rules: tuple[RetryRule, ...] | None = None
+    count: int | None = key(None, edit=Edit.NONE)
+    delay_s: float | None = key(None, edit=Edit.NONE)
+    exponential_backoff: bool | None = key(None, edit=Edit.NONE)
+    max_delay_s: float | None = key(None, edit=Edit.NONE)
+    rules: tuple[RetryRule, ...] | None = key(None, edit=Edit.NESTED)
 
     def over(self, job: RetrySpec) -> RetrySpec:
         """Return the retries of the hook. If its job has none, the count is that of a block without one."""
@@ -166,28 +167,28 @@ class HookRetrySpec:
 class NotifySpec:
     """The channels that are notified of an event; a channel is `scheme://name`."""
 
-    on: str
-    config: dict[str, str] = field(default_factory=dict)
-    channels: tuple[str, ...] = ()
-    severity: str = ""
-    team: str = ""
+    on: str = key(edit=Edit.NONE, watcher=True)
+    config: dict[str, str] = key(factory=dict, edit=Edit.NONE, watcher=True)
+    channels: tuple[str, ...] = key((), edit=Edit.NONE, watcher=True)
+    severity: str = key("", edit=Edit.NONE, watcher=True)
+    team: str = key("", edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EndpointSpec:
     """The address of a webhook. body: JSON whose texts are templates; UNSET = the event itself is sent."""
 
-    url: str
-    headers: dict[str, str] = field(default_factory=dict)
-    body: dict[str, Any] | list[Any] | UnsetType = UNSET
+    url: str = key(edit=Edit.NONE, watcher=True)
+    headers: dict[str, str] = key(factory=dict, edit=Edit.NONE, watcher=True)
+    body: dict[str, Any] | list[Any] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WebhookSpec:
     """The endpoints that an event is sent to."""
 
-    on: str
-    endpoints: tuple[EndpointSpec, ...] = ()
+    on: str = key(edit=Edit.NONE, watcher=True)
+    endpoints: tuple[EndpointSpec, ...] = key((), edit=Edit.NESTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,30 +210,30 @@ class BehaviorSpec:
         batch_size: how many ticks a backfill or repair may load in one execution. UNSET means one.
     """
 
-    depends_on_past: bool = False
-    catch_up: bool = False
-    retry: RetrySpec = field(default_factory=RetrySpec)
-    timeout_s: float = RUN_TIMEOUT_S
-    queue_timeout_s: float = QUEUE_TIMEOUT_S
-    on_agent_lost: OnAgentLost = OnAgentLost.RERUN
-    max_active_runs: int | None = None
-    overlap: Overlap | None = None
-    notify: tuple[NotifySpec, ...] = ()
-    webhook: tuple[WebhookSpec, ...] = ()
-    keep_logs_s: float | None = None
-    start_within_s: float | None = None
-    disable_after: int | None = None
-    needs_ticks: NeedsTicks | UnsetType = UNSET
-    workspace: bool | UnsetType = UNSET
-    wait_for_window: bool | UnsetType = UNSET
-    max_active_steps: int | UnsetType = UNSET
-    starts_disabled: bool | UnsetType = UNSET
-    check_rows: bool | UnsetType = UNSET
-    on_stale: OnStale | UnsetType = UNSET
-    lookback: str | UnsetType = UNSET
-    compare_data: bool | UnsetType = UNSET
-    expect_gaps: bool | UnsetType = UNSET
-    batch_size: int | UnsetType = UNSET
+    depends_on_past: bool = key(False, edit=Edit.NONE, watcher=False)
+    catch_up: bool = key(False, edit=Edit.NONE, watcher=False)
+    retry: RetrySpec = key(factory=RetrySpec, edit=Edit.NESTED, watcher=False)
+    timeout_s: float = key(RUN_TIMEOUT_S, edit=Edit.NONE, watcher=False)
+    queue_timeout_s: float = key(QUEUE_TIMEOUT_S, edit=Edit.NONE, watcher=False)
+    on_agent_lost: OnAgentLost = key(OnAgentLost.RERUN, edit=Edit.NONE, watcher=False)
+    max_active_runs: int | None = key(None, edit=Edit.NONE, watcher=False)
+    overlap: Overlap | None = key(None, edit=Edit.NONE, watcher=False)
+    notify: tuple[NotifySpec, ...] = key((), edit=Edit.NESTED, watcher=True)
+    webhook: tuple[WebhookSpec, ...] = key((), edit=Edit.NESTED, watcher=True)
+    keep_logs_s: float | None = key(None, edit=Edit.NONE, watcher=True)
+    start_within_s: float | None = key(None, edit=Edit.NONE, watcher=False)
+    disable_after: int | None = key(None, edit=Edit.NONE, watcher=False)
+    needs_ticks: NeedsTicks | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    workspace: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    wait_for_window: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    max_active_steps: int | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    starts_disabled: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    check_rows: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    on_stale: OnStale | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    lookback: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    compare_data: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    expect_gaps: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    batch_size: int | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
 
     @property
     def when_stale(self) -> OnStale:
@@ -250,12 +251,12 @@ class WindowSpec:
     `preset` can stand alone.
     """
 
-    size: str = ""
-    offset: str = ""
-    shift_by: str = ""
-    truncate_to: str = ""
-    location: str = ""
-    preset: str = ""
+    size: str = key("", edit=Edit.WORK)
+    offset: str = key("", edit=Edit.WORK)
+    shift_by: str = key("", edit=Edit.WORK)
+    truncate_to: str = key("", edit=Edit.WORK)
+    location: str = key("", edit=Edit.WORK)
+    preset: str = key("", edit=Edit.WORK)
 
     def parsed(self, version: int) -> window.Window:
         """Return what computes a window that is not incremental. Raises ValueError."""
@@ -273,17 +274,17 @@ class WindowSpec:
 class SlaMissAlert:
     """A notification if an instance takes longer than a threshold, which is given or learned."""
 
-    duration_threshold_s: float | None = None
-    auto_threshold: bool = False
-    severity: str = ""
-    team: str = ""
+    duration_threshold_s: float | None = key(None, edit=Edit.NONE)
+    auto_threshold: bool = key(False, edit=Edit.NONE)
+    severity: str = key("", edit=Edit.NONE)
+    team: str = key("", edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertSpec:
     """The alerts of an instance."""
 
-    sla_miss: tuple[SlaMissAlert, ...] = ()
+    sla_miss: tuple[SlaMissAlert, ...] = key((), edit=Edit.NESTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -295,17 +296,17 @@ class ForEachSpec:
         at_once: how many of the instances may run at once; None = any number.
     """
 
-    values: tuple[str, ...]
-    at_once: int | None = None
+    values: tuple[str, ...] = key(edit=Edit.CODE)
+    at_once: int | None = key(None, edit=Edit.WORK)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApprovalSpec:
     """What a person is asked before a task starts. by: who may decide; () = every operator."""
 
-    text: str = ""
-    by: tuple[str, ...] = ()
-    within_s: float = APPROVAL_WITHIN_S
+    text: str = key("", edit=Edit.NONE)
+    by: tuple[str, ...] = key((), edit=Edit.NONE)
+    within_s: float = key(APPROVAL_WITHIN_S, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -448,19 +449,19 @@ class SensorSpec(HookSpec):
 class HttpDependencySpec:
     """A request that must return 2xx before the job runs."""
 
-    name: str
-    url: str
-    headers: dict[str, str] = field(default_factory=dict)
-    params: dict[str, str] = field(default_factory=dict)
+    name: str = key(edit=Edit.NONE)
+    url: str = key(edit=Edit.NONE)
+    headers: dict[str, str] = key(factory=dict, edit=Edit.NONE)
+    params: dict[str, str] = key(factory=dict, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CommandDependencySpec:
     """A shell command that must succeed before the job runs. every_s: from the end of a try to the next."""
 
-    name: str
-    run: str
-    every_s: float = COMMAND_EVERY_S
+    name: str = key(edit=Edit.NONE)
+    run: str = key(edit=Edit.NONE)
+    every_s: float = key(COMMAND_EVERY_S, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -470,67 +471,67 @@ class DependencySpec:
     disabled: whether to wait for ticks that get no run because the schedule of the job is disabled.
     """
 
-    type: DependencyType
-    job: str = ""
-    http: HttpDependencySpec | None = None
-    trigger_rule: TriggerRule = TriggerRule.ALL_SUCCESS
-    on_failure: OnFailure = OnFailure.WAIT
-    timeout_s: float = DEPENDENCY_TIMEOUT_S
-    disabled: WhenDisabled = WhenDisabled.MET
-    command: CommandDependencySpec | None = None
+    type: DependencyType = key(edit=Edit.NONE)
+    job: str = key("", edit=Edit.NONE)
+    http: HttpDependencySpec | None = key(None, edit=Edit.NESTED)
+    trigger_rule: TriggerRule = key(TriggerRule.ALL_SUCCESS, edit=Edit.NONE)
+    on_failure: OnFailure = key(OnFailure.WAIT, edit=Edit.NONE)
+    timeout_s: float = key(DEPENDENCY_TIMEOUT_S, edit=Edit.NONE)
+    disabled: WhenDisabled = key(WhenDisabled.MET, edit=Edit.NONE)
+    command: CommandDependencySpec | None = key(None, edit=Edit.NESTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QuantitySpec:
     """Kubernetes quantities, as written: `cpu` in cores (`250m`, `1.5`), `memory` in bytes (`512Mi`)."""
 
-    cpu: str = ""
-    memory: str = ""
+    cpu: str = key("", edit=Edit.NONE)
+    memory: str = key("", edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResourceSpec:
     """The resources of an instance: at least `request`, at most `limit`."""
 
-    request: QuantitySpec = field(default_factory=QuantitySpec)
-    limit: QuantitySpec = field(default_factory=QuantitySpec)
+    request: QuantitySpec = key(factory=QuantitySpec, edit=Edit.NESTED)
+    limit: QuantitySpec = key(factory=QuantitySpec, edit=Edit.NESTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SchedulerSpec:
     """Where and when instances are placed; `constraints` are labels that an agent must have."""
 
-    pool: str = ""
-    pool_slots: int = 1
-    priority_weight: int = 1
-    queue: str = ""
-    constraints: dict[str, str] = field(default_factory=dict)
+    pool: str = key("", edit=Edit.NONE, watcher=False)
+    pool_slots: int = key(1, edit=Edit.NONE, watcher=False)
+    priority_weight: int = key(1, edit=Edit.NONE, watcher=True)
+    queue: str = key("", edit=Edit.NONE, watcher=True)
+    constraints: dict[str, str] = key(factory=dict, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TolerationSpec:
     """A Kubernetes toleration."""
 
-    key: str = ""
-    operator: str = "Equal"
-    value: str = ""
-    effect: str = ""
-    toleration_seconds: int | None = None
+    key: str = key_roles.key("", edit=Edit.NONE, watcher=True)  # it hides the function in this class
+    operator: str = key_roles.key("Equal", edit=Edit.NONE, watcher=True)
+    value: str = key_roles.key("", edit=Edit.NONE, watcher=True)
+    effect: str = key_roles.key("", edit=Edit.NONE, watcher=True)
+    toleration_seconds: int | None = key_roles.key(None, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KubernetesSpec:
     """The settings of the job's pods. pod_template: the name of one that agents offer; UNSET = none."""
 
-    namespace: str = ""
-    service_account: str = ""
-    node_selector: dict[str, str] = field(default_factory=dict)
-    tolerations: tuple[TolerationSpec, ...] = ()
-    image_pull_secrets: tuple[str, ...] = ()
-    run_as_user: int | None = None
-    resources: dict[str, str] = field(default_factory=dict)
-    pod_template: str | UnsetType = UNSET
-    large_outputs: bool | UnsetType = UNSET
+    namespace: str = key("", edit=Edit.NONE, watcher=True)
+    service_account: str = key("", edit=Edit.NONE, watcher=True)
+    node_selector: dict[str, str] = key(factory=dict, edit=Edit.NONE, watcher=True)
+    tolerations: tuple[TolerationSpec, ...] = key((), edit=Edit.NESTED)
+    image_pull_secrets: tuple[str, ...] = key((), edit=Edit.NONE, watcher=True)
+    run_as_user: int | None = key(None, edit=Edit.NONE, watcher=True)
+    resources: dict[str, str] = key(factory=dict, edit=Edit.NONE, watcher=True)
+    pod_template: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    large_outputs: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -540,10 +541,10 @@ class MetadataSpec:
     pull: UNSET = as the agent's setting says.
     """
 
-    resource: ResourceSpec = field(default_factory=ResourceSpec)
-    scheduler: SchedulerSpec = field(default_factory=SchedulerSpec)
-    kubernetes: KubernetesSpec = field(default_factory=KubernetesSpec)
-    pull: Pull | UnsetType = UNSET
+    resource: ResourceSpec = key(factory=ResourceSpec, edit=Edit.NESTED, watcher=False)
+    scheduler: SchedulerSpec = key(factory=SchedulerSpec, edit=Edit.NESTED, watcher=True)
+    kubernetes: KubernetesSpec = key(factory=KubernetesSpec, edit=Edit.NESTED, watcher=True)
+    pull: Pull | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -558,15 +559,15 @@ class ParamSpec:
     timezone: of a datetime, the job's time zone, for values without an offset. It is never written in a file.
     """
 
-    type: ParamType = ParamType.STRING
-    default: str | None = None
-    description: str = ""
-    pattern: str | UnsetType = UNSET
-    choices: tuple[str, ...] | UnsetType = UNSET
-    required: bool | UnsetType = UNSET
-    template_default: str | UnsetType = UNSET
-    multiple: bool | UnsetType = UNSET
-    timezone: str | UnsetType = UNSET
+    type: ParamType = key(ParamType.STRING, edit=Edit.CODE, watcher=True)
+    default: str | None = key(None, edit=Edit.CODE, watcher=True)
+    description: str = key("", edit=Edit.NONE, watcher=True)
+    pattern: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    choices: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    required: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    template_default: str | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
+    multiple: bool | UnsetType = key(UNSET, edit=Edit.WORK, watcher=True)
+    timezone: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
 
     @property
     def must_be_set(self) -> bool:
@@ -594,8 +595,8 @@ class SignatureEncoding(StrEnum):
 class SignatureSpec:
     """The header in which a sender has the HMAC-SHA256 of the body."""
 
-    header: str
-    encoding: SignatureEncoding = SignatureEncoding.HEX
+    header: str = key(edit=Edit.NONE)
+    encoding: SignatureEncoding = key(SignatureEncoding.HEX, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -608,10 +609,10 @@ class WebhookTriggerSpec:
         headers: those that its runs can read.
     """
 
-    secret: str
-    signature: SignatureSpec | None = None
-    id_header: str | UnsetType = UNSET
-    headers: tuple[str, ...] | UnsetType = UNSET
+    secret: str = key(edit=Edit.NONE)
+    signature: SignatureSpec | None = key(None, edit=Edit.NESTED)
+    id_header: str | UnsetType = key(UNSET, edit=Edit.NONE)
+    headers: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -625,10 +626,10 @@ class WatcherSpec:
         patience_s: how long it may wait to start, be silent or be blocked. None = the default for each.
     """
 
-    every_s: float = 30.0
-    backlog: int = 100
-    ordered: bool = False
-    patience_s: float | None = None
+    every_s: float = key(30.0, edit=Edit.NONE, watcher=True)
+    backlog: int = key(100, edit=Edit.NONE, watcher=True)
+    ordered: bool = key(False, edit=Edit.NONE, watcher=True)
+    patience_s: float | None = key(None, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -643,11 +644,11 @@ class FilesTriggerSpec(WatcherSpec):
         host_key: the public keys or fingerprints of which an SFTP server must have one.
     """
 
-    pattern: str
-    settle_s: float | None = None
-    since: str = ""
-    exclude: tuple[str, ...] | UnsetType = UNSET
-    host_key: tuple[str, ...] | UnsetType = UNSET
+    pattern: str = key(edit=Edit.NONE, watcher=True)
+    settle_s: float | None = key(None, edit=Edit.NONE, watcher=True)
+    since: str = key("", edit=Edit.NONE, watcher=True)
+    exclude: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
+    host_key: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=True)
 
 
 class WatchArgument(StrEnum):
@@ -661,9 +662,9 @@ class WatchArgument(StrEnum):
 class WatchTriggerSpec(WatcherSpec):
     """The function whose events start runs. function: `module:name`. state: as `JobSpec.state`."""
 
-    function: str
-    arguments: dict[str, WatchArgument] = field(default_factory=dict)
-    state: dict[str, Any] = field(default_factory=dict)
+    function: str = key(edit=Edit.NONE, watcher=True)
+    arguments: dict[str, WatchArgument] = key(factory=dict, edit=Edit.NONE, watcher=True)
+    state: dict[str, Any] = key(factory=dict, edit=Edit.NONE, watcher=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -679,12 +680,12 @@ class FeedSpec(WatcherSpec):
         variables: the project variables that its source depends on. Changing one also ends the running watcher.
     """
 
-    job: str
-    source: str
-    state: dict[str, Any] = field(default_factory=dict)
-    version: str = ""
-    of_asset: bool = False
-    variables: tuple[str, ...] | UnsetType = UNSET
+    job: str = key(edit=Edit.NONE)
+    source: str = key(edit=Edit.NONE)
+    state: dict[str, Any] = key(factory=dict, edit=Edit.NONE)
+    version: str = key("", edit=Edit.NONE)
+    of_asset: bool = key(False, edit=Edit.NONE)
+    variables: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -694,10 +695,10 @@ class TriggerSpec:
     success: the jobs after whose successful runs it starts.
     """
 
-    webhook: WebhookTriggerSpec | UnsetType = UNSET
-    files: FilesTriggerSpec | UnsetType = UNSET
-    watch: WatchTriggerSpec | UnsetType = UNSET
-    success: tuple[str, ...] | UnsetType = UNSET
+    webhook: WebhookTriggerSpec | UnsetType = key(UNSET, edit=Edit.NESTED)
+    files: FilesTriggerSpec | UnsetType = key(UNSET, edit=Edit.NESTED)
+    watch: WatchTriggerSpec | UnsetType = key(UNSET, edit=Edit.NESTED)
+    success: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE)
 
     @property
     def watcher(self) -> FilesTriggerSpec | WatchTriggerSpec | None:

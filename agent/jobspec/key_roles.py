@@ -1,4 +1,4 @@
-"""What each field of a job, task, step or hook means for code versions, repairs and watchers.
+"""What each field of a job, and of every type within it, means for code versions, repairs and watchers.
 
 `tests/jobspec/test_key_roles.py` fails if a field is not declared with `key`, or does not behave as declared.
 """
@@ -18,7 +18,7 @@ class Edit(Enum):
     CODE = auto()  # the job gets a new code version, and a repair reruns the steps that the field affects
     WORK = auto()  # a repair reruns those steps, but the code version stays the same
     NONE = auto()  # neither
-    NESTED = auto()  # it contains a task, steps or hooks, whose own fields decide
+    NESTED = auto()  # it contains other types of a job, such as steps, whose own fields decide
 
 
 class Role(NamedTuple):
@@ -35,9 +35,13 @@ def key(
     watcher: bool | None = None,
     factory: Callable[[], object] | None = None,
     compare: bool = True,
+    always_dumped: bool = False,
 ) -> Any:
-    """Declare a dataclass field and its role. The fields of `JobSpec` must also set `watcher`."""
-    metadata = {Role: Role(edit, watcher)}
+    """Declare a dataclass field and its role. In a type that `watchers.py` passes to `for_watcher`, set `watcher`.
+
+    always_dumped: a job is written out with this field even if it has its default.
+    """
+    metadata: dict[object, object] = {Role: Role(edit, watcher), "always": always_dumped}
     if factory is not None:
         return field(default_factory=factory, compare=compare, metadata=metadata)
     return field(default=default, compare=compare, metadata=metadata)
@@ -55,10 +59,9 @@ def field_names(spec_type: type, *edits: Edit) -> tuple[str, ...]:
     return tuple(spec_field.name for spec_field in fields(spec_type) if declared_role(spec_field).edit in edits)
 
 
-@cache
-def watcher_fields(spec_type: type) -> tuple[str, ...]:
-    """Return the names of a type's fields that a watcher gets."""
-    return tuple(spec_field.name for spec_field in fields(spec_type) if declared_role(spec_field).watcher)
+def for_watcher(spec: Any) -> dict[str, Any]:
+    """Return the values that a watcher gets of its job, or of a part of it, by field."""
+    return {one.name: getattr(spec, one.name) for one in fields(spec) if declared_role(one).watcher}
 
 
 def defaults_of(spec_type: type, edit: Edit) -> Mapping[str, Any]:

@@ -18,17 +18,18 @@ from agent.jobspec.jobspec import (
     FeedSpec,
     FilesTriggerSpec,
     JobSpec,
-    ResourceSpec,
+    MetadataSpec,
     RetryAction,
     RetryRule,
     RetrySpec,
+    SchedulerSpec,
     ScheduleSpec,
     TaskSpec,
     WatchArgument,
     WatcherSpec,
     WatchTriggerSpec,
 )
-from agent.jobspec.key_roles import watcher_fields
+from agent.jobspec.key_roles import for_watcher
 from agent.jobspec.python_calls import Kind, has_sources, is_publisher
 from agent.jobspec.template.reads import fields_read, paths_read
 from prime._contract import (
@@ -70,12 +71,12 @@ def watcher_spec(job: JobSpec, version: str = "") -> JobSpec | None:
     state = trigger.state if isinstance(trigger, WatchTriggerSpec) else {}
     settings["variables"] = (isinstance(trigger, FilesTriggerSpec) and variables_in(trigger)) or UNSET
     of_asset = is_publisher(job)
-    behavior = BehaviorSpec(
+    behavior = replace(
+        BehaviorSpec(**for_watcher(job.behavior)),
         retry=_RETRY,
         queue_timeout_s=trigger.patience_s or START_WITHIN_S,
         notify=tuple(one for one in job.behavior.notify if EVENTS.get(one.on) in _ALERTS),
         webhook=tuple(one for one in job.behavior.webhook if EVENTS.get(one.on) in _ALERTS),
-        keep_logs_s=job.behavior.keep_logs_s,
         starts_disabled=job.behavior.starts_disabled or of_asset,  # the leader enables it with its DAGs
     )
     task = _trigger_task(job) if of_asset else _watching_task(job, trigger)
@@ -196,11 +197,10 @@ def _function_task(
 
 def _with_task(job: JobSpec, task: TaskSpec) -> JobSpec:
     """Return a job that runs another task where a job's own tasks run, but reserves no pool or memory."""
-    scheduler = replace(job.metadata.scheduler, pool="", pool_slots=1)
-    inherited = {name: getattr(job, name) for name in watcher_fields(JobSpec)}
+    scheduler = SchedulerSpec(**for_watcher(job.metadata.scheduler))
     return replace(
-        JobSpec(task=task, **inherited),
-        metadata=replace(job.metadata, resource=ResourceSpec(), scheduler=scheduler),
+        JobSpec(task=task, **for_watcher(job)),
+        metadata=replace(MetadataSpec(**for_watcher(job.metadata)), scheduler=scheduler),
         params={name: param for name, param in job.params.items() if not param.must_be_set},
         env=_for_any_run(job.env or {}) or UNSET,
     )

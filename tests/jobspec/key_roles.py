@@ -200,6 +200,7 @@ def _plans(job):
             conditional=bool(getattr(instances[planned.name], "when", "")),
         )
         for planned in plan(bundle(job))
+        if planned.name in instances  # a command dependency does no work that a repair could keep
     )
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.instances import templates_of
-from agent.jobspec.jobspec import HookSpec, JobSpec, StepSpec, TaskSpec
+from agent.jobspec.jobspec import BehaviorSpec, HookSpec, JobSpec, MetadataSpec, SchedulerSpec, StepSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, Role, declared_role
 from agent.jobspec.template_lookups import Masked
 from agent.schema.keys import keys_of
@@ -25,6 +25,7 @@ from tests.jobspec.key_roles import (
     fields_without_sample,
     observed_edits,
 )
+from tests.jobspec.nested_roles import holds_specs, nested_edits, nested_effects, nested_types
 from tests.jobspec.specs import AT
 
 BROKEN_TEMPLATE = "{{ .undefined }}"
@@ -36,14 +37,15 @@ def role(spec_type, name):
     return declared_role(next(field for field in fields(spec_type) if field.name == name))
 
 
-@pytest.mark.parametrize("spec_type", SAMPLES)
+@pytest.mark.parametrize("spec_type", [*SAMPLES, *nested_types()])
 def test_every_field_is_declared(spec_type):
     undeclared = [field.name for field in fields(spec_type) if Role not in field.metadata]
     assert not undeclared, "declare them with `key`, from agent/jobspec/key_roles.py"
 
 
-def test_every_job_field_says_whether_the_watcher_gets_it():
-    assert not [field.name for field in fields(JobSpec) if declared_role(field).watcher is None]
+@pytest.mark.parametrize("spec_type", [JobSpec, BehaviorSpec, MetadataSpec, SchedulerSpec])
+def test_a_type_that_a_watcher_gets_in_part_says_so_for_every_field(spec_type):
+    assert not [field.name for field in fields(spec_type) if declared_role(field).watcher is None]
 
 
 def test_every_field_has_a_sample_value():
@@ -81,11 +83,21 @@ def test_a_watcher_gets_the_declared_fields_of_the_job_and_of_its_last_step():
         assert ("watcher" in edit.effects) == (is_declared or edit.label == "job.trigger"), edit.label
 
 
+@pytest.mark.parametrize("spec_type", nested_types())
+def test_edits_to_a_nested_type_have_their_declared_effects(spec_type):
+    for field in fields(spec_type):
+        edit, watcher = declared_role(field)
+        assert (edit is Edit.NESTED) == holds_specs(spec_type, field.name), field.name
+        if edit is not Edit.NESTED:
+            assert field in nested_effects(), "add a value of this type to JOBS in tests/jobspec/nested_roles.py"
+            assert nested_effects()[field] == EFFECTS[edit] | ({"watcher"} if watcher else set()), field.name
+
+
 def test_the_quick_comparison_of_versions_notices_every_change_of_code():
-    for edit in observed_edits():
-        if "code" in edit.effects:
-            old, new = (Version(job, {}, {}, {}, {}) for job in (edit.old, edit.new))
-            assert old.as_written != new.as_written, edit.label
+    edits = [(edit.label, edit.old, edit.new) for edit in observed_edits() if "code" in edit.effects]
+    edits += [(field.name, old, new) for field, old, new in nested_edits() if "code" in nested_effects()[field]]
+    for label, old, new in edits:
+        assert Version(old, {}, {}, {}, {}).as_written != Version(new, {}, {}, {}, {}).as_written, label
 
 
 def with_template(value):

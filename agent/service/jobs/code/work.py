@@ -16,6 +16,7 @@ from msgspec import UNSET
 
 from agent.jobspec.bundle import Bundle, executor_of, instance_name
 from agent.jobspec.environment import env_of
+from agent.jobspec.files.params import template_defaults
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, defaults_of
@@ -78,7 +79,8 @@ def changed_assets(old: Bundle | Version, new: Bundle | Version) -> set[str]:
 def _work_of(bundle: Bundle, spec: TaskSpec | HookSpec) -> tuple[object, ...]:
     """Return everything in a bundle that can change what a task, step or hook writes, except the assets and files."""
     variables = {name: value for name, value in bundle.variables.items() if name != TASK_IMAGE}  # new in each deploy
-    params = {name: value for name, value in bundle.params.items() if value != {}}  # an upgrade adds such ones to DAGs
+    values = template_defaults(bundle.job.params) | bundle.params
+    params = {name: value for name, value in values.items() if value != {}}  # an upgrade adds such ones to DAGs
     return (
         _without_operating_keys(spec),
         env_of(bundle.job, spec),
