@@ -16,14 +16,19 @@ CLUSTER_PATH: Final = "/api/v1/cluster"  # every release lists the versions of i
 _OF_EVERY_AGENT: Final = "x-request-id"  # a header
 
 
+def is_unversioned(header_names: Iterable[str]) -> bool:
+    """Return whether a response is from an agent that does not name its version."""
+    names = {name.lower() for name in header_names}
+    return _OF_EVERY_AGENT in names and VERSION_HEADER.lower() not in names
+
+
 def needs_version_check(method: str, path: str, status: int, header_names: Iterable[str]) -> bool:
     """Return whether a client must ask an agent for its version before it uses this response.
 
     A change that has taken effect is not turned into an error. Neither are the health checks, nor the reads with which
     an operator drains an old cluster and saves its snapshot before the upgrade.
     """
-    names = {name.lower() for name in header_names}
-    if VERSION_HEADER.lower() in names or _OF_EVERY_AGENT not in names or not path.startswith("/api/"):
+    if not (path.startswith("/api/") and is_unversioned(header_names)):
         return False
     if status < 300:
         return method == "GET" and not path.startswith(CLUSTER_PATH)

@@ -7,7 +7,6 @@ import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
-from pathlib import PurePath
 from typing import Any, Final
 
 import prime
@@ -29,10 +28,9 @@ from prime._contract import ANNOTATED, CALL, IDLE, NAME_MAX, SECRET, SKIPPED, ST
 Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
 _Function = Callable[..., Any]
-RETRY: Final = {"retries": "count", "retry_delay": "delay"}
 NOT_CONDITIONAL: Final = "only steps and hooks can be conditional; to exit early, raise prime.Skip in the function"
 _PARTITION: Final = {"partition": True}
-_OF_STEP: Final = {*RETRY, "for_each", "args", "after", "approval", "when"}  # a step's other keywords are YAML keys
+_OF_STEP: Final = {"for_each", "args", "after", "approval", "when"}  # a step's other keywords are as in YAML
 _FOR_IMPORT: Final = ("executor", "config", "env", "secrets")  # a generated step imports the same module
 
 
@@ -62,14 +60,6 @@ def layers(function: object) -> Iterator[object]:
         seen.add(id(function))
         yield function
         function = getattr(function, "__wrapped__", None)
-
-
-def retry_of(keys: Mapping[str, Any]) -> Spec:
-    """Return the block `retry` for the keywords of a job or a step. A number is a delay in seconds."""
-    retry = {key: keys[keyword] for keyword, key in RETRY.items() if keyword in keys}
-    if type(retry.get("delay")) in (int, float):
-        retry["delay"] = f"{retry['delay']}s"
-    return {"retry": retry} if retry else {}
 
 
 def approval_of(keys: Mapping[str, Any]) -> Spec:
@@ -148,7 +138,7 @@ class Calls:
         if len(self._steps) == 1 and "steps" not in keys and _step_keys(function) is None:
             own = {key: value for key, value in self._steps[last].items() if key != "after"}
             return {**spec, "task": merge({"name": "python", **own}, task)}
-        spec |= {"window": task.pop("window")} if "window" in task else {}
+        spec |= {"task": {"window": task.pop("window")}} if "window" in task else {}
         merge(self._steps[last], {"for_each": task.pop("for_each")} if "for_each" in task else {})
         awaited = {name for step in self._steps.values() for name in step.get("after", ())}
         merge(self._steps[last], {"after": [name for name in self._steps if name not in {*awaited, last}]})
@@ -205,7 +195,7 @@ class Calls:
         if sources.get("partition") == {"partition": ANNOTATED} and not isinstance(self._keys["partitions"], str):
             check_keys(function, self._keys["partitions"])
         merge(step, self._task(function, sources, reads))
-        merge(step, retry_of(keys) | approval_of(keys))
+        merge(step, approval_of(keys))
         merge(step, self.condition(keys.get("when")))
         self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})
 
@@ -347,19 +337,4 @@ def watch_keys(written: object) -> Spec:
     arguments = watch_arguments(function)
     if keys.get("state") and "state" not in arguments.values():
         raise TypeError(f"trigger.watch.state: {name} does not use it; add an argument such as `cursor: prime.State`")
-    return {**_in_seconds(keys), "function": name, "arguments": arguments}
-
-
-def files_keys(written: object) -> object:
-    """Return `trigger.files` for a pattern, which can be a path, or for a dict with a pattern."""
-    if isinstance(written, Mapping):
-        return {key: files_keys(value) for key, value in _in_seconds(written).items()}
-    if isinstance(written, list | tuple):
-        return [files_keys(value) for value in written]
-    return str(written) if isinstance(written, PurePath) else written
-
-
-def _in_seconds(keys: Mapping[str, Any]) -> Spec:
-    """Return a watcher's keys, with a unit for each duration that is a number."""
-    numbers = (key for key in ("every", "patience", "settle") if type(keys.get(key)) in (int, float))
-    return {**keys, **{key: f"{keys[key]}s" for key in numbers}}
+    return {**keys, "function": name, "arguments": arguments}

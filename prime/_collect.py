@@ -1,4 +1,4 @@
-"""The child process of `prime job apply`: imports one jobs file, and writes its jobs as ordinary specs.
+"""The child process of `prime job apply`: imports one jobs file, and writes the keywords of its jobs as JSON.
 
 `agent/project/jobs_files.py` starts it in the project's folder, and reads the result.
 """
@@ -25,7 +25,7 @@ from prime._habits import equivalent
 from prime._leading import LeadingImports, imported_by
 from prime._skips import side_step_warnings
 from prime._sources import Sources
-from prime._specs import keyword_warnings, lacking, plain, spec_of
+from prime._specs import spec_of
 
 JOBS_FILE: Final = re.compile(r"(.+_)?jobs\.py")
 _BASES: Final = (Path(), Path("src"))  # where the task finds the project's modules
@@ -183,17 +183,14 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
     warnings = [] if calls is None else [*calls.warnings, *side_step_warnings(calls, is_own)]
     return {
         "line": job.line,
-        "spec": json.loads(json.dumps(spec, allow_nan=False, default=plain)),
+        "spec": spec,
         "assets": assets,
         "modules": modules,
         "code": code,
         "files": sorted({*code.values()}),
-        "lacks": lacking(job.keys),
-        "timezone": str(job.keys.get("timezone", "")),
         "item_warnings": [] if calls is None else calls.item_warnings,
-        "has_command": job.keys.get("run") is not None,
         "has_run": calls is None or calls.has_run,
-        "warnings": [*(f"{keyword}: {text}" for keyword, text in keyword_warnings(job.keys)), *warnings],
+        "warnings": warnings,
     }
 
 

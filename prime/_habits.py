@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+CONTAINER_HINT: Final = (
+    'to use an image, replace `run` with a `task` of {"name": "container", "config": {"IMAGE": ..., "COMMAND": ...}}'
+)
 _HABITS: Final = {
     "attribute": {
         "DAG dag flow asset schedule pipeline": "use @prime.job",
@@ -34,6 +37,7 @@ _HABITS: Final = {
         "config op_kwargs": 'pass args={"schema": "{{ .proj.schema }}"}, or env={...} for environment variables',
         "cwd working_dir working_directory": 'write workdir="shared" to start all steps in one folder',
         "env_vars environment": 'write env={"NAME": "value"}',
+        "image": CONTAINER_HINT,
     },
     "project key": {  # at the top of a prime.yaml
         "on schedule schedules cron timezone": 'schedule each job separately, such as `cron: "30 2 * * *"`',
@@ -44,8 +48,7 @@ _HABITS: Final = {
         "variables vars params config": "write `project: {name: NAME, variables: {...}}`",
         "environments": "define environments in environments.yaml, beside this file",
     },
-    "job key": {  # of an inline job
-        "name": "a job's name is its key under `jobs`; for a longer title, use `description`",
+    "job key": {  # in YAML
         "on interval schedule_interval schedules rrule": 'write `cron: "30 2 * * *"`, or use `trigger` for events',
         "start_date anchor_date": "write `start: YYYY-MM-DD`",
         "end_date": "move it to schedule.end_date",
@@ -64,13 +67,14 @@ _HABITS: Final = {
         "build": "prime does not build images; push one, and use it in a `container` task",
         "config": "move it to task.config, or use `env` for environment variables",
     },
-    "step key": {  # of an inline job's step
+    "step key": {
         "name id": "a step's name is its key under `steps`; to choose a plugin, set `task`",
         "needs depends depends_on": "write `after: STEP`",
         "if precondition preconditions": 'write a template as `when`, such as "{{ .params.full }}"',
         "continue-on-error continueOn continue_on": "write `allow_failure: true`",
     },
-    "task key": {  # of an inline job or its step
+    "task key": {  # of a job or a step
+        "image container": CONTAINER_HINT,
         "command commands cmd script exec": "write `run: COMMAND`",
         "entrypoint": "write `run: COMMAND`, or make the function a job with @prime.job in jobs/jobs.py",
         "uses with": "prime has no actions; write `run: COMMAND`, and list the scripts that it needs in `files`",
@@ -124,3 +128,8 @@ _HABITS: Final = {
 def equivalent(kind: str, word: str) -> str:
     """Return what prime has in place of another tool's word, or "". Several commands are separated by commas."""
     return next((own for words, own in _HABITS[kind].items() if word in words.split()), "")
+
+
+def habits(*kinds: str) -> dict[str, str]:
+    """Return the equivalent of each word of some kinds. Later kinds take precedence."""
+    return {word: own for kind in kinds for words, own in _HABITS[kind].items() for word in words.split()}

@@ -36,16 +36,6 @@ START: Final = "prime.start"
 AWAITS_RENAME: Final = "prime.awaits_rename"  # `prime dev` holds a job back, so an apply is the wrong advice
 TARGET: Final = "prime.target"
 UNAUTHORIZED: Final = 401
-KEYWORDS: Final = {
-    "schedule.interval": "cron",
-    "schedule.after": "after",
-    "location": "timezone",
-    "window.size": "window",
-    "retry.count": "retries",
-    "retry.delay": "retry_delay",
-    "request.memory": "memory",
-}
-"""The keywords of `prime.job` by the end of the job.yaml key that they set, where the two names differ."""
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -507,27 +497,26 @@ def placed(problems: Iterable[Problem | api.ProblemView], folder: Folder | None)
     for number, problem in enumerate(problems):
         view = problem if isinstance(problem, dict) else problem_view(problem)
         shown = _placed(view, folder) if folder and view["file"] else view
+        place = shown["file"], shown["line"], shown["column"], shown["message"]
         if is_inline(view["file"]):
             found.setdefault((shown["key"], shown["message"]), shown)
-        else:
-            found.setdefault((shown["file"], shown["message"]) if _keyword_of(view) else number, shown)
+        elif shown["column"] > 1 or (folder and folder.keyword_for(view["file"], view["key"])):
+            found.setdefault(place, shown)
+        else:  # its place is not that of a value
+            found.setdefault(number, shown)
     return list(found.values())
-
-
-def _keyword_of(problem: api.ProblemView) -> str:
-    """Return the Python keyword that caused an error in a jobs file, or ""."""
-    is_python = problem["file"].rpartition("#")[0].endswith("jobs.py") and problem["severity"] == "error"
-    return next((word for key, word in KEYWORDS.items() if is_python and problem["key"].endswith(key)), "")
 
 
 def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
     """Return a problem as `placed` does. That of a job in a jobs file is at the line that defines the job."""
     found: api.ProblemView = {**problem, "file": folder.shown(problem["file"])}
     if (origin := folder.origin(problem["file"], problem["key"], problem["line"])) is not None:
-        return {**found, "line": origin.position.line, "column": origin.position.column, "key": origin.key}
+        position, key = origin
+        return {**found, "line": position.line, "column": position.column, "key": key}
     if (line := folder.defining_line(problem["file"])) is None:
         return found
-    hint = f"; check the keyword {keyword}=" if (keyword := _keyword_of(problem)) else ""
+    keyword = folder.keyword_for(problem["file"], problem["key"]) if problem["severity"] == "error" else ""
+    hint = f"; check the keyword {keyword}=" if keyword else ""
     message = f"{problem['message']}{hint} (in the job {problem['file'].rpartition('#')[2]})"
     return {**found, "line": line, "column": 1, "message": message}
 

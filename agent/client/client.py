@@ -19,7 +19,7 @@ from agent.client.errors import ClientError, Refused, Unreachable
 from agent.client.uploads import FileBody
 from agent.util import wording
 from agent.util.proxies import Proxy
-from prime._agent_versions import CLUSTER_PATH, OLDEST, TOO_OLD, needs_version_check, why_too_old
+from prime._agent_versions import CLUSTER_PATH, OLDEST, TOO_OLD, is_unversioned, needs_version_check, why_too_old
 
 __all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]
 
@@ -213,6 +213,10 @@ class Client:
                 raise failure
             self.hosts.append(self.hosts.pop(0))  # another host may work better
             time.sleep(wait_s)
+
+    def has_older_agent(self) -> bool:
+        """Return whether the agent is older than 0.31.0. Raises Unreachable."""
+        return is_unversioned(self._send("GET", "/healthz", None, {}, repeatable=True, read_s=None).headers)
 
     def patient(self, request: Callable[[], T]) -> T:
         """Repeat a request for half a minute while no agent responds. For waiting on work that does not need us."""

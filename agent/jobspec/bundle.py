@@ -39,8 +39,6 @@ from prime._contract import APPROVAL_OF
 
 DEFAULT_EXECUTOR: Final = "docker"
 EXECUTOR_KEY: Final = "executor"  # key in a project's config
-INCREMENTAL: Final = "incremental"
-"""The preset that every project has: the time since the previous tick. A project can define another one."""
 
 T = TypeVar("T")
 
@@ -88,8 +86,10 @@ def find_preset(presets: Mapping[str, T], name: str) -> T | None:
 
 def preset_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> WindowSpec | None:
     """Return the window of the preset that a job names, or None. presets: as the run table has them."""
-    preset = find_preset(presets, job.task.window.preset) if job.task.window is not None else None
-    return WindowSpec(**preset) if preset is not None else None
+    window = job.task.window
+    if window is None or (preset := find_preset(presets, window.preset)) is None:
+        return None
+    return WindowSpec(**{**preset, "location": preset.get("location") or window.location})
 
 
 def check_asset_names(existing: Collection[str], changed: Iterable[str]) -> None:

@@ -37,7 +37,8 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
         return bundle.interval if bundle.batch else _on_clock(bundle.interval, zone_of(bundle))
     added = bundle.added_ticks and bundle.timeline.added_at(milliseconds(scheduled_at))
     if added:
-        is_in_utc = rule_of(bundle).is_incremental and not has_sources(bundle.job)
+        rule = rule_of(bundle)
+        is_in_utc = rule.is_incremental and not (rule.spec.location or has_sources(bundle.job))
         zone = load_location("UTC" if is_in_utc else added.location)
         return _on_clock(Interval(moment(added.start_ms), moment(added.end_ms)), zone)
     if _is_off_timetable(bundle, scheduled_at):  # its tasks then ask the timetable, as between two ticks of cron
@@ -46,7 +47,8 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
     if not rule.is_incremental:
         return rule.spec.parsed(rule.version).interval(scheduled_at)
     found = _since_previous_tick(bundle, scheduled_at, scheduled_at)
-    return _on_clock(found, load_location(bundle.job.schedule.location)) if has_sources(bundle.job) else found
+    location = _incremental_location(bundle.job, rule.spec)
+    return _on_clock(found, load_location(location)) if location else found
 
 
 def default_time(bundle: Bundle, now: datetime) -> datetime:
@@ -101,9 +103,9 @@ def _on_clock(interval: Interval, zone: ZoneInfo) -> Interval:
         raise ValueError("the window must fall within the years 1 to 9999 in its time zone") from error
 
 
-def _has_zone_of_schedule(bundle: Bundle) -> bool:
-    """Return whether a window is the incremental one of a function. That of other jobs is in UTC, as in Optimus."""
-    return has_sources(bundle.job) and is_incremental(bundle.job, bundle.preset or bundle.job.task.window)
+def _incremental_location(job: JobSpec, spec: WindowSpec) -> str:
+    """Return the time zone of an incremental window, or "" for UTC. That of a function defaults to its schedule's."""
+    return spec.location or (job.schedule.location if has_sources(job) else "")
 
 
 def _since_previous_tick(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interval:
@@ -144,10 +146,10 @@ def on_clock_of_window(bundle: Bundle, interval: Interval) -> Interval:
 
 def zone_of(bundle: Bundle) -> ZoneInfo:
     """Return the time zone of a job's window."""
-    if _has_zone_of_schedule(bundle):
-        return load_location(bundle.job.schedule.location)
-    spec = bundle.preset or bundle.job.task.window
-    return load_location(spec.location if spec is not None and bundle.job.version >= 3 else "")
+    rule = rule_of(bundle)
+    if rule.is_incremental:
+        return load_location(_incremental_location(bundle.job, rule.spec))
+    return load_location(rule.spec.location if rule.version >= 3 else "")
 
 
 def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interval:

@@ -36,6 +36,8 @@ RETRY_COUNT: Final = 3
 RETRY_DELAY_S: Final = 300.0
 START_WITHIN_S_MIN: Final = 60.0
 CONTINUOUS: Final = "@continuous"
+INCREMENTAL: Final = "incremental"
+"""The preset that every project has: the time since the previous tick. A project can define another one."""
 COMMAND_EVERY_S: Final = 60.0
 WAIT_S_MIN: Final = 5.0  # between two tries that use up no retry: each is some entries in the log
 
@@ -248,7 +250,7 @@ class WindowSpec:
     """The data window of a run, as written. The job's version decides which fields apply.
 
     Versions 1 and 2: `size offset truncate_to`. Version 3: `size shift_by truncate_to location`. In every version a
-    `preset` can stand alone.
+    `preset` can stand alone, or with the `location` to use if the preset has none.
     """
 
     size: str = key("", edit=Edit.WORK)

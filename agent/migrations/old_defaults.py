@@ -6,6 +6,7 @@ affects, and spells out the old one in ordinary keys. The job gets the new defau
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -14,15 +15,19 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.plugin import SHELL
-from agent.jobspec.instances import written_instances
+from agent.jobspec.files.window_zone import with_window_zone
+from agent.jobspec.instances import tasks_of, written_instances
 from agent.jobspec.intervals import rule_of
 from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, TaskSpec
-from agent.jobspec.python_calls import has_argument, is_dag
+from agent.jobspec.python_calls import has_argument, has_sources, is_dag
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_shell import with_old_shell
 from prime._contract import ANNOTATED
+
+_CONVERTED_ITEM: Final = re.compile(r'\{\{ "\[.*(\\u007b|\.0\b|\b(True|TRUE|False|FALSE)\b)')
+"""A `for_each` list that was stored as JSON, with a template, a number such as 4.0, or a boolean as a string."""
 
 
 class Change(NamedTuple):
@@ -118,6 +123,20 @@ def _has_datetime_default(bundle: Bundle) -> bool:
     return any(has_argument(job, {"param": ANNOTATED}, name) for name in names)
 
 
+def _gets_a_zone(bundle: Bundle) -> bool:
+    return not (bundle.preset and bundle.preset.location) and with_window_zone(bundle.job) != bundle.job
+
+
+def _has_plain_steps(bundle: Bundle) -> bool:
+    """Return whether a job has steps that did not inherit `task`. Those that call functions did."""
+    return bool(bundle.job.steps) and not has_sources(bundle.job)
+
+
+def _has_converted_items(bundle: Bundle) -> bool:
+    tasks = () if has_sources(bundle.job) else tasks_of(bundle.job).values()
+    return any(_CONVERTED_ITEM.match(text) for task in tasks if task.for_each for text in task.for_each.values)
+
+
 def _allowing(check: Check) -> Callable[[Bundle], Bundle]:
     return lambda bundle: replace(bundle, job=replace(bundle.job, allow=(*(bundle.job.allow or ()), check)))
 
@@ -199,6 +218,30 @@ _OF_LEVEL_27: Final = (
         "with `typed_params`, a function's `datetime(...)` default is not converted to the job's time zone",
         "give the default a `tzinfo`",
         _has_datetime_default,
+    ),
+    Change(
+        "window_in_schedule_zone",
+        "the window and its dates use the schedule's time zone instead of UTC",
+        "set `location: UTC` in the window",
+        _gets_a_zone,
+    ),
+    Change(
+        "inherited_window",
+        "a job with `after` takes the window and time zone that it lacks from that job, and then needs every tick",
+        "set its own window and `location`, or `window: null`",
+        lambda bundle: bool(bundle.job.schedule.after),
+    ),
+    Change(
+        "steps_inherit_task",
+        "steps inherit the `task` keys of a `this.yaml`, such as `env`, `timeout` and `config`",
+        "move those keys to the jobs that need them",
+        _has_plain_steps,
+    ),
+    Change(
+        "items_as_written",
+        "a `for_each` list in YAML renders its templates, keeps numbers such as 4.0, and reads `False` as a boolean",
+        "write each item as the task should receive it",
+        _has_converted_items,
     ),
 )
 

@@ -23,7 +23,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from agent.jobspec.errors import Problem, Severity, has_errors
+from agent.jobspec.errors import Position, Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project import jobs_files
 from agent.project.command_packages import JobPacker
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from agent.jobspec.files.plugin import Plugin
     from agent.jobspec.files.project import NamespaceConfig, ProjectConfig, WindowPreset
     from agent.project.airflow.dag_folders import DagFolder, Importing
-    from agent.project.inline_jobs import InlineJob, Origin
+    from agent.project.inline_jobs import InlineJob
 
 UNNAMED: Final = ""  # the namespace of jobs outside any project
 _USUAL: Final = frozenset({JOB_FILE, ASSETS})  # the content of most folders of jobs
@@ -116,7 +116,7 @@ class Folder(Reader):
         importer: runs the jobs files and DAG files; None = they are left out.
         imports_at_once: its jobs files are imported on all cores. They can get in each other's way and lose jobs, so
             this is not for commands that change a cluster, or for their plans.
-        inherits_windows: false = its jobs in Python lack what they take from the job in `after`.
+        inherits_windows: false = its jobs lack what they take from the job in `after`.
         listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
     """
 
@@ -137,7 +137,7 @@ class Folder(Reader):
     dag_importing: Importing | None = field(default=None, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
-    _inline: dict[str, tuple[InlineJob, jobs_files.Defined]] | None = field(default=None, repr=False, compare=False)
+    _inline: dict[str, InlineJob] | None = field(default=None, repr=False, compare=False)
     _modules: dict[str, None] = field(default_factory=dict)  # the Python files that were seen beside jobs
     packer: Packer = field(init=False, repr=False, compare=False)
     importer: jobs_files.Importer | None = field(init=False, repr=False, compare=False)
@@ -171,6 +171,32 @@ class Folder(Reader):
         chosen: in a project, only the jobs for whose file's content it is true. The assets of others are not read, and
         no jobs file is run.
         """
+        jobs = self._written_jobs(below, chosen)
+        if not self.inherits_windows or self.project is None:
+            yield from jobs
+        elif chosen is None:
+            yield from (job for job, is_known in map(self._following, jobs) if is_known)
+        else:
+            yield from self._following_without_imports(jobs)
+
+    def _following(self, job: FolderJob) -> tuple[FolderJob, bool]:
+        """Return a job with what it takes from the job that it follows, and whether that is known."""
+        parents, problem = self.followers.following(job.file)
+        if problem is not None:
+            self._add_of_definitions(jobs_files.file_of(job.file.path), [problem])
+        if parents != job.file.parents:
+            job = replace(job, file=replace(job.file, parents=parents))
+        return job, problem is None or problem.severity is not Severity.ERROR
+
+    def _following_without_imports(self, jobs: Iterable[FolderJob]) -> Iterator[FolderJob]:
+        """Yield the same for the jobs whose followed jobs are in YAML files."""
+        followers = Followers(lambda: self._as_written(imports=False))
+        for job in jobs:
+            parents = followers.following(job.file).parents
+            if followers.is_complete:
+                yield replace(job, file=replace(job.file, parents=parents))
+
+    def _written_jobs(self, below: Path | None, chosen: Callable[[bytes], object] | None) -> Iterator[FolderJob]:
         dags = list(self._dags(below)) if chosen is None else []
         inline = list(self._inline_jobs(chosen)) if self._has_prime_file(below) else []
         if below is not None and below.is_file():
@@ -181,7 +207,7 @@ class Folder(Reader):
                 yield from dags
                 return
             is_python = below.suffix == ".py"
-            yield from self._named_jobs_file(location(below)) if is_python else [self.job(below)]
+            yield from self._named_jobs_file(location(below)) if is_python else [self._named_job(below)]
             return
         if self.project is None:
             if not self.is_project:
@@ -210,7 +236,7 @@ class Folder(Reader):
             return True
         return location(below) == self._real_root / PRIME_FILE
 
-    def read_inline(self) -> Mapping[str, tuple[InlineJob, jobs_files.Defined]]:
+    def read_inline(self) -> Mapping[str, InlineJob]:
         """Return the jobs of a prime.yaml by their paths. The first call adds their problems."""
         if self.project is None or not self.project.inline_jobs:
             return {}
@@ -223,33 +249,33 @@ class Folder(Reader):
 
     def _inline_jobs(self, chosen: Callable[[bytes], object] | None) -> Iterator[FolderJob]:
         """Yield the jobs of a prime.yaml. chosen: see `jobs`."""
-        defined = [job for _written, job in self.read_inline().values()]
+        defined = [job.defined for job in self.read_inline().values()]
         if not defined:
             return
         namespace = self.valid_project.namespaces[0].name
         inherited = self._inherited(namespace, self._real_root / PRIME_FILE)
         self._add_of_definitions(PRIME_FILE, list(inherited.image_errors(defined)))
-        jobs = self._followed(defined, inherited.parents)
-        if chosen is not None:  # looking for a window outside the file would run the jobs files
-            may_look = bool(self._bases() or self._has_dags(None))
-            jobs = [(file, job) for file, job in jobs if chosen(job.text.encode()) and not (job.lacks and may_look)]
-        for file, job in jobs:
-            text, problem = self.followers.text_of(job) if self.inherits_windows else (job.text, None)
-            self._add_of_definitions(PRIME_FILE, [problem] if problem is not None else [])
-            yield FolderJob(namespace, replace(file, text=text), self.packer, self)
+        for file, _job in self._followed(defined, inherited.parents):
+            if chosen is None or chosen(file.text.encode()):
+                yield FolderJob(namespace, file, self.packer, self)
 
-    def origin(self, path: str, key: str, line: int) -> Origin | None:
-        """Return the place of a problem in a text that was generated from the project file, and otherwise None."""
+    def origin(self, path: str, key: str, line: int) -> tuple[Position, str] | None:
+        """Return the place and the key in prime.yaml of a problem with an inline job, and otherwise None."""
         job, _slash, asset = path.partition(f"/{ASSETS}/")
-        if not is_inline(path) or job not in self.read_inline():
+        if not is_inline(path) or (written := self.read_inline().get(job)) is None:
             return None
-        written, _defined = self.read_inline()[job]
         return written.asset_origin(asset, line) if asset else written.origin(key)
 
     def at_origin(self, problem: Problem) -> Problem:
         """Return a problem with an inline job at its place in prime.yaml, and any other problem unchanged."""
         origin = self.origin(problem.file, problem.key, problem.line)
-        return problem if origin is None else replace(problem, key=origin.key, **origin.position._asdict())
+        return problem if origin is None else replace(problem, key=origin[1], **origin[0]._asdict())
+
+    def keyword_for(self, path: str, key: str) -> str:
+        """Return the keyword with which a jobs file has set a key of the job with this path, or ""."""
+        imported = self.importer.results.get(jobs_files.file_of(path)) if self.importer is not None else None
+        jobs = imported.jobs if imported is not None else ()
+        return next((job.keywords.keyword_for(key) for job in jobs if job.path == path and job.keywords), "")
 
     def paths_of(self, namespace: NamespaceConfig) -> list[str]:
         """Return the files and folders that define the jobs of a namespace, without a default folder that is absent."""
@@ -357,16 +383,20 @@ class Folder(Reader):
         """Return all jobs of the project without their assets. It adds nothing to `problems`."""
         return [job.file for job in self._without_assets(inherits_windows=True).jobs()]
 
-    def _as_written(self) -> WrittenProject:
+    def _as_written(self, *, imports: bool = True) -> WrittenProject:
+        """imports: also search the jobs files and DAG files."""
         plain = self._without_assets(inherits_windows=False)
-        return WrittenProject(
-            self.valid_project.name, self.presets, lambda: (job.file for job in plain.jobs()), plain.unread
-        )
+        searches = [lambda: (job.file for job in plain.jobs(chosen=bool))]
+        if imports:
+            searches.append(lambda: (job.file for job in plain.jobs()))
+        return WrittenProject(self.valid_project.name, self.presets, searches, plain.unread)
 
     def _without_assets(self, *, inherits_windows: bool) -> Folder:
         """Return a folder with its own `problems`, which shares the results of this one's imports."""
         plain = Folder(self.root, self.is_project, self.project, self.project_file, reads_assets=False)
         plain._names = self._names
+        plain._inline = self._inline
+        plain.unread = [name for name in self.unread if name == PRIME_FILE]
         plain.importer = self.importer
         plain.dags = self.dags
         plain.followers = self.followers
@@ -439,15 +469,14 @@ class Folder(Reader):
             inherited,
         )
         jobs = self._followed(found.jobs, parents)
-        texts = [self.followers.text_of(job) if self.inherits_windows else (job.text, None) for job in found.jobs]
-        problems = [*found.problems, *found.warnings, *(problem for _text, problem in texts if problem is not None)]
+        problems = [*found.problems, *found.warnings]
         problems += (warning for file, job in jobs for warning in _item_warnings(name, file, job))
         problems += inherited.image_errors(found.jobs)
         self._add_of_definitions(name, problems)
         if has_errors(problems):
             return
-        for (file, _job), (text, _problem) in zip(jobs, texts, strict=True):
-            yield FolderJob(namespace, replace(file, text=text), self.packer, self)
+        for file, _job in jobs:
+            yield FolderJob(namespace, file, self.packer, self)
 
     def _followed(
         self, defined: Iterable[jobs_files.Defined], parents: _Parents
@@ -511,6 +540,10 @@ class Folder(Reader):
 
     def job(self, path: Path) -> FolderJob:
         """Return the job in one file. Its namespace is the innermost one whose folder contains the file."""
+        job = self._named_job(path)
+        return job if self.project is None else self._following(job)[0]
+
+    def _named_job(self, path: Path) -> FolderJob:
         path = location(path)
         namespace = self._namespace_of(path)
         return self._job(namespace, str(path), self._parents(self._above(path.parent, namespace)), named=True)

@@ -1,164 +1,223 @@
-"""What a Python or inline job takes from the job in `after`: the window, the zone, and which ticks it needs.
+"""What a job takes from the job in its `schedule.after`: the window, the time zone, and which ticks it needs.
 
-Any file of the project can define that job. The result is written into the follower's spec, so a plan shows it.
+Any file of the project can define that job. The result is a generated `this.yaml`, which ranks above the files that
+both jobs inherit from, and below those that only the follower does.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.project_files import is_inline
+from agent.jobspec.errors import Position, Problem, Severity
 from agent.project.job_digests import JobTexts
 from agent.project.jobs_files import Defined, as_yaml
 
 if TYPE_CHECKING:
     from agent.jobspec.files.project import WindowPreset
-    from agent.jobspec.jobspec import JobSpec, WindowSpec
+    from agent.project.job_timing import Timing
 
 CHAIN_MAX: Final = 200  # of jobs with `after` that are resolved in one call (P12)
-_CURE: Final = 'pass the `window` argument, such as window="1d", or window=None if it needs none'
-_INLINE_CURE: Final = "set its own, such as `window: 1d`, or write `window: null` if it needs none"
+_MAY_FOLLOW: Final = re.compile(r"""\bafter["']?\s*:""")
+_NEEDS_ALL: Final = {"needs_ticks": "all"}
+_CURES: Final = {
+    "window": "set its own, such as `window: 1d`, or write `window: null` if it needs none",
+    "time zone": "set its `timezone`",
+}
+_PYTHON_CURES: Final = {
+    "window": 'pass the `window` argument, such as window="1d", or window=None if it needs none',
+    "time zone": "pass the `timezone` argument",
+}
+
+Parents = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class WrittenProject:
-    """A project without inherited windows. jobs: reads all of its files, and adds those with errors to `unread`."""
+    """A project whose followers have inherited nothing yet.
+
+    Attributes:
+        searches: each returns some of its jobs. A later one is slower, and is called only if a job is still missing.
+        unread: the files with errors that the searches have found.
+    """
 
     name: str
     presets: Mapping[str, WindowPreset]
-    jobs: Callable[[], Iterable[JobTexts]]
+    searches: Sequence[Callable[[], Iterable[JobTexts]]]
     unread: Sequence[str]
 
 
+class Following(NamedTuple):
+    """A job's `this.yaml` files, including the generated one. problem: why something could not be inherited."""
+
+    parents: Parents
+    problem: Problem | None = None
+
+
+class _Unknown(Exception):
+    """The followed job's window or time zone is not known."""
+
+    def __init__(self, message: str, severity: Severity) -> None:
+        super().__init__(message)
+        self.severity = severity
+
+
 class Followers:
-    """The resolver for one project folder. It keeps each result."""
+    """The resolver for one project folder. It keeps each result. is_complete: it has found every followed job."""
 
     def __init__(self, project: Callable[[], WrittenProject]) -> None:
+        self.is_complete = True
         self._project = cache(project)
-        self._in_python: dict[str, tuple[JobTexts, Defined]] = {}  # those that are known, by name
-        self._everything: dict[str, JobTexts] | None = None
-        self._texts: dict[str, tuple[str, Problem | None]] = {}  # by path
-        self._parsed: dict[tuple[str, str], JobSpec | None] = {}  # by path and text
+        self._files: dict[str, JobTexts] = {}  # those that are known, by job name
+        self._defined: dict[str, Defined] = {}  # by path
+        self._searched = 0
+        self._results: dict[str, Following] = {}  # by path
+        self._timings: dict[tuple[str, Parents], Timing] = {}
         self._depth = 0
 
     def add(self, jobs: Iterable[tuple[JobTexts, Defined]]) -> None:
-        """Note the jobs of a jobs file."""
-        self._in_python |= {defined.spec["name"]: (file, defined) for file, defined in jobs}
+        """Note the jobs of a jobs file or a prime.yaml."""
+        for file, defined in jobs:
+            self._files[defined.name] = file
+            self._defined[file.path] = defined
 
-    def text_of(self, job: Defined) -> tuple[str, Problem | None]:
-        """Return the job.yaml of a job with what it inherits, and why that is unknown."""
-        takes_values = bool(job.modules) and "inputs" in job.spec
-        if not (job.lacks or takes_values):
-            return job.text, None
-        if job.path not in self._texts:
-            self._texts[job.path] = job.text, None  # for a circle, which other checks report
+    def following(self, file: JobTexts) -> Following:
+        """Return what a job inherits from. Raises nothing."""
+        parents = tuple(file.parents)
+        if not (_MAY_FOLLOW.search(file.text) or any(_MAY_FOLLOW.search(text) for _path, text in parents)):
+            return Following(parents)
+        if file.path not in self._results:
+            self._results[file.path] = Following(parents)  # for a cycle, which other checks report
             self._depth += 1
-            spec, message, severity = self._inherited(job) if job.lacks else (job.spec, "", Severity.WARNING)
-            if takes_values and self._needs_each_batch(job):
-                spec = {**spec, "behavior": {"needs_ticks": "all", **spec.get("behavior", {})}}
+            self._results[file.path] = self._resolve(file, parents)
             self._depth -= 1
-            problem = job.problem("schedule.after", message, severity)
-            self._texts[job.path] = as_yaml(spec), problem if message else None
-        return self._texts[job.path]
+        return self._results[file.path]
 
-    def _needs_each_batch(self, job: Defined) -> bool:
-        """Return whether a function gets the batches of a cursor, and has neither `needs_ticks` nor `state` itself.
+    def _resolve(self, file: JobTexts, parents: Parents) -> Following:
+        job = self._timing(file, parents)
+        if not job.after:
+            return Following(parents)
+        keys: dict[str, Any] = {"behavior": _NEEDS_ALL} if self._needs_each_batch(job) else {}
+        own, problem = parents, None
+        if _lacking(self._timing(file, ())):
+            upstream = self._file(job.after)
+            own = tuple(parent for parent in parents if upstream is None or parent not in upstream.parents)
+            try:
+                keys |= self._inherited(file, job, self._timing(file, own), upstream)
+            except _Unknown as unknown:
+                problem = self._problem(file, job.position, str(unknown), unknown.severity)
+        if not keys:
+            return Following(parents, problem)
+        rank = next((index for index, parent in enumerate(parents) if parent not in own), len(parents))
+        return Following((*parents[:rank], (file.path, as_yaml(keys)), *parents[rank:]), problem)
+
+    def _needs_each_batch(self, reader: Timing) -> bool:
+        """Return whether a job gets the batches of a cursor, and has neither `needs_ticks` nor `state` itself.
 
         In `poll -> clean -> store`, only `poll` has state, and each job takes the value of the one that it runs after.
         No later run repeats a batch, so `clean` and `store` need all their ticks.
         """
-        from agent.jobspec.needed_ticks import followed_input
-
-        if self._depth > CHAIN_MAX:
-            return False  # the apply warns
-        reader = self._job(job.spec["name"])  # as written, with its this.yaml
-        if reader is None or reader.state or reader.behavior.needs_ticks:
+        if reader.has_state or reader.has_needs_ticks:
             return False
         for _ in range(CHAIN_MAX):
-            name = followed_input(self._project().name, reader)
-            producer = self._job(name) if name else None
-            if producer is None:
+            name = reader.after.removeprefix(f"{self._project().name}/")
+            if name not in reader.inputs or (producer := self._file(name)) is None:
                 return False
-            if producer.state:
+            reader = self._timing(producer, tuple(producer.parents))
+            if reader.has_state:
                 return True
-            reader = producer
         return False
 
-    def _inherited(self, job: Defined) -> tuple[Mapping[str, Any], str, Severity]:
-        """Return the keys of a job with its window and zone, and a message with its severity."""
-        from agent.jobspec.intervals import has_length
+    def _inherited(self, file: JobTexts, job: Timing, own: Timing, upstream: JobTexts | None) -> dict[str, Any]:
+        """Return the keys for a job's window and time zone. Raises _Unknown.
 
-        spec = job.spec
-        name = job.spec["schedule"]["after"]
-        cure = _INLINE_CURE if is_inline(job.path) else _CURE
+        job: with all that it inherits. own: without what the upstream job inherits too.
+        """
+        if not (lacking := _lacking(own)):
+            return {}
+        followed = self._followed(file, job.after, upstream, lacking)
+        if followed is None:
+            return {}
+        keys: dict[str, Any] = {}
+        window: dict[str, str] = {}
+        if "window" in lacking and followed.has_length:
+            if followed.version != job.version and not followed.window.preset:
+                message = f"the window of {job.after} uses version {followed.version} rules"
+                raise _Unknown(f"{message}; {self._cure(file, 'window')}", Severity.WARNING)
+            window = {key: value for key, value in asdict(followed.window).items() if value}
+            keys["behavior"] = {**({} if job.has_state else _NEEDS_ALL), "wait_for_window": True}
+        if "time zone" not in lacking or "preset" in window:
+            window.pop("location", None)
+        zone = self._zone(followed)
+        if "time zone" in lacking and zone != job.zone:
+            if own.window.preset or "preset" in window:  # a preset replaces an inherited `location`
+                keys["schedule"] = {"location": zone}
+            else:
+                window["location"] = zone
+        return keys | ({"task": {"window": window}} if window else {})
+
+    def _followed(self, file: JobTexts, name: str, upstream: JobTexts | None, lacking: list[str]) -> Timing | None:
+        """Return a followed job with what it inherits itself. None: the follower can do without. Raises _Unknown."""
+        cure = self._cure(file, lacking[0])
         if self._depth > CHAIN_MAX:
-            return spec, f"more than {CHAIN_MAX} chained jobs inherit their window; {cure}", Severity.ERROR
-        upstream = self._job(name)
-        if upstream is None:
-            if unread := self._project().unread:
-                return spec, f"the window of {name} is unknown, because {unread[0]} has errors", Severity.ERROR
-            lacks = f"{name} is not in this project's folder, so its {' and '.join(job.lacks)} cannot be inherited"
-            if "window" not in job.lacks:
-                cure = "set its `timezone`" if is_inline(job.path) else "pass the `timezone` argument"
-            return spec, f"{lacks}; {cure}" if job.has_run else "", Severity.WARNING
-        window = upstream.task.window
-        zone = self._zone(upstream)
-        own = dict(spec.get("window", {}) if "steps" in spec else spec.get("task", {}).get("window", {}))
-        if "window" in job.lacks and window is not None and (window.preset or has_length(upstream, window)):
-            if upstream.version != spec["version"] and not window.preset:
-                return (
-                    spec,
-                    f"the window of {name} uses version {upstream.version} rules; {cure}",
-                    Severity.WARNING,
-                )
-            keys = {key: value for key, value in asdict(window).items() if value}
-            own = keys if window.preset else keys | own
-            needs = {} if "state" in spec else {"needs_ticks": "all"}
-            behavior = {**needs, "wait_for_window": True}
-            spec = {**spec, "behavior": behavior | spec.get("behavior", {})}
-        if "preset" not in own and zone not in ("", "UTC"):
-            own = {"location": zone, **own}
-        ignored = "preset" in own and job.timezone not in ("", zone or "UTC")
-        message = f"timezone has no effect, because the window {own.get('preset')} uses {name}'s time zone; remove it"
-        if own:
-            spec = {
-                **spec,
-                **({"window": own} if "steps" in spec else {"task": {**spec.get("task", {}), "window": own}}),
-            }
-        return spec, message if ignored else "", Severity.WARNING
-
-    def _zone(self, job: JobSpec) -> str:
-        """Return the zone of a job's days: that of its window, or else of the schedule that gives it its ticks."""
-        window: WindowSpec | None = job.task.window
-        if window is not None and window.preset:
-            from agent.jobspec.bundle import find_preset
-
-            preset = find_preset(self._project().presets, window.preset)
-            window = preset.window if preset is not None else None
-        if window is not None and (window.location or window.size):
-            return window.location
-        for _ in range(CHAIN_MAX):
-            if not job.schedule.after or (above := self._job(job.schedule.after)) is None:
-                break
-            job = above
-        return job.schedule.location
-
-    def _job(self, name: str) -> JobSpec | None:
-        """Return a job of the project with what it inherits, or None."""
-        from agent.jobspec.files.dependency_patterns import written_name
-        from agent.jobspec.files.job import parse_job
-
-        name = name.removeprefix(f"{self._project().name}/")
-        if name not in self._in_python and self._everything is None:  # this also adds all jobs in Python
-            self._everything = {written_name(file.text): file for file in self._project().jobs()}
-        file, defined = self._in_python.get(name) or ((self._everything or {}).get(name), None)
-        if file is None:
+            raise _Unknown(f"more than {CHAIN_MAX} chained jobs inherit their window; {cure}", Severity.ERROR)
+        if upstream is not None:
+            followed = self._timing(upstream, self.following(upstream).parents)
+            if not followed.is_valid:
+                raise _Unknown(f"the window of {name} is unknown, because that job has errors", Severity.ERROR)
+            return followed
+        if self._is_in_project(name) and (unread := self._project().unread):
+            raise _Unknown(f"the window of {name} is unknown, because {unread[0]} has errors", Severity.ERROR)
+        if file.path in self._defined and not self._defined[file.path].has_run:
             return None
-        text = file.text if defined is None else self.text_of(defined)[0]
-        if (file.path, text) not in self._parsed:
-            self._parsed[file.path, text] = parse_job(text, file.path, file.parents).draft
-        return self._parsed[file.path, text]
+        lacks = f"{name} is not in this project's folder, so its {' and '.join(lacking)} cannot be inherited"
+        raise _Unknown(f"{lacks}; {cure}", Severity.WARNING)
+
+    def _zone(self, job: Timing) -> str:
+        """Return the time zone of a job's days."""
+        from agent.jobspec.bundle import find_preset
+
+        preset = find_preset(self._project().presets, job.window.preset)
+        return (preset and preset.window.location) or job.zone
+
+    def _cure(self, file: JobTexts, lacking: str) -> str:
+        is_python = file.path in self._defined and self._defined[file.path].is_python
+        return (_PYTHON_CURES if is_python else _CURES)[lacking]
+
+    def _problem(self, file: JobTexts, position: Position, message: str, severity: Severity) -> Problem:
+        if file.path in self._defined:
+            return self._defined[file.path].problem("schedule.after", message, severity)
+        return Problem(*position, "schedule.after", message, severity)
+
+    def _timing(self, file: JobTexts, parents: Parents) -> Timing:
+        from agent.project.job_timing import timing_of
+
+        if (file.path, parents) not in self._timings:
+            keywords = self._defined[file.path].keywords if file.path in self._defined else None
+            self._timings[file.path, parents] = timing_of(file, parents, keywords)
+        return self._timings[file.path, parents]
+
+    def _is_in_project(self, name: str) -> bool:
+        return "/" not in name.removeprefix(f"{self._project().name}/")
+
+    def _file(self, name: str) -> JobTexts | None:
+        """Return a job of the project, or None."""
+        from agent.jobspec.files.dependency_patterns import written_name
+
+        if not self._is_in_project(name):
+            return None
+        name = name.rpartition("/")[2]
+        searches = self._project().searches
+        while name not in self._files and self._searched < len(searches):
+            self._searched += 1
+            self._files = {written_name(file.text): file for file in searches[self._searched - 1]()} | self._files
+        self.is_complete &= name in self._files
+        return self._files.get(name)
+
+
+def _lacking(job: Timing) -> list[str]:
+    """Return what a job does not set itself."""
+    return [what for what, is_set in (("window", job.sets_window), ("time zone", job.sets_zone)) if not is_set]

@@ -1,189 +1,107 @@
-"""The jobs under `jobs` in a prime.yaml. They use the keywords of `prime.spec`, and are lowered by the same code.
-
-The rest of prime sees each as a generated job.yaml with the path `prime.yaml#NAME`. `origin` leads a problem in that
-text back to the line that the user wrote.
-"""
+"""The jobs under `jobs` in a prime.yaml. Each becomes a generated job.yaml with the path `prime.yaml#NAME`."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
-from functools import cached_property
-from typing import Any, Final, NamedTuple
+from dataclasses import dataclass, replace
+from typing import Final
 
 from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.files.nodes import entry_at, without
 from agent.jobspec.project_files import inline_path
-from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, Sequence, is_null
-from agent.project.inline_forms import check_job, literal, scalar_warning
-from agent.project.jobs_files import Defined, as_yaml
-from prime._specs import KeywordError, keyword_warnings, lacking, spec_of_keywords
+from agent.jobspec.yaml_document import Entry, MappingNode, Problems, Scalar, is_null, kind_of, misleading
+from agent.project.jobs_files import Defined
+from agent.project.keyword_jobs import KeywordJob, entries_in
 
-_ALWAYS_TEXT: Final = ("after", "needs", "assets")  # the lowering reads these, and `after: 2024` names a job
-_MARKER: Final = "prime_marks_this_value"
-_PROBES_MAX: Final = 2000  # each lowers the job again, and `times` can list many more values
-_LAST_STEP: Final = re.compile(r"(\.?[^.\[]+|\[[0-9]+\]|.)$", re.DOTALL)
+_ASSETS: Final = "assets"
 
 
-class Origin(NamedTuple):
-    """The place of a value in prime.yaml, and its path there, such as `jobs.export.cron`."""
-
-    position: Position
-    key: str
-
-
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class InlineJob:
-    """An entry of `jobs` whose value is a mapping of keywords."""
+    """An entry of `jobs`."""
 
     name: str
     entry: Entry
+    defined: Defined
 
-    @cached_property
-    def keywords(self) -> dict[str, Any]:
-        """The arguments of the equivalent `prime.spec` call."""
-        assert isinstance(self.entry.value, MappingNode)
-        keywords = {"name": self.name}
-        for key, entry in self.entry.value.entries.items():
-            if not is_null(entry.value) or key == "window":  # `window: null` opts out of an inherited window
-                keywords[key] = _value(entry.value, as_text=key in _ALWAYS_TEXT)
-        return keywords
+    def origin(self, key: str) -> tuple[Position, str]:
+        """Return the place in prime.yaml of a key of the generated job.yaml, and its path there."""
+        assert self.defined.keywords is not None
+        origin = self.defined.keywords.origin(key)
+        if origin is None or origin.position == self.entry.position:
+            return self.entry.position, f"jobs.{self.name}"
+        return origin.position, f"jobs.{self.name}.{origin.path}"
 
-    def lowered(self, problems: Problems) -> Defined | None:
-        """Return the job as a job.yaml, or None after adding an error to `problems`."""
-        try:
-            spec = spec_of_keywords(self.keywords)
-        except KeywordError as error:
-            problems.add(*self._written(error.key), error.message, hint=error.hint)
-            return None
-        for keyword, message in keyword_warnings(self.keywords):
-            problems.add(*self._written(keyword), message, Severity.WARNING)
-        for path, entry in self._entries.items():
-            if isinstance(entry.value, Scalar) and (message := scalar_warning(path, entry.value)):
-                problems.add(*self._written(path), message, Severity.WARNING)
-        return Defined(
-            path=inline_path(self.name),
-            line=self.entry.position.line,
-            text=as_yaml(spec),
-            assets={path: text.encode() for path, text in sorted(self.keywords.get("assets", {}).items())},
-            spec=spec,
-            lacks=tuple(lacking(self.keywords)),
-            has_command="run" in self.keywords,
-            timezone=str(self.keywords.get("timezone", "")),
-        )
-
-    def origin(self, key: str) -> Origin:
-        """Return where a key of the generated job.yaml comes from, or else the nearest key above it."""
-        while key:
-            for lowered, written in self._sources.items():
-                if lowered == key or lowered.startswith((f"{key}.", f"{key}[")):
-                    return self._written(written.removesuffix(lowered[len(key) :]))
-            if key in self._entries:
-                break
-            key = _LAST_STEP.sub("", key)
-        return self._written(key)
-
-    def asset_origin(self, asset: str, line: int) -> Origin:
-        """Return where a line of an asset is. Only a `|` block keeps its lines; other texts get the key's place."""
-        position, key = self._written(f"assets.{asset}")
-        entry = self._entries.get(f"assets.{asset}")
-        if entry is not None and isinstance(entry.value, Scalar) and entry.value.is_block:
+    def asset_origin(self, asset: str, line: int) -> tuple[Position, str]:
+        """Return the same for a line of an asset. Only a `|` block keeps its lines; other texts get the key's place."""
+        path = f"{_ASSETS}.{asset}"
+        entry = dict(entries_in(self.entry.value)).get(path)
+        if entry is None:
+            return self.origin("")
+        position = entry.position
+        if isinstance(entry.value, Scalar) and entry.value.is_block:
             position = position._replace(line=entry.value.position.line + line)
-        return Origin(position, key)
-
-    def _written(self, path: str) -> Origin:
-        """Return the origin of a path below the job's name, or else of the nearest path above it."""
-        while path and path not in self._entries:
-            path = _LAST_STEP.sub("", path)
-        if not path:
-            return Origin(self.entry.position, f"jobs.{self.name}")
-        return Origin(self._entries[path].position, f"jobs.{self.name}.{path}")
-
-    @cached_property
-    def _entries(self) -> dict[str, Entry]:
-        return dict(_entries_in(self.entry.value))
-
-    @cached_property
-    def _sources(self) -> dict[str, str]:
-        """The path of the written value behind each value of the generated job.yaml."""
-        sources: dict[str, str] = {}
-        written = [path for path, _value in _leaves(self.keywords)]
-        for path in written[:_PROBES_MAX]:
-            for lowered in lowered_paths(self.keywords, path):
-                sources.setdefault(lowered, path)
-        return sources
+        return position, f"jobs.{self.name}.{path}"
 
 
-def read_inline_jobs(entries: Mapping[str, Entry]) -> tuple[dict[str, tuple[InlineJob, Defined]], tuple[Problem, ...]]:
-    """Return the jobs that could be lowered by their paths, and the problems of all jobs. Raises nothing."""
+def read_inline_jobs(entries: Mapping[str, Entry]) -> tuple[dict[str, InlineJob], tuple[Problem, ...]]:
+    """Return the jobs whose keywords are valid by their paths, and the problems of all jobs. Raises nothing."""
     jobs = {}
     problems = Problems()
     for name, entry in entries.items():
         own = Problems()
-        check_job(name, entry, own)
-        job = InlineJob(name, entry)
-        if not own.refused and (defined := job.lowered(own)) is not None:
-            jobs[defined.path] = job, defined
-        problems.extend(own.listed())
+        defined = _defined(name, entry, own)
+        if defined is not None and not own.refused:
+            jobs[defined.path] = InlineJob(name, entry, defined)
+        problems.extend(replace(one, key=f"jobs.{name}{one.key and '.'}{one.key}") for one in own.listed())
     return jobs, problems.listed()
 
 
-def lowered_paths(keywords: Mapping[str, Any], path: str) -> list[str]:
-    """Return the keys of a job.yaml that the value at a path ends up in, by lowering with a marker in its place."""
-    try:
-        spec = spec_of_keywords(_marked(keywords, path))
-    except KeywordError:  # the lowering depends on this value
-        return []
-    return [lowered for lowered, value in _leaves(spec) if isinstance(value, str) and _MARKER in value]
-
-
-def _value(node: Node, *, as_text: bool) -> Any:
-    """Return a node as JSON. as_text: numbers and booleans stay strings."""
-    if isinstance(node, MappingNode):
-        return {key: _value(entry.value, as_text=as_text) for key, entry in node.entries.items()}
-    if isinstance(node, Sequence):
-        return [_value(item, as_text=as_text) for item in node.items]
-    if is_null(node):
+def _defined(name: str, entry: Entry, problems: Problems) -> Defined | None:
+    job = entry.value
+    if not isinstance(job, MappingNode):
+        hint = "write `run: COMMAND` on an indented line below the job's name"
+        problems.add(entry.position, "", f"expected a mapping of keywords, got {kind_of(job)}", hint=hint)
         return None
-    return node.text if as_text else literal(node)
+    if "name" in job.entries:
+        hint = "a job's name is its key under `jobs`; for a longer title, use `description`"
+        problems.add(job.entries["name"].position, "name", "unknown key 'name'", hint=hint)
+    implied = {"version": Scalar("3", True, entry.position), "name": Scalar(name, False, entry.position)}
+    entries = {key: Entry(entry.position, value) for key, value in implied.items()}
+    entries |= {key: one for key, one in without(job, {_ASSETS}).entries.items() if key not in implied or _is_set(one)}
+    keywords = KeywordJob(MappingNode(entries, entry.position))
+    problems.extend(keywords.problems.listed())
+    assets = _assets(job, problems)
+    if assets or "${{" in keywords.text or not keywords.text.isascii():
+        for path, position, message in _misleading_texts(job):
+            problems.add(position, path, message, Severity.WARNING)
+    return Defined(inline_path(name), entry.position.line, keywords.text, assets, keywords=keywords)
 
 
-def _entries_in(node: Node, above: str = "") -> Iterator[tuple[str, Entry]]:
-    """Yield the keys and list items below a node at any depth, with their paths."""
-    children: dict[str, Entry] = {}
-    if isinstance(node, MappingNode):
-        children = {_child(above, key): entry for key, entry in node.entries.items()}
-    elif isinstance(node, Sequence):
-        children = {f"{above}[{index}]": Entry(item.position, item) for index, item in enumerate(node.items)}
-    for path, entry in children.items():
-        yield path, entry
-        yield from _entries_in(entry.value, path)
+def _is_set(entry: Entry) -> bool:
+    return not is_null(entry.value)
 
 
-def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the scalars in a JSON value, with their paths."""
-    if isinstance(value, dict):
-        for key, item in value.items():
-            yield from _leaves(item, _child(path, key))
-    elif isinstance(value, list):
-        for index, item in enumerate(value):
-            yield from _leaves(item, f"{path}[{index}]")
-    else:
-        yield path, value
+def _assets(job: MappingNode, problems: Problems) -> dict[str, bytes]:
+    """Return the files of the keyword `assets`, which takes the place of a job's `assets` folder."""
+    entry = entry_at(job, _ASSETS)
+    if entry is None:
+        return {}
+    files = entry.value.entries if isinstance(entry.value, MappingNode) else {"": entry}
+    texts = {path: one.value.text for path, one in files.items() if isinstance(one.value, Scalar) and _is_set(one)}
+    if not isinstance(entry.value, MappingNode) or len(texts) < len(files):
+        message = "expected a mapping of file names to their contents"
+        problems.add(entry.position, _ASSETS, message, hint="list existing files in `files`")
+    return {path: text.encode() for path, text in sorted(texts.items())}
 
 
-def _marked(value: Any, target: str, path: str = "") -> Any:
-    """Return a JSON value with the marker at one path."""
-    if path == target:
-        return _MARKER
-    if not target.startswith(path):
-        return value
-    if isinstance(value, dict):
-        return {key: _marked(item, target, _child(path, key)) for key, item in value.items()}
-    if isinstance(value, list):
-        return [_marked(item, target, f"{path}[{index}]") for index, item in enumerate(value)]
-    return value
-
-
-def _child(path: str, key: str) -> str:
-    return f"{path}.{key}" if path else key
+def _misleading_texts(job: MappingNode) -> Iterator[tuple[str, Position, str]]:
+    """Yield the path, the place and a warning for each text with a GitHub Actions expression or curly quotes."""
+    for path, entry in entries_in(job):
+        if not isinstance(node := entry.value, Scalar):
+            continue
+        if "${{" in node.text:
+            why = "the `$` before {{ stays in the text, because prime's templates are written {{ ... }}"
+            yield path, entry.position, f"{why}; remove it"
+        elif node.plain and not misleading(node.text, plain=False) and (message := misleading(node.text, plain=True)):
+            yield path, entry.position, message  # the job's reader gets this text in quotes

@@ -30,12 +30,12 @@ from agent.util.text import listed
 
 if TYPE_CHECKING:
     from agent.jobspec.jobspec import JobSpec
+    from agent.project.keyword_jobs import KeywordJob
 
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
 IMPORT_S: Final = 60.0
 _IMPORTS_PRIME: Final = re.compile(r"^\ufeff?(from\s+prime\b|import\s+([\w. ]+,\s*)*prime\b)", re.MULTILINE)
 _DEFINES: Final = re.compile(r"^(@prime\.job\b|prime\.(job|spec)\()", re.MULTILINE)
-_ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
 _ADD_FILES: Final = "add the missing files to the `files` argument"
@@ -48,13 +48,12 @@ class Defined:
     """A job of a jobs file, an inline job, or a DAG. A DAG has only the first four attributes.
 
     Attributes:
-        text, spec: its job.yaml, and the keys of that.
+        text: its job.yaml.
+        keywords: what its author wrote.
+        spec: the same as JSON, if Python defines it.
         modules: those of its functions.
         found: the data files and folders that the import of these modules has read.
-        lacks: what it takes from the job in `after` (`followers.py`): "window" and "time zone".
-        timezone: its keyword of that name.
         has_run: whether its tasks may read their window.
-        has_command: whether its task comes from the keyword `run`.
         item_warnings: about the annotations of its functions' `item` arguments.
     """
 
@@ -62,22 +61,29 @@ class Defined:
     line: int
     text: str
     assets: dict[str, bytes]
+    keywords: KeywordJob | None = None
     spec: dict[str, Any] = field(default_factory=dict)
     modules: tuple[str, ...] = ()
     files: tuple[str, ...] = ()
     found: tuple[str, ...] = ()
-    lacks: tuple[str, ...] = ()
-    timezone: str = ""
     has_run: bool = True
-    has_command: bool = False
+    item_warnings: tuple[str, ...] = ()
 
-    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR) -> Problem:
+    @property
+    def is_python(self) -> bool:
+        """Whether a jobs file defines it."""
+        return bool(self.spec)
+
+    @property
+    def name(self) -> str:
+        """The name of an inline job, or of one that a jobs file defines."""
+        return str(self.spec["name"]) if self.is_python else self.path.partition("#")[2]
+
+    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR, hint: str = "") -> Problem:
         """Return a problem at the job's definition. key: the job.yaml key, which locates it in an inline job."""
         if is_inline(self.path):
-            return Problem(self.path, 1, 1, key, message, severity)
-        return Problem(file_of(self.path), self.line, 1, "", f"job {self.spec['name']}: {message}", severity)
-
-    item_warnings: tuple[str, ...] = ()
+            return Problem(self.path, 1, 1, key, message, severity, hint=hint)
+        return Problem(file_of(self.path), self.line, 1, "", f"job {self.name}: {message}", severity, hint=hint)
 
 
 @dataclass(slots=True)
@@ -115,13 +121,15 @@ class Inherited:
         return parse_job(text, path, self.parents).draft
 
     def image_errors(self, jobs: Iterable[Defined]) -> Iterator[Problem]:
-        """Yield an error for each job whose `run` would start on the host, although it inherits an image."""
+        """Yield an error for each `run` that inherits an image. The job's generated text no longer shows a `run`."""
+        from agent.jobspec.files.commands import inherited_images
+        from agent.jobspec.files.inherit import inherit
+        from agent.jobspec.yaml_document import Problems
+
         for job in jobs if self.sets("IMAGE") else ():
-            merged = self.merged(job.text, job.path) if job.has_command else None
-            if merged is not None and "IMAGE" in merged.task.config:
-                what = "`run` uses the agent's host, so the IMAGE from this.yaml would be ignored"
-                cure = "set task.config.COMMAND to use the image, or write a `shell` task with a SCRIPT"
-                yield job.problem("task.config.SCRIPT", f"{what}; {cure}")
+            assert job.keywords is not None
+            for error in inherited_images(inherit(job.keywords.expanded, self.parents, Problems())):
+                yield job.problem(error.key, error.message, hint=error.hint)
 
 
 def imports_prime(text: str) -> bool:
@@ -262,6 +270,8 @@ class Importer:
         result.warnings += [
             Problem(file, 1, 1, "", text, Severity.WARNING) for text in (*declared.unsent, *declared.notes)
         ]
+        for problem in (problem for job in result.jobs for problem in _keyword_problems(job)):
+            (result.problems if problem.severity is Severity.ERROR else result.warnings).append(problem)
         if not result.problems:
             for problem in self._lacking(file, result.jobs, found, entries, packages):
                 (result.problems if problem.severity is Severity.ERROR else result.warnings).append(problem)
@@ -355,7 +365,7 @@ class Importer:
                 else:
                     enough.setdefault(module, []).append({*job.files})
             if failed.isdisjoint(modules) and (unsent := [name for name in job.found if self._is_unsent(name, sent)]):
-                message = f"job {job.spec['name']}: the import reads {listed(unsent, 5)}, which the task will not have"
+                message = f"job {job.name}: the import reads {listed(unsent, 5)}, which the task will not have"
                 yield Problem(file, job.line, 1, "", f"{message}; {_ADD_FILES}", Severity.WARNING)
 
     def _import_error(
@@ -425,8 +435,9 @@ def _collect(python: Sequence[str], folder: Path, scratch: Path, *arguments: str
 
 def as_yaml(spec: Mapping[str, Any]) -> str:
     """Return the text of a job with these keys."""
-    text = "".join(f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in spec.items())
-    return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    from agent.project.keyword_jobs import escaped_for_yaml
+
+    return escaped_for_yaml("".join(f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in spec.items()))
 
 
 def _drop_unread_defaults(job: dict[str, Any], inherited: Inherited) -> None:
@@ -468,7 +479,20 @@ def _with_local_packages(
     files = [*job.files, *missing]
     files = [one for one in files if one.startswith("./") or {*map(str, Path(one).parents)}.isdisjoint(missing)]
     spec = {**job.spec, "files": files}  # without the entries inside a package, because entries must not overlap
-    return replace(job, spec=spec, text=as_yaml(spec), files=tuple(files))
+    keywords = _keywords_of(spec)
+    return replace(job, spec=spec, keywords=keywords, text=keywords.text, files=tuple(files))
+
+
+def _keywords_of(spec: Mapping[str, Any]) -> KeywordJob:
+    from agent.project.keyword_jobs import KeywordJob  # slow to import
+
+    return KeywordJob.of_json(spec)
+
+
+def _keyword_problems(job: Defined) -> Iterator[Problem]:
+    assert job.keywords is not None
+    for problem in job.keywords.problems.listed():
+        yield job.problem("", f"{problem.key}: {problem.message}", problem.severity, problem.hint)
 
 
 def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
@@ -488,18 +512,17 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
     files = [*own, *(path for path in needed if not any(map(Path(path).is_relative_to, covering)))]
     if files:
         spec["files"] = files
+    keywords = _keywords_of(spec)
     return Defined(
         path=f"{file}#{spec['name'].replace('/', '_')}",
         line=job["line"],
         spec=spec,
-        text=as_yaml(spec),
+        keywords=keywords,
+        text=keywords.text,
         assets={path: text.encode() for path, text in sorted(assets.items())},
         modules=tuple(job["modules"]),
         files=tuple(files),
         found=tuple(job["found"]),
-        lacks=tuple(job["lacks"]),
-        timezone=job["timezone"],
         has_run=job["has_run"],
-        has_command=job["has_command"],
         item_warnings=tuple(job["item_warnings"]),
     )

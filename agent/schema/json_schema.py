@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from agent.jobspec.files import edition_key
 from agent.schema.keys import NAME, TEXT, TEXT_OR_TEXTS, TEXTS_BY_NAME, Schema, descriptions_of, keys_of
+from agent.schema.keywords import add_keywords
 from agent.testing.case import World
 from agent.testing.expected_values import OF_INSTANCE, OF_TEST
 
@@ -50,6 +51,8 @@ def schema_of(kind: str) -> Schema:
         _at(root, path).update(description=text.replace("`", ""), markdownDescription=text)
         if text.startswith(NO_EFFECT):
             _at(root, path)["doNotSuggest"] = True
+    if kind == "job":
+        add_keywords(root)
     if kind == "test":
         _share_with_all_tests(root)
     root["patternProperties"] = {"^x-": {"description": "holds YAML anchors for the rest of the file"}}

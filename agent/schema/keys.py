@@ -110,7 +110,7 @@ class _Asked(Reader):
     ) -> None:
         """Ignore it."""
 
-    def close(self, moved: object = None, hints: object = None) -> None:
+    def close(self, moved: object = None, hints: object = None, keywords: object = None) -> None:
         """Report nothing."""
 
     def string(self, key: str, default: D, **_checks: Any) -> str | D:

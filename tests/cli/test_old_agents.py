@@ -131,6 +131,24 @@ def test_an_old_agent_gets_one_error_but_can_be_drained_and_saved(tmp_path: Path
 
 @pytest.mark.system
 @pytest.mark.e2e
+def test_the_previous_release_gets_inline_jobs_but_no_keyword_that_it_would_ignore(tmp_path: Path) -> None:
+    root = write_project(tmp_path)
+    with (root / "prime.yaml").open("a") as file:
+        file.write(
+            "  load: {run: x, cron: '@yearly', start: 2026-01-01, window: 1d, timezone: CET, notify: 'slack://#a'}\n"
+        )
+        file.write("  report: {after: load, steps: {one: {run: x, retries: 1}}}\n")
+    with agent_of("5bb61477", tmp_path) as agent:
+        assert prime("--host", agent.url, "job", "apply", folder=root).code == 0
+        assert "location: CET" in prime("--host", agent.url, "job", "show", "report", folder=root).out
+        for keyword in ("notify: 'slack://#a'", "window: 1d", "retries: 1"):
+            (root / "this.yaml").write_text(keyword)
+            answer = prime("--host", agent.url, "job", "apply", folder=root)
+            assert (answer.code, "this.yaml:1" in answer.err) == (4, True), answer.err
+
+
+@pytest.mark.system
+@pytest.mark.e2e
 def test_a_cluster_with_an_old_agent_names_it_until_it_is_upgraded(tmp_path: Path) -> None:
     root = write_project(tmp_path)
     (tmp_path / "release").mkdir()

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+from dataclasses import replace
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
+from agent.jobspec.files.job import dump_job
+from agent.project.folder import JobOnDisk
 from agent.project.followers import Followers, WrittenProject
-from agent.project.jobs_files import Defined
 from agent.service.submit.manual_state import ManualState, Saving
 from tests.days.data import loaded
 from tests.days.incidents import fail, mend
@@ -67,14 +68,16 @@ class CursorProject(Project):
         return spec
 
     def files(self):
-        """Return the files with what the command line adds to functions."""
-        jobs = {}
-        for name, job in self.jobs.items():
-            spec = self._written(job)
-            jobs[name] = Defined(f"{name}/job.yaml", 1, json.dumps(spec), {}, spec, modules=("jobs",))
-        followers = Followers(lambda: WrittenProject("shop", {}, list, ()))
-        followers.add((SimpleNamespace(path=job.path, text=job.text, parents=()), job) for job in jobs.values())
-        return {name: followers.text_of(job)[0] for name, job in jobs.items()}
+        """Return the files with what the command line adds to followers."""
+        jobs = {
+            name: JobOnDisk(f"{name}/job.yaml", json.dumps(self._written(job)), {}, ())
+            for name, job in self.jobs.items()
+        }
+        followers = Followers(lambda: WrittenProject("shop", {}, [jobs.values], ()))
+        return {
+            name: dump_job(replace(job, parents=followers.following(job).parents).parsed.job)
+            for name, job in jobs.items()
+        }
 
     async def check_law(self):
         if await self.problems() != (0, 0):

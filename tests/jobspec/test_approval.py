@@ -90,8 +90,7 @@ def test_the_apply_tries_the_text(text: str, is_valid: bool) -> None:
     assert [problem.key for problem in trial.problems] == ([] if is_valid else [f"{KEY}.text"])
 
 
-@pytest.mark.parametrize(("own", "keys"), [("", ["task.approval"]), (", approval: {}", [])])
-def test_an_inherited_approval_that_guards_no_step_gets_a_warning(own: str, keys: list[str]) -> None:
-    text = f"version: 3\nname: report\nowner: me\nsteps: {{publish: {{task: shell{own}}}}}"
-    found = parse_job(text, "job.yaml", parents=(("this.yaml", "task: {approval: {}}"),))
-    assert [warning.key for warning in found.problems] == keys
+def test_each_step_inherits_an_approval() -> None:
+    text = "version: 3\nname: report\nowner: me\nsteps: {build: {task: shell}, publish: {task: shell}}"
+    found = parse_job(text, "job.yaml", parents=(("this.yaml", "task: {approval: {text: Sure}}"),))
+    assert [step.approval.text for step in found.job.steps] == ["Sure", "Sure"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import fields, is_dataclass, replace
 
 import pytest
@@ -12,10 +11,8 @@ from agent.jobspec.instances import templates_of
 from agent.jobspec.jobspec import BehaviorSpec, HookSpec, JobSpec, MetadataSpec, SchedulerSpec, StepSpec, TaskSpec
 from agent.jobspec.key_roles import Edit, Role, declared_role
 from agent.jobspec.template_lookups import Masked
-from agent.schema.keys import keys_of
 from agent.service.jobs.code.versions import Version
 from agent.service.jobs.code.work import has_same_hook
-from prime._specs import _KEYS
 from tests.jobspec.key_roles import (
     RECORD,
     SAMPLES,
@@ -123,8 +120,3 @@ def test_every_field_of_a_step_that_is_rendered_is_listed_as_a_template():
             rendered.add(name)
             assert BROKEN_TEMPLATE in [template.text for template in templates_of(job, step)], name
     assert rendered >= {"config", "env", "for_each", "when", "approval"}
-
-
-def test_python_jobs_accept_every_top_level_key():
-    top_level = {re.split(r"[.\[]", path)[0] for path in keys_of("job")}
-    assert top_level - {"asset", "notify", "window"} == _KEYS  # Python has its own forms of these three

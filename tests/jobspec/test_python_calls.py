@@ -149,13 +149,6 @@ def test_the_incremental_window_of_a_function_has_the_zone_of_its_schedule() -> 
     assert intervals.interval_of(bundle, AT).start.isoformat() == "2026-03-01T02:00:00+09:00"
 
 
-def test_only_steps_that_call_functions_inherit_the_keys_of_a_task() -> None:
-    steps = "steps: {a: {task: shell}, b: {task: shell, config: {PRIME_VALUES: '{}'}}}"
-    parents = [("this.yaml", "task: {name: sql, executor: docker}")]
-    job = parse_job(JOB + steps, "job.yaml", parents).job
-    assert [(step.name, step.executor) for step in job.steps] == [("shell", ""), ("shell", "docker")]
-
-
 @pytest.mark.parametrize(("release", "keys"), [("0.23", []), ("0.9", []), ("999.0", ["requires_prime"])])
 def test_a_job_for_a_later_release_is_refused(release: str, keys: list[str]) -> None:
     parsed = parse_job(f"{JOB}task: {{name: shell}}\nrequires_prime: {release}", "job.yaml")

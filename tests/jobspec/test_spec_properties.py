@@ -19,6 +19,7 @@ from agent.jobspec.files.job import JobSpec, dump_job, parse_job
 from agent.jobspec.files.params import DIGITS_MAX
 from agent.jobspec.files.plugin import parse_plugin
 from agent.jobspec.files.project import parse_presets, parse_project
+from agent.jobspec.files.window_zone import with_window_zone
 from agent.jobspec.jobspec import (
     AlertSpec,
     BehaviorSpec,
@@ -297,6 +298,11 @@ params = st.one_of(
 
 @st.composite
 def jobs(draw: st.DrawFn) -> JobSpec:
+    return with_window_zone(draw(_jobs_without_zone()))
+
+
+@st.composite
+def _jobs_without_zone(draw: st.DrawFn) -> JobSpec:
     """Any job that is valid by itself."""
     version = draw(st.sampled_from([1, 2, 3]))
     task = TaskSpec(

@@ -91,9 +91,7 @@ def test_only_the_ticks_within_the_dates_of_the_schedule_count() -> None:
     assert "2027-03-27T00:00:00Z to 2027-03-28T00:00:00Z" in overlap
 
 
-def test_a_window_that_counts_in_utc_only_by_default_is_warned_of() -> None:
-    (message,) = warned("0 2 * * *", "Asia/Singapore", DAY)
-    assert "location: Asia/Singapore" in message
+def test_a_window_that_can_only_count_in_utc_is_warned_of() -> None:
     assert warned("0 2 * * *", "Asia/Singapore", UTC_DAY) == []
     (message,) = warned("0 2 * * *", "Asia/Singapore", WindowSpec(size="24h", truncate_to="d"), version=2)
     assert "version: 3" in message
@@ -103,12 +101,17 @@ def test_a_window_that_counts_in_utc_only_by_default_is_warned_of() -> None:
 @in_loop
 async def test_an_apply_has_the_warnings(tmp_path: Path) -> None:
     schedule = {"start_date": "2024-01-01", "interval": "0 1 * * *", "location": BERLIN}
-    task = {"name": "container", "executor": "mock", "window": {"size": "1d"}, "config": {"IMAGE": "none"}}
+    task = {
+        "name": "container",
+        "executor": "mock",
+        "window": {"size": "1d", "location": "UTC"},
+        "config": {"IMAGE": "none"},
+    }
     text = json.dumps({"version": 3, "name": "nightly", "owner": "me", "schedule": schedule, "task": task})
     async with prime(tmp_path) as agent:
         sent = {"specs": [{"path": "job.yaml", "yaml": text}]}
         answer = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
-        assert [one["key"] for one in answer["warnings"]] == ["task.window"] * 2
+        assert [one["key"] for one in answer["warnings"]] == ["task.window"]
 
 
 BUSINESS_DAYS = TimeList(tuple(datetime(2026, 7, day, 6, tzinfo=UTC) for day in (1, 2, 3, 6, 7)), final=True).interval

@@ -10,7 +10,9 @@ import pytest
 from agent.jobspec import bundle as bundles
 from agent.jobspec.errors import SecretsNeeded
 from agent.jobspec.files.job import parse_job
+from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import WindowSpec
 from agent.jobspec.render.compile import compile_instance
 from agent.migrations.blobs import load_bundle, load_job
 from agent.migrations.old_defaults import changes_of, spelled_out
@@ -66,7 +68,11 @@ def environment(bundle, instance, secrets=None):
         (SQL | {"secrets": ["A"]}, {"exact_environment"}),
         (SQL | {"state": {"last": 0}}, {"unsaved_state_fails"}),
         (SQL | {"state": {"last": 0}, "allow": ["unsaved_state"]}, set()),
-        (DAG, {"frees_variable_names"}),
+        (DAG, {"frees_variable_names", "steps_inherit_task"}),
+        (SQL | {"after": "orders"}, {"inherited_window"}),
+        (SQL | {"for_each": ["eu", 1, 1.5]}, set()),
+        (SQL | {"for_each": "[4.0]"}, {"items_as_written"}),
+        (SQL | {"for_each": '["{\\u007b .proj.home }}"]'}, {"items_as_written"}),
         (shell(), SHELL_CHANGES),
         (shell("#!/bin/sh\ntrue"), SHELL_CHANGES - {"strict_shell"}),
         (shell() | {"workdir": "shared"}, SHELL_CHANGES ^ {"starts_beside_files", "fresh_folder_for_new_code"}),
@@ -95,6 +101,16 @@ def test_defaults_that_parsing_has_stored_change_only_at_the_next_apply():
     keys = SQL | {"behavior": {"notify": [{"on": "problem", "channels": ["slack://#data"]}]}}
     on_problem = tuple(replace(entry, on="problem") for entry in parsed(keys).behavior.notify)
     assert changed(stored(keys, notify=on_problem)) == {"alerts_without_schedule"}
+
+
+@pytest.mark.parametrize(
+    ("preset", "names"), [(None, {"window_in_schedule_zone"}), (WindowSpec(location="UTC"), set())]
+)
+def test_a_stored_window_stays_in_utc_until_the_next_apply(preset, names):
+    bundle = stored(SQL | {"timezone": "Asia/Tokyo", "window": "1d"}, lacking=("level",))
+    window = replace(bundle.job.task.window, location="")
+    bundle = replace(bundle, job=replace(bundle.job, task=replace(bundle.job.task, window=window)), preset=preset)
+    assert (changed(bundle), zone_of(spelled_out(bundle)).key) == (names, "UTC")
 
 
 def test_a_datetime_default_changes_for_a_job_with_an_edition_too():

@@ -14,6 +14,7 @@ from agent.jobspec.ticks import next_ticks
 from agent.project.airflow import schedules
 from agent.project.airflow.facts import Listed, Timing
 from agent.project.jobs_files import as_yaml
+from prime._contract import DAG_ROLE
 
 DATES = {"start": datetime(2026, 3, 1, 2, tzinfo=UTC), "end": datetime(2026, 3, 2, 2, tzinfo=UTC), "catchup": True}
 
@@ -43,7 +44,8 @@ def window_at(job, at):
 )
 def test_the_runs_between_the_dates_of_a_dag(name: str, fields: dict[str, object], intervals: list[str]) -> None:
     timing = Timing(timetable=f"{name}Timetable", **DATES | fields)
-    keys = {"version": 3, "name": "dag", "owner": "me", "steps": {"a": {"task": "shell"}}, **schedules.keys_of(timing)}
+    steps = {"a": {"task": "airflow", "config": {DAG_ROLE: "task a"}}}
+    keys = {"version": 3, "name": "dag", "owner": "me", "steps": steps, **schedules.keys_of(timing)}
     job = parse_job(as_yaml(keys), "job.yaml").job
     windows = [window_at(job, tick) for tick in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)]
     assert schedules.refusal(timing) == ""

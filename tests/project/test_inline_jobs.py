@@ -11,8 +11,8 @@ import pytest
 
 from agent.jobspec.jobspec import JobSpec
 from agent.project.folder import load_folder
-from agent.project.inline_forms import KEYWORDS
 from agent.project.requests import digest_of
+from agent.schema.prime_file import prime_schema
 from tests.cli.terminal import prime
 from tests.project.trees import write
 
@@ -131,7 +131,7 @@ def test_anchors_share_keywords_and_a_null_window_is_not_inherited(tmp_path: Pat
         (["run: x", "memory: 512"], 2, 1, "memory"),
         (["run: x", "notify: [data@example.com]"], 2, 1, "notify"),
         (["run: x", "notify: [{on: failure}]"], 2, 1, "notify"),
-        (["run: x", "for_each: {values: [a]}"], 2, 1, "for_each"),
+        (["run: x", "for_each: {at_once: 2}"], 2, 1, "for_each"),
         (["run: x", "files: [absent]"], 2, 1, "files"),
         (["run: x", "behavior: {overlap: skip, nope: 1}"], 2, 27, "behavior.nope"),
         (
@@ -185,7 +185,7 @@ def test_an_error_is_at_the_key_that_caused_it(
     ],
 )
 def test_a_habit_from_another_tool_gets_a_hint(tmp_path: Path, job: str, word: str) -> None:
-    [error] = reported(tmp_path, f"  export: {job}")
+    [error] = [one for one in reported(tmp_path, f"  export: {job}") if "nothing to run" not in one["message"]]
     assert word in error["message"]
 
 
@@ -194,8 +194,6 @@ def test_a_habit_from_another_tool_gets_a_hint(tmp_path: Path, job: str, word: s
     [
         ("{run: “echo hi”}", "run"),
         ("{run: x, params: {day: {default: a}}, env: {DAY: '${{ .params.day }}'}}", "env.DAY"),
-        ("{run: x, state: {done: False}}", "state.done"),
-        ("{run: x, params: {rate: {type: json, default: [1.50]}}}", "params.rate.default[0]"),
         ("{run: x, after: other/job}", "after"),
     ],
 )
@@ -228,7 +226,7 @@ def test_commands_that_yaml_joins_get_a_warning(
     assert keys == (["jobs.export.run"] if is_mistake else [])
 
 
-@pytest.mark.parametrize("keyword", sorted(KEYWORDS))
+@pytest.mark.parametrize("keyword", sorted(prime_schema()["properties"]["jobs"]["additionalProperties"]["properties"]))
 def test_no_value_of_a_keyword_raises_an_exception(tmp_path: Path, keyword: str) -> None:
     inner = ["5", "[[a]]", "{a: [b]}", "null"]
     keys = ["job", "name", "run", "config", "window", "after", "files", "watch", "retry", "notify", "for_each"]

@@ -72,8 +72,9 @@ def test_an_inferred_upstream_counts_unless_the_job_has_the_key_or_the_upstream_
 def test_a_job_that_runs_after_another_has_the_gaps_of_that_schedule(tmp_path: Path) -> None:
     load = job("load", "0 1 * * *", "1d")
     load["schedule"]["location"] = load["task"]["window"]["location"] = "Europe/Berlin"
-    found = warnings(tmp_path, load, job("report", "", "1d", schedule={"after": "load"}))
-    assert [name for name, _message in found] == ["report"] * 3
+    report = job("report", "", "1d", schedule={"after": "load"})
+    report["task"]["window"]["location"] = "UTC"
+    assert [name for name, _message in warnings(tmp_path, load, report)] == ["report"] * 2
 
 
 @pytest.mark.parametrize(("hour", "warned"), [(1, True), (3, False), (5, True)])

@@ -229,6 +229,7 @@ def run(
         refuse_run(settings_of(client, project_name(project)))
     body = with_reason(body, reason)
     if file is not None:
+        from agent.cli.project.older_agent import refuse_ignored_keywords
         from agent.jobspec.intervals import zone_of
         from agent.project.job_bundles import names_of_config
         from agent.project.requests import job_body
@@ -237,6 +238,7 @@ def run(
             fail("--file runs only that spec; to include upstream or downstream jobs, apply it first", USAGE)
         refuse_with_spec(upload, params_from)
         adhoc, project = _adhoc(client, file, project)
+        refuse_ignored_keywords(client, [adhoc])
         timing = partial(_adhoc_timing, client, project, adhoc)
         body |= data_of(since, until, asset, lambda: [zone_of(timing()).key])
         body |= {"scheduled_at": moment(local_time(timing(), None, day))} if day else {}
@@ -485,6 +487,7 @@ def apply(
     )
     from agent.cli.project.job_selection import read_jobs
     from agent.cli.project.new_defaults import new_defaults, stop_for
+    from agent.cli.project.older_agent import refuse_ignored_keywords
     from agent.cli.project.plan import confirm_deletions, delete_jobs, told, unused_state_in
 
     if file is not None and where != Path():
@@ -495,6 +498,7 @@ def apply(
     folder = open_folder(where)
     name = folder.valid_project.name
     selection = read_jobs(client, folder, where, force=force)
+    refuse_ignored_keywords(client, selection.jobs)
     defaults = new_defaults(client, selection)
     if defaults and not accept_defaults:
         stop_for(defaults)

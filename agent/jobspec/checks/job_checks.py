@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, Protocol
 
-from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
+from agent.jobspec.bundle import find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.check_names import Check
 from agent.jobspec.checks.config_names import miswritten_names
 from agent.jobspec.checks.dbt_checks import dbt2_problems
@@ -22,6 +22,7 @@ from agent.jobspec.files.pools import DEFAULT_QUEUE, QUEUE_LABEL, of_step, pool_
 from agent.jobspec.files.unexpanded import IN_JOB, unexpanded
 from agent.jobspec.instances import item_of, plugin_key, task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import (
+    INCREMENTAL,
     BehaviorSpec,
     HookSpec,
     HookType,
@@ -321,7 +322,8 @@ def _check_instance(
     is_foreign = plugin is None or not plugin.is_primes
     _check_config(instance, path, report, only_warns=is_foreign)
     if plugin is None:
-        report(plugin_key(path), f"there is no plugin {instance.name!r}{nearest(instance.name, known)}")
+        if instance.name:  # otherwise the reader has reported the cause
+            report(plugin_key(path), f"there is no plugin {instance.name!r}{nearest(instance.name, known)}")
         return
     kind = PluginKind.TASK if isinstance(instance, TaskSpec) else PluginKind.HOOK
     if plugin.kind not in (kind, PluginKind.ANY):

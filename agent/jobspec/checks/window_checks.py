@@ -154,20 +154,16 @@ class _Windows:
 
 
 def _other_zone(schedule: ScheduleSpec, version: int, spec: WindowSpec, tick: datetime) -> str:
-    """Return a warning if a window counts in UTC only by default, and the zone of its schedule would move it."""
+    """Return a warning if a window of version 1 or 2, which is always in UTC, would differ in its schedule's zone."""
     zone = schedule.location
-    if spec.location or zone == "UTC":
+    if version >= 3 or zone == "UTC":
         return ""
-    probe = spec
-    remedy = f"set `location: {zone}` in the window, or `location: UTC` to keep UTC"
-    if version < 3:  # only the truncation depends on a zone
-        probe = WindowSpec(truncate_to=spec.truncate_to)
-        remedy = f"use `version: 3` and set `location: {zone}` in the window"
+    probe = WindowSpec(truncate_to=spec.truncate_to)  # only the truncation depends on a zone
     in_utc = probe.parsed(3)
     local = replace(probe, location=zone).parsed(3)
     if all(in_utc.interval(at) == local.interval(at) for at in (tick, tick + 26 * _WEEK)):
         return ""
-    return f"uses UTC, but the schedule uses {zone}; {remedy}"
+    return f"uses UTC, but the schedule uses {zone}; use `version: 3`"
 
 
 def _is_day_off(schedule: ScheduleSpec, seam: _Seam) -> bool:

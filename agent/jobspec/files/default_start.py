@@ -15,7 +15,7 @@ def with_start(job: JobSpec, schedule: Reader) -> JobSpec:
     if not job.schedule.interval or _is_start_given(schedule):
         return job
     if reason := _why_start_matters(job):
-        cure = "set its first day as `start: YYYY-MM-DD`, or in a job.yaml as schedule.start_date"
+        cure = "set its first day as `start: YYYY-MM-DD`"
         schedule.problem("start_date", f"a job with {reason} requires a start date", hint=cure)
         return job
     return replace(job, schedule=replace(job.schedule, start_date=NO_START))

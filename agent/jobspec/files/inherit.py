@@ -7,7 +7,9 @@ Merging works on located nodes, before any value is read from them. So an inheri
   `labels`, `config` and `env` a key without a value counts as given;
 - a key replaces inherited keys that say the same in another way, as `schedule.after` replaces `interval`;
 - a name in `config`, `env` or `secrets` replaces the same inherited name in the other two;
-- a job with `steps` inherits only the window of `task`. Steps that call functions inherit its other keys;
+- a job with `steps` inherits the window of `task`, and each step inherits its other keys;
+- only shell commands inherit `requirements`;
+- what a keyword implies is not inherited by a job that contradicts it, as one with `state` does `needs_ticks: all`;
 - of a window a job inherits only the keys that its version has;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
 - lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []`, `allow: []`,
@@ -23,9 +25,11 @@ from typing import Final
 
 from agent.jobspec.check_names import Check
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, compose, is_null
+from agent.jobspec.files.commands import SHELL, inherited_images
+from agent.jobspec.files.keywords import Implied, expand
+from agent.jobspec.files.nodes import entry_at, node_at, text_at, with_value, without
+from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, compose, is_null, kind_of
 from agent.jobspec.yaml_document import Sequence as SequenceNode
-from prime._contract import VALUES
 
 LIST_KEYS: Final = {
     "behavior.notify": ("on",),
@@ -44,6 +48,8 @@ UNIONS: Final = _CLEARABLE | {"behavior.notify[].channels"}
 _VARIABLE_KEYS: Final = ("config", "env", "secrets")
 
 _WHOLE: Final = ("partitions", "behavior.webhook[].endpoints[].body")  # a mix of two bodies would fit no service
+
+_ALWAYS_INHERITED: Final = ("owner", "edition")  # from the project file, which is not to blame for a job's mistake
 
 NEVER_INHERITED: Final = "name"
 """The key that belongs to one job alone."""
@@ -75,55 +81,60 @@ def inherit(node: Node | None, parents: Sequence[tuple[str, str]], problems: Pro
         parents: (file, text) of the `this.yaml` files, nearest first.
         problems: new problems are added here.
     """
-    has_steps = isinstance(node, MappingNode) and "steps" in node.entries and "task" not in node.entries
-    if has_steps and parents:
-        node = _window_in_task(node)
-    for file, text in parents:
-        parent, found = _parent(text, file)
-        problems.extend(found)
-        if isinstance(node, MappingNode) and isinstance(parent, MappingNode):
-            node = _mappings(node, parent, "", problems)
+    documents = [_parent(text, file) for file, text in parents]
+    problems.extend(problem for _parent_node, found in documents for problem in found)
     if not (parents and isinstance(node, MappingNode)):
         return node
-    node = _with_window_of_version(node)
-    return _window_at_top(_with_task_in_calls(node, problems)) if has_steps else node
+    has_steps = node_at(node, "steps") is not None and node_at(node, "task") is None
+    job = _window_in_task(node) if has_steps else node
+    for parent, _found in documents:
+        if parent is not None:
+            job = _mappings(job, _window_in_task(parent) if has_steps else parent, "", problems)
+    job = _with_window_of_version(job)
+    if has_steps:
+        job = _with_task_in_steps(job, problems)
+    elif (task := node_at(job, "task")) is not None:
+        job = with_value(job, "task", _without_foreign_requirements(task, "name", job.position.file))
+    problems.extend(inherited_images(job))
+    return job
 
 
-def _window_in_task(job: Node | None) -> MappingNode:
-    """Move the window of a job with steps to where it is merged with the `task.window` of its this.yaml files."""
-    assert isinstance(job, MappingNode)
-    task = MappingNode({key: entry for key, entry in job.entries.items() if key == "window"}, job.position)
-    return MappingNode({**_without(job, {"window"}).entries, "task": Entry(job.position, task)}, job.position)
+def _window_in_task(document: MappingNode) -> MappingNode:
+    """Move a top-level `window` to where it is merged with the `task.window` of other documents."""
+    task = node_at(document, "task") or MappingNode({}, document.position)
+    if not isinstance(task, MappingNode):
+        return document
+    window = {key: entry for key, entry in document.entries.items() if key == "window"}
+    task = MappingNode(task.entries | window, task.position)
+    return MappingNode({**without(document, window).entries, "task": Entry(task.position, task)}, document.position)
 
 
-def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
-    """Merge the inherited keys of `task` into each step that calls a function, as a job with one function has them."""
-    steps = job.entries["steps"].value
-    task = _without(job.entries["task"].value, {"name", "window", "for_each"})
-    if isinstance(steps, MappingNode):
-        for name, entry in steps.entries.items():
-            if _text_at(entry.value, f"config.{VALUES}"):
-                steps = _with(steps, name, _merge(entry.value, task, "task", problems))
-    if (approval := task.entries.get("approval")) and not _has_approval(steps):
-        message = (
-            f"does not apply to the steps in {job.position.file}, which will start without approval; "
-            "set `approval` on a step"
-        )
-        problems.add(approval.position, "task.approval", message, Severity.WARNING, check=Check.IGNORED_SETTING)
-    return _with(job, "steps", steps)
-
-
-def _has_approval(steps: Node) -> bool:
-    entries = steps.entries.values() if isinstance(steps, MappingNode) else ()
-    return any(isinstance(step.value, MappingNode) and "approval" in step.value.entries for step in entries)
-
-
-def _window_at_top(job: MappingNode) -> MappingNode:
-    """Undo `_window_in_task`. The other inherited keys of `task` are meant for other jobs."""
+def _with_task_in_steps(job: MappingNode, problems: Problems) -> MappingNode:
+    """Undo `_window_in_task`, and merge the other inherited keys of `task` into each step."""
     task = job.entries["task"].value
     assert isinstance(task, MappingNode)
+    if for_each := entry_at(task, "for_each"):
+        message = f"does not apply to the steps in {job.position.file}; set `for_each` on a step"
+        problems.add(for_each.position, "task.for_each", message, Severity.WARNING, check=Check.IGNORED_SETTING)
+    shared = without(task, {"window", "for_each"})
+    defaults = {"task" if key == "name" else key: entry for key, entry in shared.entries.items()}
+    steps = job.entries["steps"].value
+    if defaults and isinstance(steps, MappingNode):
+        entries = {}
+        for name, entry in steps.entries.items():
+            step = _merge(entry.value, MappingNode(defaults, task.position), "task", problems)
+            entries[name] = Entry(entry.position, _without_foreign_requirements(step, "task", job.position.file))
+        job = with_value(job, "steps", MappingNode(entries, steps.position))
     window = {key: entry for key, entry in task.entries.items() if key == "window"}
-    return MappingNode({**_without(job, {"task"}).entries, **window}, job.position)
+    return MappingNode(without(job, {"task"}).entries | window, job.position)
+
+
+def _without_foreign_requirements(task: Node, plugin_key: str, own_file: str) -> Node:
+    """Remove inherited `requirements` from a task or step that runs no shell command."""
+    requirements = node_at(task, "requirements")
+    if requirements is None or requirements.position.file == own_file or text_at(task, plugin_key) == SHELL:
+        return task
+    return without(task, {"requirements"})
 
 
 def _with_window_of_version(job: MappingNode) -> MappingNode:
@@ -133,37 +144,27 @@ def _with_window_of_version(job: MappingNode) -> MappingNode:
     if task is None or window is None or not isinstance(window.value, MappingNode):
         return job
     inherited = {key for key, entry in window.value.entries.items() if entry.position.file != job.position.file}
-    foreign = inherited.intersection(_OF_OTHER_VERSIONS.get(_text_at(job, "version"), ()))
-    return _with(job, "task", _with(task.value, "window", _without(window.value, foreign)))
-
-
-def _with(mapping: Node, key: str, value: Node) -> MappingNode:
-    assert isinstance(mapping, MappingNode)
-    return MappingNode({**mapping.entries, key: Entry(mapping.entries[key].position, value)}, mapping.position)
-
-
-def _without(mapping: Node, keys: Collection[str]) -> MappingNode:
-    assert isinstance(mapping, MappingNode)
-    return MappingNode({key: entry for key, entry in mapping.entries.items() if key not in keys}, mapping.position)
+    foreign = inherited.intersection(_OF_OTHER_VERSIONS.get(text_at(job, "version"), ()))
+    return with_value(job, "task", with_value(task.value, "window", without(window.value, foreign)))
 
 
 @lru_cache(maxsize=64)
 def _parent(text: str, file: str) -> tuple[MappingNode | None, tuple[Problem, ...]]:
     """Compose a `this.yaml` once for all jobs below it. Nodes are never changed, so they can be shared."""
     problems = Problems()
-    node = compose(text, file, problems)
+    node = expand(compose(text, file, problems), problems)
     if node is not None and not isinstance(node, MappingNode):
         problems.add(node.position, "", "expected a mapping")
         node = None
     if node is not None and NEVER_INHERITED in node.entries:
         position = node.entries[NEVER_INHERITED].position
         problems.add(position, NEVER_INHERITED, "has no effect, because names are not inherited", Severity.WARNING)
-        node = _without(node, {NEVER_INHERITED})
-    if node is not None and _text_at(node, "behavior.batch_size"):
+        node = without(node, {NEVER_INHERITED})
+    if batch_size := entry_at(node, "behavior.batch_size"):
         message = (
             "cannot be inherited, because it depends on each job's code; set it in the jobs that are safe to batch"
         )
-        problems.add(node.entries["behavior"].position, "behavior.batch_size", message)
+        problems.add(batch_size.position, "behavior.batch_size", message)
     trigger = node.entries["trigger"].value if node is not None and "trigger" in node.entries else None
     for key, entry in trigger.entries.items() if isinstance(trigger, MappingNode) else ():
         if key in ("files", "watch", "success"):
@@ -182,13 +183,13 @@ def _merge(own: Node, inherited: Node, path: str, problems: Problems) -> Node:
         if path in UNIONS and (own.items or path not in _CLEARABLE):
             return _union(own, inherited)
         return own
-    if not isinstance(own, type(inherited)):
+    if not (isinstance(inherited, Scalar) and (isinstance(own, Scalar) or path in _ALWAYS_INHERITED)):
         problems.add(inherited.position, path.replace("[]", ""), _mismatch(own))
     return own
 
 
 def _mismatch(own: Node) -> str:
-    kind = {Scalar: "a string", SequenceNode: "a list", MappingNode: "a mapping"}[type(own)]
+    kind = "a string" if isinstance(own, Scalar) else kind_of(own)
     place = f"{own.position.file}:{own.position.line}"
     return f"cannot merge this value with {kind} at {place}; both must be the same type"
 
@@ -212,7 +213,7 @@ def _mappings(own: MappingNode, inherited: MappingNode, path: str, problems: Pro
 def _is_given(mapping: MappingNode, key: str) -> bool:
     """Return whether a key has a list or a text that is not blank."""
     entry = mapping.entries.get(key)
-    return entry is not None and (isinstance(entry.value, SequenceNode) or bool(_text_at(mapping, key).strip()))
+    return entry is not None and (isinstance(entry.value, SequenceNode) or bool(text_at(mapping, key).strip()))
 
 
 def _is_free(path: str) -> bool:
@@ -224,21 +225,42 @@ def _without_rivals(own: MappingNode, inherited: MappingNode, path: str) -> Mapp
     """Remove inherited keys if the nearer document sets the same thing in another way."""
     if path in _RIVALS:
         given = (key for key in _RIVALS[path] if _is_given(own, key))
-        return _without(inherited, {rival for key in given for rival in _RIVALS[path][key]})
+        return without(inherited, {rival for key in given for rival in _RIVALS[path][key]})
     if path in ("task", "hooks[]"):
         return _without_variables_of(own, inherited)
     if not path:
         if (task := inherited.entries.get("task")) and isinstance(task.value, MappingNode):
             names = _names_in(own, "env") | _names_in(own, "secrets")
-            inherited = _with(inherited, "task", _without_names(task.value, _VARIABLE_KEYS, names))
-        return _without_variables_of(own, inherited)
+            inherited = with_value(inherited, "task", _without_names(task.value, _VARIABLE_KEYS, names))
+        return _without_variables_of(own, _without_contradicted(own, inherited))
     if path == "metadata":
         # `airflow` is another name for `scheduler`.
         for name, alias in (("airflow", "scheduler"), ("scheduler", "airflow")):
             mine, theirs = own.entries.get(alias), inherited.entries.get(name)
             if mine and theirs and isinstance(mine.value, MappingNode) and isinstance(theirs.value, MappingNode):
-                inherited = _with(inherited, name, _without(theirs.value, mine.value.entries))
+                inherited = with_value(inherited, name, without(theirs.value, mine.value.entries))
     return inherited
+
+
+def _without_contradicted(own: MappingNode, inherited: MappingNode) -> MappingNode:
+    """Remove what the inherited keywords `window` and `timezone` imply, if the nearer document contradicts it."""
+    size = node_at(own, "task.window.size")
+    has_no_window = isinstance(size, Scalar) and not size.text and not text_at(own, "task.window.preset")
+    if has_no_window or node_at(own, "state") is not None:
+        inherited = _without_implied(inherited, ["behavior", "needs_ticks"])
+    if has_no_window:
+        inherited = _without_implied(inherited, ["behavior", "wait_for_window"])
+    if node_at(own, "schedule.location") is not None:
+        inherited = _without_implied(inherited, ["task", "window", "location"])
+    return inherited
+
+
+def _without_implied(mapping: MappingNode, path: list[str]) -> MappingNode:
+    key, *below = path
+    value = node_at(mapping, key)
+    if below and isinstance(value, MappingNode):
+        return with_value(mapping, key, _without_implied(value, below))
+    return without(mapping, {key}) if isinstance(value, Implied) else mapping
 
 
 def _without_variables_of(own: MappingNode, inherited: MappingNode) -> MappingNode:
@@ -262,10 +284,10 @@ def _without_names(mapping: MappingNode, keys: Collection[str], names: Collectio
     for key in mapping.entries.keys() & keys:
         node = mapping.entries[key].value
         if isinstance(node, MappingNode):
-            mapping = _with(mapping, key, _without(node, names))
+            mapping = with_value(mapping, key, without(node, names))
         elif isinstance(node, SequenceNode):
             items = [item for item in node.items if not (isinstance(item, Scalar) and item.text in names)]
-            mapping = _with(mapping, key, SequenceNode(items, node.position))
+            mapping = with_value(mapping, key, SequenceNode(items, node.position))
     return mapping
 
 
@@ -290,11 +312,4 @@ def _union(own: SequenceNode, inherited: SequenceNode) -> SequenceNode:
 
 def _identity(item: Node, path: str) -> tuple[str, ...]:
     """Return what identifies an item of a list: the texts of its keys."""
-    return tuple(_text_at(item, key) for key in LIST_KEYS[path])
-
-
-def _text_at(node: Node | None, key: str) -> str:
-    for name in key.split("."):
-        entry = node.entries.get(name) if isinstance(node, MappingNode) else None
-        node = entry.value if entry else None
-    return node.text if isinstance(node, Scalar) and not is_null(node) else ""
+    return tuple(text_at(item, key) for key in LIST_KEYS[path])

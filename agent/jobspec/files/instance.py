@@ -15,6 +15,7 @@ from agent.jobspec.files.asset_parsers import SOURCES_MAX
 from agent.jobspec.files.conditions import read_when, reject_when
 from agent.jobspec.files.environment import read_environment
 from agent.jobspec.files.item_lists import listed
+from agent.jobspec.files.keywords import INSTANCE_KEYWORDS
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.requirements import read_requirements
 from agent.jobspec.files.retry import read_hook_retry
@@ -48,14 +49,17 @@ def read_task(reader: Reader, version: int, freed: Collection[str]) -> TaskSpec:
     """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
     task = TaskSpec(**task_keys(reader, "name", freed), window=task_window(reader, version))
     reject_when(reader)
-    reader.close(dict.fromkeys(("reads", "writes", *OF_JOB), "the top level of the job") | _OF_METADATA)
+    reader.close(
+        dict.fromkeys(("run", "retries", "retry_delay", "reads", "writes", *OF_JOB), "the top level of the job")
+        | _OF_METADATA
+    )
     return task
 
 
 def task_keys(reader: Reader, plugin_key: str, freed: Collection[str]) -> dict[str, Any]:
     """Read what a task and a step have in common, as fields of `TaskSpec`. freed: see `read_environment`."""
     return {
-        "name": reader.required(plugin_key, INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
+        "name": _plugin(reader, plugin_key),
         "version": reader.string("version", ""),
         **_config_keys(reader, freed),
         "requirements": read_requirements(reader),
@@ -74,7 +78,7 @@ def task_keys(reader: Reader, plugin_key: str, freed: Collection[str]) -> dict[s
 def read_hook(reader: Reader, freed: Collection[str]) -> HookSpec:
     """Read one of a job's `hooks`."""
     hook = HookSpec(
-        name=reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
+        name=_plugin(reader, "name"),
         instance=reader.string("instance", "", pattern=INSTANCE_NAME, expected=f"1 to 100 {CHARACTERS}"),
         after=reader.strings("after"),
         version=reader.string("version", ""),
@@ -96,8 +100,15 @@ def read_hook(reader: Reader, freed: Collection[str]) -> HookSpec:
     if hook.discards_steps and hook.hooktype is not HookType.TEARDOWN:
         reader.problem("discards_steps", "only applies to teardown hooks; set `hooktype: teardown`, or remove the key")
     reader.find("type")
-    reader.close()
+    reader.close(keywords=INSTANCE_KEYWORDS)
     return hook
+
+
+def _plugin(reader: Reader, key: str) -> str:
+    if not reader.has(key):
+        reader.missing(key, "there is nothing to run; add `run: COMMAND`, or name a plugin here")
+        return ""
+    return reader.required(key, INSTANCE_EXPECTED, pattern=INSTANCE_NAME)
 
 
 def read_memory(reader: Reader, key: str) -> str:
@@ -225,8 +236,8 @@ def read_window(task: Reader, version: int) -> WindowSpec | None:
 
 def _check_window(reader: Reader, spec: WindowSpec, version: int) -> None:
     """Add the problems of a window to its reader. version 0 = unknown."""
-    if spec.preset and spec != WindowSpec(preset=spec.preset):
-        reader.problem("preset", "a preset cannot be combined with `size`, `shift_by`, `truncate_to` or `location`")
+    if spec.preset and spec != WindowSpec(preset=spec.preset, location=spec.location):
+        reader.problem("preset", "a preset cannot be combined with `size`, `shift_by` or `truncate_to`")
     if spec.preset or not version:
         return
     try:

@@ -2,17 +2,42 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final
 
 import msgspec
 
 from agent.jobspec.task_outputs import TOO_DEEP, value_problem
-from agent.jobspec.yaml_document import shorten
+from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, is_null, shorten
 
 _SEPARATOR: Final = re.compile(r"[,\n]")
 _MEANT_AS_JSON: Final = re.compile(r"""\[\s*["'{]|\[[^\]]*\Z|\{[^}]*\Z""")
 """A value of a text that is a broken list or a map. Names such as `[dbo].[orders]` do not match."""
+_TYPED: Final = re.compile(r"true|false|0|-?[1-9][0-9]{0,14}|-?(0|[1-9][0-9]{0,9})\.[0-9]{0,3}[1-9]")
+"""The booleans and numbers that a template prints as they are written, unlike `4.0`, `010` and `1e3`."""
+_CAPITAL_BOOLEANS: Final = ("True", "TRUE", "False", "FALSE")
+
+
+def as_values(node: Node) -> Node:
+    """Return `for_each.values` for the keyword `for_each`. A list with more than strings becomes a JSON text."""
+    if not isinstance(node, Sequence) or any(map(is_null, node.items)):
+        return node
+    values = [_typed(item, is_nested=False) for item in node.items]
+    if all(isinstance(value, str) for value in values):
+        return node
+    return Scalar(json.dumps(values), False, node.position)
+
+
+def _typed(node: Node, *, is_nested: bool) -> object:
+    """Return a node as a JSON value. is_nested: it is part of an item, where `False` must not become a true string."""
+    if isinstance(node, MappingNode):
+        return {key: _typed(entry.value, is_nested=True) for key, entry in node.entries.items()}
+    if isinstance(node, Sequence):
+        return [_typed(item, is_nested=True) for item in node.items]
+    if node.plain and (_TYPED.fullmatch(node.text) or (is_nested and node.text in _CAPITAL_BOOLEANS)):
+        return json.loads(node.text.lower())
+    return None if is_null(node) else node.text
 
 
 def listed(text: str) -> list[object]:

@@ -32,6 +32,7 @@ from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
 from agent.jobspec.files.job_dump import dump_job
+from agent.jobspec.files.keywords import JOB_KEYWORDS, expand
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
 from agent.jobspec.files.partitions import with_partitions
@@ -42,6 +43,7 @@ from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.tickless import check_tickless
 from agent.jobspec.files.trigger import with_trigger
 from agent.jobspec.files.volumes import read_volumes
+from agent.jobspec.files.window_zone import with_window_zone
 from agent.jobspec.files.workdir import with_workdir
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
@@ -88,6 +90,7 @@ from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
 from agent.util import pod_templates
 from prime._contract import BATCH_SIZE_MAX
+from prime._habits import habits
 
 __all__ = ["HookType", "JobSpec", "ParsedJob", "TriggerRule", "WindowSpec", "dump_job", "parse_job"]
 
@@ -95,7 +98,7 @@ _IN_NOTIFY: Final = "has no effect; events are sent to the channels in behavior.
 # Keys that Optimus knows or its older examples have, and that prime ignores.
 _NOTES: Final = {
     "asset": "has no effect; assets are the files in the job's `assets` folder",
-    "notify": "has no effect here; move it to behavior.notify",
+    "notify": "has no effect here; list only the channels, or move it to behavior.notify",
     "behavior.notify[].channel": "has no effect; rename this key to `channels`",
     "hooks[].type": "has no effect; the type comes from the plugin, or from the hook's `hooktype` key",
     **{
@@ -110,44 +113,31 @@ _NOTES: Final = {
     },
 }
 
-# Keys that users put at the top level, where Optimus silently ignores them, and keywords of `@prime.job`.
-_MOVED = {
-    "after": "schedule.after",
-    "approval": "task.approval",
-    "catch_up": "behavior.catch_up",
+_NO_MAPPING: Final = {
+    "schedule": 'for a cron expression, write `cron: "30 2 * * *"`',
+    "task": "for a shell command, write `run: COMMAND`",
+    "steps": "steps run concurrently, so order them with `after`: `send: {run: make send, after: build}`",
+}
+_ONLY_IN_BEHAVIOR: Final = (
+    *("catch_up", "depends_on_past", "disable_after", "keep_logs", "max_active_runs", "max_active_steps"),
+    *("needs_ticks", "on_agent_lost", "overlap", "queue_timeout", "retry", "start_within", "starts_disabled"),
+    *("wait_for_window", "webhook", "workspace"),
+)
+# Keys that users put at the wrong level, where Optimus silently ignores them.
+_MOVED: Final = {
+    **JOB_KEYWORDS,
+    **{key: f"behavior.{key}" for key in _ONLY_IN_BEHAVIOR},
+    **{key: f"schedule.{key}" for key in ("end_date", "interval", "start_date")},
+    **{key: f"task.{key}" for key in ("config", "executor")},
+    **{key: f"metadata.{key}" for key in ("pull", "resource")},
     "catchup": "behavior.catch_up",
-    "cron": "schedule.interval",
-    "for_each": "task.for_each",
     "depends_on": "dependencies",
-    "needs": "dependencies",
-    "retries": "behavior.retry.count",
-    "retry_delay": "behavior.retry.delay",
-    "run": "task.config.SCRIPT, and set task.name to shell",
-    "start": "schedule.start_date",
-    "timezone": "schedule.location",
-    "batch_size": "behavior.batch_size",
-    "check_rows": "behavior.check_rows",
-    "compare_data": "behavior.compare_data",
-    "expect_gaps": "behavior.expect_gaps",
-    "config": "task.config",
-    "depends_on_past": "behavior.depends_on_past",
-    "end_date": "schedule.end_date",
-    "executor": "task.executor",
-    "interval": "schedule.interval",
-    "needs_ticks": "behavior.needs_ticks",
-    "lookback": "behavior.lookback",
-    "on_stale": "behavior.on_stale",
-    "memory": "metadata.resource.request.memory",
-    "pool": "metadata.scheduler.pool",
-    "pull": "metadata.pull",
-    "resource": "metadata.resource",
-    "retry": "behavior.retry",
-    "start_date": "schedule.start_date",
-    "timeout": "behavior.timeout",
-    "times": "schedule.times",
-    "wait_for_window": "behavior.wait_for_window",
-    "webhook": "behavior.webhook",
-    "workspace": "behavior.workspace",
+    "run": "the top level of the job",
+}
+
+_HABITS: Final = {
+    **habits("task key", "job key"),
+    "assets": "put each file in the `assets` folder beside the job.yaml",
 }
 
 JOB_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{2,219}")
@@ -196,8 +186,8 @@ def parse_job(text: str, file: str, parents: Sequence[tuple[str, str]] = (), nam
         names: returns the jobs that a pattern in its dependencies can match.
     """
     problems = Problems()
-    reading = Reading(problems, _NOTES)
-    node = inherit(compose(text, file, problems), parents, problems)
+    reading = Reading(problems, _NOTES, _NO_MAPPING)
+    node = inherit(expand(compose(text, file, problems), problems), parents, problems)
     reader = Reader.of_document(node, file, reading)
     patterns = Patterns(names)
     job = read_job(reader, patterns)
@@ -269,14 +259,14 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_workdir(with_partitions(job, reader), reader)
-    job = with_start(with_implied_behavior(job), reader.child("schedule"))
+    job = with_start(with_implied_behavior(with_window_zone(job)), reader.child("schedule"))
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)
     check_tickless(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
-    reader.close(_MOVED)
+    reader.close(_MOVED, _HABITS, JOB_KEYWORDS)
     return job
 
 

@@ -7,7 +7,7 @@ path, and continues with the default. So one pass finds all mistakes.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeVar
@@ -45,11 +45,13 @@ class Reading:
 
     Attributes:
         notes: the shape of a path (`hooks[].alert`) -> a warning that is given if the path exists.
+        hints: the shape of a mapping's path -> what to write if it has another kind of value.
         positions: the place of every value that was read, by its path.
     """
 
     problems: Problems = field(default_factory=Problems)
     notes: Mapping[str, str] = field(default_factory=dict)
+    hints: Mapping[str, str] = field(default_factory=dict)
     positions: dict[str, Position] = field(default_factory=dict)
 
 
@@ -307,7 +309,7 @@ class Reader:
             absent = MappingNode({}, self._position) if self._node else None
             return Reader(absent, self._position, self._reading, path, shape)
         if not isinstance(node, MappingNode):
-            self.problem(key, f"expected a mapping, got {kind_of(node)}")
+            self.problem(key, f"expected a mapping, got {kind_of(node)}", hint=self._reading.hints.get(shape, ""))
             return Reader(None, node.position, self._reading, path, shape)
         return Reader(node, node.position, self._reading, path, shape)
 
@@ -337,11 +339,17 @@ class Reader:
         node = self.find(key)
         return [node] if isinstance(node, Scalar) else self._items(key)
 
-    def close(self, moved: Mapping[str, str] | None = None, hints: Mapping[str, str] | None = None) -> None:
+    def close(
+        self,
+        moved: Mapping[str, str] | None = None,
+        hints: Mapping[str, str] | None = None,
+        keywords: Iterable[str] = (),
+    ) -> None:
         """Report the keys that were never read, except `x-...` at the top, which hold anchors for the rest of the file.
 
         moved: key -> path, for keys that users often put here by mistake.
         hints: key -> what to write instead, for the keys of other tools.
+        keywords: valid keys that were expanded before reading.
         """
         if not self._node:
             return
@@ -352,7 +360,9 @@ class Reader:
             if hints and (advice := hints.get(key)):
                 self._reading.problems.add(entry.position, path, f"unknown key {shorten(key)}", hint=advice)
                 continue
-            hint = f"; move it to {moved[key]}" if moved and key in moved else nearest(key, self._read_keys)
+            hint = (
+                f"; move it to {moved[key]}" if moved and key in moved else nearest(key, [*self._read_keys, *keywords])
+            )
             self._reading.problems.add(entry.position, path, f"unknown key {shorten(key)}{hint}")
 
     def _shape_of(self, key: str) -> str:

@@ -19,12 +19,15 @@ from agent.jobspec.files.instance import (
     task_keys,
     task_window,
 )
+from agent.jobspec.files.keywords import INSTANCE_KEYWORDS, JOB_KEYWORDS
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
 from agent.jobspec.jobspec import STEPS_MAX, StepSpec, TaskSpec, TriggerRule
-from agent.jobspec.yaml_document import nearest
+from agent.jobspec.yaml_document import MappingNode, nearest
+from prime._habits import habits
 
-_PLUGIN_KEY: Final = "`task`, which names the plugin"
+_MOVED: Final = dict.fromkeys((*JOB_KEYWORDS, *OF_JOB), "the top level of the job")
+_HABITS: Final = habits("task key", "step key")
 _OF_ITEM: Final = re.compile(r"(.+)\.[0-9]+")
 
 
@@ -35,7 +38,7 @@ def read_work(job: Reader, version: int, freed: Collection[str]) -> tuple[TaskSp
     if job.has("task"):
         job.problem("task", "conflicts with `steps`; move the task into `steps`")
     readers = job.named("steps")
-    if not 0 < len(readers) <= STEPS_MAX:
+    if isinstance(job.find("steps"), MappingNode) and not 0 < len(readers) <= STEPS_MAX:
         job.problem("steps", f"expected 1 to {STEPS_MAX} steps keyed by name, got {len(readers)}")
         readers = []
     steps = tuple(_step(name, reader, freed) for name, reader in readers)
@@ -67,7 +70,7 @@ def _step(name: str, reader: Reader, freed: Collection[str]) -> StepSpec:
     )
     if step.trigger_rule is not None and not step.after:
         reader.problem("trigger_rule", "requires upstream steps; list them in `after`")
-    reader.close({**dict.fromkeys(("window", *OF_JOB), "the top level of the job"), "name": _PLUGIN_KEY})
+    reader.close(_MOVED, _HABITS, INSTANCE_KEYWORDS)
     return step
 
 

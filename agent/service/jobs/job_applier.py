@@ -12,9 +12,8 @@ import msgspec
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.bundle import INCREMENTAL
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import JobSpec, NeedsTicks, WindowSpec
+from agent.jobspec.jobspec import INCREMENTAL, JobSpec, NeedsTicks, WindowSpec
 from agent.jobspec.plain_wording import hides_ticks
 from agent.jobspec.python_calls import Kind, is_from_airflow, step_kind
 from agent.jobspec.timing.window import NO_TRUNCATION
@@ -157,7 +156,7 @@ class JobApplier:
         )
         pruned = names if prune_partitions else []
         if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
-            await refuse_newer_keys(context, rows.blobs.values())
+            await refuse_newer_keys(context, project, rows.blobs.values())
             stored = await self._with_watchers(project, namespace, rows)
             command = put_command(context.now_ms(), project, self._table.rows.projects.get(project, Project()), stored)
             command = replace(

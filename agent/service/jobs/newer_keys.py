@@ -8,25 +8,30 @@ from __future__ import annotations
 
 import dataclasses
 import pkgutil
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 from functools import cache
 
 import msgspec
 
+from agent.jobspec.bundle import timing_bundle
+from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import WindowSpec
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
+from agent.runtable.rows.catalog_rows import Project
 from agent.service.context import Context
 
 
-async def refuse_newer_keys(context: Context, blobs: Iterable[JobBlob]) -> None:
+async def refuse_newer_keys(context: Context, project: str, blobs: Iterable[JobBlob]) -> None:
     """Raise Refusal("feature_level") if the cluster still has an agent that cannot run one of these jobs."""
     if context.replica.table.rows.level >= levels.NEWEST:
         return
+    presets = context.replica.table.rows.projects.get(project, Project()).presets
     for blob in blobs:
         assets = [await context.load(digest) for digest in blob.assets.values()]
-        for what in (*_newer_keys(blob.job, ""), *_newer_values(blob, assets)):
+        for what in (*_newer_keys(blob.job, ""), *_newer_values(blob, assets, presets)):
             context.replica.refuse_newer(levels.NEWEST, f"{what} in job {blob.job.name}")
 
 
@@ -61,9 +66,14 @@ def _default_of(field: dataclasses.Field[object]) -> object:
     return field.default_factory() if callable(field.default_factory) else field.default
 
 
-def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
+def _newer_values(blob: JobBlob, assets: Iterable[bytes], presets: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
     texts = (msgspec.json.encode(blob.job), *assets)
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"
+    job = blob.job
+    if (window := job.task.window) and window.preset and window.location:
+        bare = dataclasses.replace(job, task=dataclasses.replace(job.task, window=WindowSpec(preset=window.preset)))
+        if len({zone_of(timing_bundle(one, "", "", presets)) for one in (job, bare)}) > 1:
+            yield f"a time zone for the window {window.preset}"

@@ -46,6 +46,17 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         await agent.ok("POST", JOBS, sent)
 
 
+@pytest.mark.parametrize(("zone", "status"), [("Asia/Tokyo", 409), ("UTC", 200)])
+@in_loop
+async def test_an_incremental_window_with_a_zone_waits_for_the_last_upgrade(tmp_path: Path, zone: str, status: int):
+    keys = f"cron: '@daily'\nstart: 2026-01-01\nwindow: incremental\ntimezone: {zone}\n"
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.PREVIOUS
+        await agent.apply()
+        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", keys)}]}
+        assert (await agent.call("POST", JOBS, sent))[0] == status
+
+
 @in_loop
 async def test_requirements_need_their_archive_and_wait_for_the_last_upgrade(tmp_path: Path) -> None:
     entry = entry_for("a.txt")

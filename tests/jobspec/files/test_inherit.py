@@ -167,9 +167,11 @@ def test_an_older_job_inherits_only_the_keys_that_its_window_has(version: int) -
     assert job.task.window == WindowSpec(size="24h", offset="1h")
 
 
-def test_a_zone_alone_does_not_silently_replace_an_inherited_preset() -> None:
-    found = errors(MINIMAL + "  window: {location: Europe/Berlin}\n", "task: {window: {preset: p}}\n")
-    assert list(map(gist, found)) == ["0/this.yaml:1:25: task.window.preset"]
+def test_a_zone_alone_keeps_an_inherited_preset() -> None:
+    job = parse_job(
+        MINIMAL + "  window: {location: Europe/Berlin}\n", "job.yaml", [("t", "task: {window: {preset: p}}")]
+    )
+    assert job.job.task.window == WindowSpec(preset="p", location="Europe/Berlin")
 
 
 NIGHTLY = "schedule: {start_date: 2026-01-01, interval: 0 2 * * *, except: [2026-05-01]}\n"

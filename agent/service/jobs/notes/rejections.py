@@ -29,7 +29,9 @@ async def foreseen_rejections(
         name = blob.job.name
         try:
             refuse_other_namespace(catalog.table, project, namespaces[name], [name])
-            await refuse_newer_keys(context, [msgspec.structs.replace(blob, assets={})])  # a plan stores no assets
+            await refuse_newer_keys(
+                context, project, [msgspec.structs.replace(blob, assets={})]
+            )  # a plan stores no assets
         except Refusal as refusal:
             problems.append(Problem(blob.path, 1, 1, "", refusal.message, hint=refusal.hint))
     return [as_forecast(problem) for problem in problems]
