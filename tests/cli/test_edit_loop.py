@@ -155,9 +155,11 @@ def test_a_run_of_a_job_that_differs_from_the_folder_has_a_note(applied: Prime, 
 @pytest.mark.no_cover
 def test_dev_on_a_published_address_runs_what_was_saved_just_now(tmp_path: Path) -> None:
     """Its own output and data are among the files of the job, and must not cause the next apply."""
-    assert prime("init", "--ci", "none", folder=tmp_path).code == 0
+    (tmp_path / "prime.yaml").write_text("project: shop\n")
     job, said = tmp_path / "jobs/hello/job.yaml", tmp_path / "dev.txt"
-    job.write_text(job.read_text() + "files: [.]\n")
+    job.parent.mkdir(parents=True)
+    task = """{name: shell, config: {SCRIPT: 'echo "hello, you"'}}"""
+    job.write_text(f"version: 3\nname: hello\nowner: me\nfiles: [.]\ntask: {task}\n")
     (tmp_path / ".primeignore").write_text("data/\n")
     command = [*PROGRAM, "dev", "--agents", "1", "--http", "0.0.0.0:0", "--data-dir", "data"]
     with said.open("w") as out, subprocess.Popen(command, cwd=tmp_path, stdout=out, stderr=out) as dev:

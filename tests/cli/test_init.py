@@ -29,9 +29,9 @@ def test_a_new_project_is_valid_and_its_tests_pass(tmp_path: Path) -> None:
     assert prime("init", "my shop", "--with", "python,sql", "--with", "dbt", folder=tmp_path).code == 0
     folder = tmp_path / "my shop"
     validated = prime("job", "validate", "-o", "json", folder=folder)
-    assert (validated.code, validated.json()) == (0, {"jobs": 4, "tests": 5, "errors": [], "warnings": []})
+    assert (validated.code, validated.json()) == (0, {"jobs": 3, "tests": 3, "errors": [], "warnings": []})
     tested = prime("test", "-o", "json", folder=folder, env={"PRIME_PYTHON_CACHE": str(CACHE)})
-    assert (tested.code, tested.json()["passed"]) == (0, 5), tested.json()
+    assert (tested.code, tested.json()["passed"]) == (0, 3), tested.json()
 
 
 @pytest.mark.e2e
@@ -79,20 +79,36 @@ def test_the_workflow_deploys_the_default_branch_whatever_its_name(
     assert "github.actor != 'dependabot[bot]'" in workflow["jobs"]["plan"]["if"].split(" && ")
 
 
-def test_existing_files_stay(tmp_path: Path) -> None:
-    (tmp_path / "optimus.yaml").write_text("mine")
-    assert prime("init", folder=tmp_path).code == 2
-    assert [path.name for path in tmp_path.iterdir()] == ["optimus.yaml"]
+@pytest.mark.parametrize("options", [(), ("--minimal",), ("--with", "sql")])
+@pytest.mark.parametrize("name", ["optimus.yaml", "prime.yaml"])
+def test_an_existing_project_file_gets_no_rival(tmp_path: Path, name: str, options: tuple[str, ...]) -> None:
+    (tmp_path / name).write_text("mine")
+    assert prime("init", *options, folder=tmp_path).code != 0
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {name: "mine"}
+
+
+@pytest.mark.parametrize(
+    ("options", "keys"), [((), ["project", "jobs"]), (("--minimal",), ["project"]), (("--with", "python"), ["project"])]
+)
+def test_the_project_file_has_only_the_name_and_the_jobs(
+    tmp_path: Path, options: tuple[str, ...], keys: list[str]
+) -> None:
+    assert prime("init", "shop", *options, folder=tmp_path).code == 0
+    written = yaml.safe_load((tmp_path / "shop/prime.yaml").read_text())
+    assert (list(written), written["project"]) == (keys, "shop")
+    validated = prime("job", "validate", "-o", "json", folder=tmp_path / "shop").json()
+    assert (validated["jobs"], validated["errors"], validated["warnings"]) == (1, [], [])
 
 
 def test_editors_find_the_schema_of_each_file(tmp_path: Path) -> None:
     assert prime("init", "--with", "python,sql,dbt", folder=tmp_path).code == 0
     files = [path for path in tmp_path.rglob("*.yaml") if ".github" not in path.parts]
-    assert len(files) == 9
+    assert len(files) == 7
     for path in files:
         schema = path.parent / path.read_text().partition("\n")[0].partition("$schema=")[2]
         assert schema.read_text() == prime("schema", kind_of(path)).out
     settings = tmp_path / ".vscode/settings.json"
+    assert ".schemas/prime.json" in settings.read_text()
     assert all((tmp_path / name).is_file() for name in json.loads(settings.read_text())["yaml.schemas"])
     settings.write_text("// mine")
     (tmp_path / ".schemas/job.json").write_text("old")
@@ -108,6 +124,7 @@ def test_jobs_are_added_to_an_existing_project_and_replace_nothing(folder: Path)
     (folder / "plugins/dbt.yaml").write_text(PLUGIN.replace("say", "dbt"))
     assert prime("init", "--with", "sql", folder=folder / "sales/greet").code == 0
     assert prime("job", "validate", "-o", "json", folder=folder).json()["jobs"] == 2
+    assert not (folder / "prime.yaml").exists()
     before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
     assert [prime("init", "--with", task, folder=folder).code for task in ("sql", "python", "dbt", "r")] == [2] * 4
     assert {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()} == before
@@ -122,7 +139,8 @@ def test_a_folder_of_dags_joins_the_new_project_with_disabled_schedules(tmp_path
     folder = load_folder(tmp_path)
     assert (folder.problems, folder.project.config) == ([], {"scheduler": "external"})
     assert {*folder.project.namespaces[0].airflow.entries} == {"dags", "requirements.txt", "plugins", "include"}
-    assert (folder.project.namespaces[0].job_path, (tmp_path / "jobs").exists()) == ("", False)
+    assert list(yaml.safe_load((tmp_path / "prime.yaml").read_text())) == ["project", "namespaces"]
+    assert not (tmp_path / "jobs").exists()
     steps = yaml.safe_load((tmp_path / ".github/workflows/prime.yaml").read_text())["jobs"]["test"]["steps"]
     assert steps[-1] == {"run": "prime job validate --environment production"}  # `prime test` needs a test
 

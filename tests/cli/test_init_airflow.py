@@ -169,7 +169,7 @@ def init(tmp_path: Path, index: str) -> Init:
         done = prime("init", "--ci", "none", *options, folder=root, env={**env, "UV_DEFAULT_INDEX": f"{index}/{kind}"})
         assert done.code == 0, done.err
         assert {name: (root / name).read_text() for name in files} == files
-        assert "pw-of" not in done.err + (root / "optimus.yaml").read_text()
+        assert "pw-of" not in done.err + (root / "prime.yaml").read_text()
         folder = load_folder(root)
         assert folder.problems == []
         airflow = folder.project.namespaces[0].airflow

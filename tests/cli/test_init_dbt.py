@@ -175,7 +175,7 @@ def test_a_file_that_is_no_yaml_creates_nothing_and_is_not_quoted(tmp_path: Path
     write(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": "a: 1\npassword: @sesame"})
     done = prime("init", folder=tmp_path)
     assert (done.code, "profiles.yml:2" in done.err, "sesame" in done.err) == (2, True, False)
-    assert not (tmp_path / "optimus.yaml").exists()
+    assert not (tmp_path / "prime.yaml").exists()
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])

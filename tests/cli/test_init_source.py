@@ -83,7 +83,7 @@ def test_an_image_is_added_to_a_project_and_replaces_no_file(tmp_path: Path) -> 
     (tmp_path / "Dockerfile").write_text("mine")
     assert prime("init", folder=tmp_path).code == 0
     subprocess.run((ACTIONLINT, workflow), check=True)
-    assert prime("init", "--image", folder=tmp_path / "jobs").code == 0
+    assert prime("init", "--image", folder=tmp_path / ".github").code == 0
     assert "docker" not in workflow.read_text()
     workflow.unlink()
     (tmp_path / "prime.Dockerfile").write_text("mine")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import tempfile
@@ -13,6 +14,7 @@ from threading import Thread
 
 import pytest
 
+from agent.project.folder import load_folder
 from tests.cli.terminal import UNUSED_URL, Answer, prime
 from tests.e2e.preloaded import PROGRAM
 from tests.framework.waiting import until
@@ -261,4 +263,7 @@ def test_runs_that_a_task_leaves_unfinished_are_named(project: Project) -> None:
 
 def test_a_minimal_project_says_how_to_use_an_existing_requirements_file(tmp_path: Path) -> None:
     (tmp_path / "requirements.txt").write_text("six\n")
-    assert "`requirements: requirements.txt`" in prime("init", "--minimal", folder=tmp_path).err
+    (line,) = re.findall("`(namespaces: .*)`", prime("init", "--minimal", folder=tmp_path).err)
+    with (tmp_path / "prime.yaml").open("a") as file:
+        file.write(line)
+    assert load_folder(tmp_path).project.namespaces[0].requirements == "requirements.txt"

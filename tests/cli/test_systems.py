@@ -33,7 +33,14 @@ from agent.cli.main import cli
 done = {line: CliRunner().invoke(cli, line.split(), catch_exceptions=False) for line in sys.argv[1:]}
 print(json.dumps({line: (one.exit_code, one.output) for line, one in done.items()}))
 """
-OFFLINE = ["init --with python", "schema", "job validate", "job compile hello --at 2026-01-05", "test --level render"]
+OFFLINE = [
+    "init",
+    "init --with python",
+    "schema",
+    "job validate",
+    "job compile hello --at 2026-01-05",
+    "test --level render",
+]
 WITH_AGENT = ["dev --http 127.0.0.1:9200", "test", "agent start"]
 
 
@@ -64,8 +71,8 @@ def test_tasks_run_under_the_limit_of_a_desktop_with_the_programs_of_the_user(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert prime("init", "--ci", "none", folder=tmp_path).code == 0
-    job, program = tmp_path / "jobs/hello/job.yaml", tmp_path / "bin/greet"
-    job.write_text(job.read_text().replace('echo "hello,', 'greet "'))
+    job, program = tmp_path / "prime.yaml", tmp_path / "bin/greet"
+    job.write_text(job.read_text().replace('echo "hello', 'greet "'))
     program.parent.mkdir()
     program.write_text('#!/bin/sh\necho "$UV_GREETING,$1"\n')
     program.chmod(0o755)

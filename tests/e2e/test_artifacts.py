@@ -229,7 +229,7 @@ def test_a_pipeline_test_can_expect_them(shop: Shop) -> None:
 def test_the_minimal_project_runs_locally_and_leaves_its_artifact(tmp_path: Path) -> None:
     assert prime("init", "--minimal", "--image", folder=tmp_path).code == 2
     assert prime("init", "--minimal", folder=tmp_path).code == 0
-    assert sorted(contents(tmp_path)) == [".gitignore", "jobs/jobs.py", "optimus.yaml"]
+    assert sorted(contents(tmp_path)) == [".gitignore", "jobs/jobs.py", "prime.yaml"]
     done = prime("job", "run", "hello", "--local", "--param", "name=Ada", "-o", "json", folder=tmp_path)
     assert done.code == 0, done.err
     assert contents(tmp_path / ".prime/artifacts" / done.json()["run"]["id"]) == {

@@ -76,7 +76,7 @@ class Shop:
 
     def apply(self, change: tuple[str, str]) -> None:
         write(self.root, {path: text.replace(*change).replace("ROOT", str(self.root)) for path, text in FILES.items()})
-        if not (self.root / "shop/optimus.yaml").exists():
+        if not (self.root / "shop/prime.yaml").exists():
             self.typed("init")
             (job,) = self.root.glob("shop/**/job.yaml")  # no tick may come during the test
             job.write_text(job.read_text().replace("\nschedule:\n", '\nschedule:\n  end_date: "2026-04-01"\n'))

@@ -161,10 +161,10 @@ def test_github_builds_the_image_of_restricted_pods(
     write(root, {"jobs/jobs.py": FUNCTION.format(six="1.17.0", executor="kubernetes"), "jobs/query/job.yaml": QUERY})
     write(root, {"dags/this.yaml": pods, "jobs/this.yaml": pods})
     call(laptop, "init", root, "--image")
-    settings = yaml.safe_load((root / "optimus.yaml").read_text())
+    settings = yaml.safe_load((root / "prime.yaml").read_text())
     for key in ("workspace", "shared_home"):  # as docs/from-airflow.md says for pods
         del settings["namespaces"][0]["airflow"][key]
-    write(root, {"optimus.yaml": yaml.safe_dump(settings)})
+    write(root, {"prime.yaml": yaml.safe_dump(settings)})
     template = yaml.safe_load(RIGHTS.with_name("pod-template.yaml").read_text())
     (task,) = template["spec"]["containers"]
     task["securityContext"]["readOnlyRootFilesystem"] = True

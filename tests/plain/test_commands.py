@@ -119,7 +119,7 @@ def test_the_readme_repairs_a_failed_day(mac: Mac) -> None:
 
 
 def test_a_job_is_executed_and_tested_and_nothing_is_left(mac: Mac) -> None:
-    mac.run("prime init --with python --ci none")
+    mac.run("prime init --ci none && prime init --with python")
     assert 'outputs: {"rows": 42}' in mac.run("prime job exec hello")
     assert "plain mode" in mac.run("prime test")
     assert not list(Path(mac.variables["TMPDIR"]).glob("prime-*"))

@@ -81,7 +81,7 @@ def test_a_damaged_capture_creates_no_project_and_names_the_cause(tmp_path: Path
     write(tmp_path, {"file": text.encode(), "shop/dags/a.py": b""})
     done = prime("init", "--capture", "../file", folder=tmp_path / "shop")
     assert (done.code, cause in done.err, "pw-of" in done.err) == (2, True, False)
-    assert not (tmp_path / "shop/optimus.yaml").exists()
+    assert not (tmp_path / "shop/prime.yaml").exists()
 
 
 def test_tasks_get_the_variables_of_the_project_and_none_of_the_pod() -> None:

@@ -7,6 +7,7 @@ import posixpath
 import re
 import shlex
 import shutil
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -26,47 +27,33 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE
 
-PROJECT: Final = """\
-version: 1
-project:
-  name: {name}
-{settings}namespaces:
-  - name: main
+HELLO: Final = """\
+jobs:
+  hello:
+    cron: "0 2 * * *"                 # every night at 2, in UTC unless you set `timezone`
+    # files: [hello.py]               # the scripts and data that it needs from this folder
+    # requirements: requirements.txt  # their Python packages
+    run: |
+      echo "hello from $PRIME_JOB"
+      echo '{"rows": 42}' > "$JOB_DIR/out/outputs.json"
 """
-JOB_PATH: Final = "    job:\n      path: jobs\n"
-JOB: Final = """\
-version: 3
-name: hello
-owner: {owner}
-schedule:
-  start_date: "2026-01-01"
-  interval: 0 2 * * *                 # every night at 2, in UTC
-behavior:
-  needs_ticks: all                    # each run loads its own day; write `latest` if it replaces all data
-task:
-  name: shell
-  window: {{size: 1d}}                  # the day before
-  config:
-    SCRIPT: |
-      echo "hello, {{{{ .START_DATE }}}}"
-      echo '{{"rows": 42}}' > "$JOB_DIR/out/outputs.json"
-"""
+TEST_FILE: Final = "hello.test.yaml"
 TEST: Final = """\
 version: 1
+job: hello
 at: 2026-01-05T02:00:00Z              # the time that the runs stand for
 
 tests:
-  - name: it runs every night for the day before
+  - name: it runs every night
     scope: none                       # compiled, not run
     expect:
       ticks: [2026-01-05T02:00:00Z, 2026-01-06T02:00:00Z]
-      window: {start: 2026-01-04T00:00:00Z, end: 2026-01-05T00:00:00Z}
 
-  - name: it greets the day and counts rows
+  - name: it greets and counts rows
     given: {/shell: real}             # without this, the task would succeed without doing anything
     expect:
       state: success
-      /shell: {output: {has: "hello, 2026-01-04"}, outputs: {rows: 42}}
+      /shell: {output: {has: hello}, outputs: {rows: 42}}
 """
 MINIMAL_JOBS: Final = '''\
 from pathlib import Path
@@ -86,7 +73,6 @@ NOT_MINIMAL: Final = {
     "tasks": "--with",
     **{name: f"--{name}" for name in ("ci", "image", "wheel", "capture", "freeze")},
 }
-HELLO: Final = "jobs/hello/job.yaml"
 LINK_PACKAGE: Final = 'ln -sf "$(prime init --print-package)" .venv/lib/*/site-packages/'  # it is not on PyPI
 _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9_\-.]+")
 
@@ -183,7 +169,7 @@ def init(
     capture: Path | None,
     freeze: Path | None,
 ) -> None:
-    """Create a project in FOLDER, with a first job, its tests, a CI file and editor schemas.
+    """Create a project in FOLDER, with a prime.yaml, a first job, its tests, a CI file and editor schemas.
 
     AGENTS.md teaches AI assistants how to write jobs.
 
@@ -202,13 +188,11 @@ def init(
     adds = bool(tasks or image) and freeze is None and capture is None  # these options also work in an existing project
     if adds and folder == Path() and (root := find_folder(folder)) is not None:
         folder = Path(os.path.relpath(root))
-    project_file = folder / next(iter(project_files(folder)), OPTIMUS_FILE)
-    if adds and project_file.exists():
+    if adds and project_files(folder):
         start = _Start()
         name, jobs = _place_for(folder, tasks) if tasks else ("", "")
-    elif os.path.lexists(project_file):
-        fail(f"{project_file} already exists; choose another folder", USAGE)
     else:
+        _refuse_existing(folder, (OPTIMUS_FILE, PRIME_FILE))
         name = _project_name(folder)
         jobs = "jobs"
         start = _first_files(folder, name, owner, freeze, capture, more=bool(tasks))
@@ -220,23 +204,31 @@ def init(
         files |= _missing_pytest_files(folder, name)
     source = wheel or running_source()
     files |= (deploying := _deploying_files(folder, files, ci, source, image=image))
-    if existing := [file for file in files if os.path.lexists(folder / file)]:
-        fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
-    files = {file: first_line(file) + text for file, text in files.items()}
+    _refuse_existing(folder, files)
+    _create(folder, {file: first_line(file) + text for file, text in files.items()})
     if (folder / EDITOR_SETTINGS).exists():
         note_editor_settings(folder)
-    for_editors = editor_files(folder)
-    _create(folder, files | {file: text for file, text in for_editors.items() if not os.path.lexists(folder / file)})
+    _create(folder, {file: text for file, text in editor_files(folder).items() if not os.path.lexists(folder / file)})
     if deploying:
         _add_source(folder, source)
     for note in start.notes:
         formatting.note(f"note: {plain(note)}")
-    if "python" in tasks or (JOB_PATH in files.get("optimus.yaml", "") and not start.sent):  # not for dbt or Airflow
+    if "python" in tasks or (PRIME_FILE in files and not start.sent):  # not for dbt or Airflow
         _note_link_command(folder)
     _warn_of_passwords(folder, start.sent)
     _print_steps(folder, start.steps, capture)
     if capture is None:
         _print_next_command(folder, list(files), start.unread)
+
+
+def _refuse_existing(folder: Path, files: Iterable[str]) -> None:
+    if existing := [file for file in files if os.path.lexists(folder / file)]:
+        fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
+
+
+def _project_text(name: str, settings: str = "") -> str:
+    """Return the `project` key of a prime.yaml. settings: the lines of its other keys."""
+    return f"project:\n  name: {name}\n{settings}" if settings else f"project: {name}\n"
 
 
 def _missing_pytest_files(folder: Path, name: str) -> dict[str, str]:
@@ -257,26 +249,21 @@ def _project_name(folder: Path) -> str:
 def _init_minimal(folder: Path, owner: str) -> None:
     """Create the three files of `--minimal`. An existing .gitignore is left unchanged."""
     from agent.project.function_packages import USUAL_FILES
-    from agent.project.layout import project_files
 
     context = click.get_current_context()
     for name, flag in NOT_MINIMAL.items():
         if context.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE:
             fail(f"--minimal cannot be combined with {flag}", USAGE, hint="omit one of them")
-    files = {
-        "optimus.yaml": PROJECT.format(name=_project_name(folder), settings="") + JOB_PATH,
-        "jobs/jobs.py": MINIMAL_JOBS.format(owner=owner),
-    }
-    if existing := [file for file in (*project_files(folder), *files) if os.path.lexists(folder / file)]:
-        fail(f"{folder / existing[0]} already exists; choose another folder", USAGE)
+    files = {PRIME_FILE: _project_text(_project_name(folder)), "jobs/jobs.py": MINIMAL_JOBS.format(owner=owner)}
+    _refuse_existing(folder, (OPTIMUS_FILE, *files))
     if os.path.lexists(folder / ".gitignore"):
         formatting.note(f"{folder / '.gitignore'} was left unchanged")
     else:
         files[".gitignore"] = MINIMAL_IGNORED
     _create(folder, files)
     if declared := next((name for name in USUAL_FILES if (folder / name).is_file()), ""):
-        remedy = f"add `requirements: {declared}` beside `path: jobs` in optimus.yaml"
-        formatting.note(f"note: jobs do not get the packages in {declared}; to install them, {remedy}")
+        remedy = f"add `namespaces: [{{name: main, job: {{requirements: {declared}}}}}]` to {PRIME_FILE}"
+        formatting.note(f"note: functions do not get the packages in {declared}; to install them, {remedy}")
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
     formatting.note(plain(f"try: {change}prime job run hello --local --param name=Ada"))
 
@@ -297,7 +284,7 @@ def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
     root = folder.resolve()
     findings = []
     defaults = []
-    packer = Packer(root)
+    packer = Packer(root, PRIME_FILE)
     in_listed = set(packer.paths("", (entry for entry in sent if entry != WHOLE_PROJECT)))
     for path in sorted(set(packer.paths("", sent))):
         if path.is_file() and os.access(path, os.R_OK):  # an apply reports a file that cannot be read
@@ -309,7 +296,7 @@ def _warn_of_passwords(folder: Path, sent: list[str]) -> None:
         lines = plain(listed(defaults, PLACES_SHOWN))
         formatting.note(f"warning: viewers can read the default password in {lines}; remove it if it is real")
     if findings:
-        reason = about_passwords(findings, OPTIMUS_FILE)
+        reason = about_passwords(findings, PRIME_FILE)
         formatting.note(plain(f"warning: `prime job apply` will fail because {reason}"))
 
 
@@ -329,7 +316,7 @@ def _print_next_command(folder: Path, created: list[str], unread: list[str]) -> 
     """Print the last line. If packages are not known, it is a warning with the command that starts again."""
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
     if not unread:
-        has_own_jobs = "optimus.yaml" in created and HELLO not in created
+        has_own_jobs = PRIME_FILE in created and not any(file.endswith(".test.yaml") for file in created)
         formatting.note(f"try: {change}prime {'job validate' if has_own_jobs else 'test'}")
         return
     from agent.cli.project.init_airflow import with_choice
@@ -346,7 +333,7 @@ def _print_next_command(folder: Path, created: list[str], unread: list[str]) -> 
 def _first_files(
     folder: Path, name: str, owner: str, freeze: Path | None, capture: Path | None, *, more: bool
 ) -> _Start:
-    """Return the files of a new project. more: it gets further jobs, with their tests."""
+    """Return the files of a new project. more: it gets the jobs of `--with`, and so needs no other example."""
     from agent.cli.project.init_airflow import Moved, move
     from agent.project.airflow.setups.repository import Unreadable
     from agent.project.jobs_files import NAME
@@ -358,16 +345,17 @@ def _first_files(
         moved = move(folder, freeze, open_capture(capture, folder) if capture else None) or Moved()
     except Unreadable as error:
         fail(f"nothing was created: {plain(str(error))}", USAGE)
-    has_dags = bool(moved.namespace)
-    if has_jobs or has_dags:
+    project = _project_text(name, moved.project)
+    if moved.namespace:
+        project += f"namespaces:\n  - name: main\n{moved.namespace}"
+    if has_jobs or moved.namespace:
         start = _Start(moved.files, moved.notes, moved.sent, moved.unread, moved.steps)
     else:
         start = _dbt_files(folder, owner)
-        start.files = start.files or {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
-    project = PROJECT.format(name=name, settings=moved.project)
-    if more or has_jobs or not has_dags:
-        project += JOB_PATH
-    start.files = {"optimus.yaml": project + moved.namespace, "environments.yaml": ENVIRONMENTS, **start.files}
+        if not (start.files or more):
+            project += HELLO
+            start.files = {TEST_FILE: TEST}
+    start.files = {PRIME_FILE: project, "environments.yaml": ENVIRONMENTS, **start.files}
     start.files |= assistant_files(folder)
     return start
 
@@ -392,8 +380,8 @@ def _deploying_files(folder: Path, new: dict[str, str], ci: str, source: Source,
     has_tests = any(file.endswith(".test.yaml") for file in new) or any((folder / "jobs").rglob("*.test.yaml"))
     if PRIME_FILE in project_files(folder):  # the tests of inline jobs are beside it
         has_tests = has_tests or any(folder.glob("*.test.yaml"))
-    if "optimus.yaml" in new:
-        has_dags = "airflow:" in new["optimus.yaml"]
+    if PRIME_FILE in new:
+        has_dags = "\nnamespaces:" in new[PRIME_FILE]
         environment = "production"
     elif image:
         found = open_folder(folder)

@@ -70,6 +70,8 @@ def note_editor_settings(root: Path) -> None:
 
 def kind_of(path: PurePath) -> str:
     """Return the kind of a file by its name, "" if it has none."""
+    if path.name == PRIME_FILE and ".github" not in path.parts:
+        return _PRIME
     return next((kind for kind, patterns in PATTERNS.items() if any(map(path.match, patterns))), "")
 
 

@@ -41,7 +41,7 @@ def capture_command(file: str = USUAL_FILE) -> str:
 def open_capture(file: Path, project: Path | None = None) -> Capture:
     """Return the capture in a file, with warnings of its dangers and gaps. Exits with code 2 if it is damaged.
 
-    project: the folder of a project that has no optimus.yaml yet.
+    project: the folder of a project that has no project file yet.
     """
     from agent.project.airflow.capture.frame import BYTES_MAX
 

@@ -50,7 +50,7 @@ class Moved:
     """The parts of a new project that come from its Airflow.
 
     Attributes:
-        project, namespace: lines of optimus.yaml below these keys.
+        project, namespace: lines of prime.yaml below these keys.
         files: further new files.
         notes: what was assumed, and what is left to check.
         steps: what is left to do, each with its command.
@@ -188,7 +188,7 @@ def _about_image(setup: Setup, packages: Packages) -> Iterator[str]:
     if _offers_image(setup):
         first = "switch to a supported Airflow version, " if packages.upgraded_from else ""
         build = shlex.join(["docker", "build", "--file", setup.dockerfile, "--tag", "IMAGE", setup.context])
-        yield f"or run the tasks in your own image: {first}run `{build}`, and set airflow.image in optimus.yaml"
+        yield f"or run the tasks in your own image: {first}run `{build}`, and set airflow.image in prime.yaml"
     if setup.workdir not in ("", "/", setup.home):
         yield f"Airflow's working directory was {setup.workdir}; tasks now resolve relative paths from {setup.home}"
 
@@ -289,9 +289,9 @@ def _environment(setup: Setup, layout: Layout) -> tuple[dict[str, str | None], d
         setup.steps.append(f"the code reads a value that was not captured; run `prime secret set {name}`")
     env = written | {name: f"{{{{ .secret.{name} }}}}" for name in (*secrets, *needed)}
     if files := sorted({one.file for one in plain.values()}):
-        setup.note(f"optimus.yaml contains variables from {listed(files)}; check them before you commit it")
+        setup.note(f"prime.yaml contains variables from {listed(files)}; check them before you commit it")
     if unknown:
-        cure = "set them in optimus.yaml, using secrets for passwords"
+        cure = "set them in prime.yaml, using secrets for passwords"
         setup.note(f"no value was found for these variables; {cure}: {', '.join(unknown)}")
     commands: dict[str, list[str]] = {}
     for name, one in secrets.items():

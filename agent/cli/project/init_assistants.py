@@ -10,8 +10,8 @@ FILE: Final = "AGENTS.md"
 TEXT: Final = """\
 # Jobs in this project
 
-prime runs these jobs. A job is a function in a `NAME_jobs.py` file, or a folder with a `job.yaml`. Both go under a
-`job.path` set in `optimus.yaml`, usually `jobs` as in these examples.
+prime runs these jobs. A job is an entry under `jobs` in `prime.yaml`, a function in a `jobs/NAME_jobs.py` file, or a
+folder below `jobs/` with a `job.yaml`. To schedule a script, set `cron`, `run`, `files` and `requirements`.
 
 **Never run `pip install prime`.** PyPI's `prime` is an unrelated project, and `prime-engine` and `prime-client` are not
 published there. Do not list them as dependencies, because tasks get `import prime` from the agent. If the `prime`

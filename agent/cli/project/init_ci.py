@@ -19,7 +19,7 @@ from agent.cli.terminal import formatting
 ENVIRONMENTS: Final = """\
 production:                           # `--environment production`, as in the CI file
   # host: https://prime.example.com   # the production cluster
-  variables: {}                       # override individual variables from optimus.yaml
+  variables: {}                       # override individual variables from prime.yaml
 """
 _PACKAGE: Final = '@NOTE@\n  PRIME_PACKAGE: "@PACKAGE@"  # change it to upgrade prime'
 _INSTALL: Final = 'pip install "$PRIME_PACKAGE"'

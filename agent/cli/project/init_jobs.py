@@ -195,5 +195,5 @@ def job_files(task: str, project: str, owner: str) -> dict[str, str]:
 
 
 def pytest_files(project: str) -> dict[str, str]:
-    """Return the files beside optimus.yaml with which `uv run pytest` can call the functions of jobs."""
+    """Return the files beside prime.yaml with which `uv run pytest` can call the functions of jobs."""
     return {path: text.replace("@PROJECT@", project.lstrip("-_.")) for path, text in _PYTEST.items()}

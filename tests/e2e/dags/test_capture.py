@@ -249,7 +249,7 @@ def test_an_airflow_moves_by_the_printed_commands(production: Production, start_
     )
     written = [path.read_text() for path in (production.root / "moved").glob("*.*") if path.is_file()]
     assert [text for text in (*production.shown, *written, logs) if "hush" in text] == []
-    assert "pool.warehouse: 1" in (production.root / "moved/optimus.yaml").read_text()
+    assert "pool.warehouse: 1" in (production.root / "moved/prime.yaml").read_text()
 
     script = production.type("prime capture", agent)
     of_worker = read_capture(

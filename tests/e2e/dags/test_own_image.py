@@ -113,7 +113,7 @@ def test_a_migrated_project_gives_the_result_of_airflow_dags_test(project, in_ai
     (tmp_path / "capture").write_text(in_airflow("-", text=project.prime("capture")))
     notes = project.prime("init", "--ci", "none", "--capture", "../capture")
     assert all(part in notes for part in ("openssl", "airflow.image", "#files-in-the-home-directory")), notes
-    settings = project.root / "optimus.yaml"
+    settings = project.root / "prime.yaml"
     keys = f"image: {IMAGE}\n      secret_files: {{{KUBE_CONFIG}: KUBE}}"
     settings.write_text(re.sub("# image: .*", keys, settings.read_text()))
     project.prime("secret", "import", "../capture")

@@ -18,7 +18,7 @@ class Variables(NamedTuple):
     """The variables of tasks.
 
     Attributes:
-        plain: optimus.yaml may have their values.
+        plain: prime.yaml may have their values.
         secret: they need a secret, whose value can be unknown.
         unknown: the user must fill in their values, which do not seem to be secret.
     """

@@ -39,7 +39,7 @@ class Packages:
     """The packages of a new project.
 
     Attributes:
-        requirements, python: the keys of optimus.yaml.
+        requirements, python: the keys of prime.yaml.
         files: what the requirements refer to.
         upgraded_from: the Airflow that the project had, if prime does not support that; else "".
         text: of OWN_FILE; "" = the repository's own file is complete.

@@ -130,7 +130,7 @@ def read_start(setup: Setup) -> None:
                 setup.env[name] = value
                 setup.exported.add(name)
             elif is_for_tasks(name) and not (setup.capture and name in setup.capture.environment):
-                setup.note(f"{value.file} sets {name}, which was not copied; if tasks need it, add it to optimus.yaml")
+                setup.note(f"{value.file} sets {name}, which was not copied; if tasks need it, add it to prime.yaml")
 
 
 def index_options(known: Known) -> list[str]:
