@@ -1,8 +1,8 @@
 """Measures the CPU time of a warm `python` task, and of the same script in a ready virtual environment.
 
 Both run as jobs of one real agent, whose own CPU time counts too. It exits with 1 if the difference exceeds the limit.
-It also compares a function with the script, the plan of generated jobs with that of YAML files, and a repeated
-validation with that of the previous release.
+It also compares a function and a command with `requirements` with the script, the plan of generated jobs with that of
+YAML files, and a repeated validation with that of the previous release.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from tests.plugins.attempts import write
 
 LIMIT_S: Final = 0.15
 FUNCTION_LIMIT_S: Final = 0.1
+COMMAND_LIMIT: Final = 1.1
 PLAN_LIMIT: Final = 1.2
 FUNCTION: Final = """\
 import prime
@@ -42,6 +43,12 @@ import {package}
 print(sys.executable, time.process_time())
 """
 JOB: Final = "version: 3\nname: {name}\nowner: bench\ntask: {task}\n"
+MEASURED: Final = {  # the job and its instance
+    "a ready environment": ("ready", "shell"),
+    "the task `python`": ("task", "python"),
+    "a function": ("function", "python"),
+    "a command with `requirements`": ("command", "shell"),
+}
 
 
 def apply(agent: AgentProcess, name: str, task: dict[str, object], script: str) -> None:
@@ -76,6 +83,15 @@ def apply_function(agent: AgentProcess, root: Path, script: str) -> None:
     )
     planning.command_cpu_s(agent, root, "apply")
     run(agent, "function", "python")
+
+
+def apply_command(agent: AgentProcess, root: Path, script: str, package: str) -> None:
+    """Add a shell command with `requirements` to the project of `apply_function`, and fill its cache."""
+    task = {"name": "shell", "requirements": "requirements.txt", "config": {"SCRIPT": "python main.py"}}
+    job = JOB.format(name="command", task=json.dumps(task))
+    write(root, {"requirements.txt": package, "jobs/command/job.yaml": job, "jobs/command/assets/main.py": script})
+    planning.command_cpu_s(agent, root, "apply")
+    run(agent, "command", "shell")
 
 
 def plan_ratio(agent: AgentProcess, folder: Path, jobs: int) -> float:
@@ -114,9 +130,9 @@ def main() -> None:
             apply(agent, "ready", {"name": "shell", "config": {"SCRIPT": f"exec {python} main.py"}}, script)
             print("| | CPU time of the task | of the agent |\n|---|---|---|")
             apply_function(agent, Path(folder, "project"), script)
+            apply_command(agent, Path(folder, "project"), script, given.package)
             totals = []
-            jobs = (("ready", "shell"), ("task", "python"), ("function", "python"))
-            for label, job in zip(("a ready environment", "the task `python`", "a function"), jobs, strict=True):
+            for label, job in MEASURED.items():
                 before_s = own_cpu_s(agent)
                 task_s = statistics.median(run(agent, *job)[1] for _ in range(given.runs))
                 agent_s = (own_cpu_s(agent) - before_s) / given.runs
@@ -130,11 +146,14 @@ def main() -> None:
     print(f"\nthe task `python` costs {more_s:.3f} s more; the limit is {LIMIT_S} s")
     function_s = totals[2] - totals[1]
     print(f"a function costs {function_s:.3f} s more than that; the limit is {FUNCTION_LIMIT_S} s")
+    command = totals[3] / totals[1]
+    print(f"a command with `requirements` costs {command:.2f} times as much as that task; the limit is {COMMAND_LIMIT}")
     print(f"the plan of generated jobs costs {ratio:.2f} times as much; the limit is {PLAN_LIMIT}")
     again = again_s / earlier_s
     print(f"validating a file with pandas again costs {again_s:.2f} s, and {earlier_s:.2f} s in the previous release")
     print(f"that is {again:.2f} times as much; the limit is {validation.LIMIT}")
-    sys.exit(more_s > LIMIT_S or function_s > FUNCTION_LIMIT_S or ratio > PLAN_LIMIT or again > validation.LIMIT)
+    starts_slowly = more_s > LIMIT_S or function_s > FUNCTION_LIMIT_S or command > COMMAND_LIMIT
+    sys.exit(starts_slowly or ratio > PLAN_LIMIT or again > validation.LIMIT)
 
 
 if __name__ == "__main__":
