@@ -23,6 +23,8 @@ _ALMOST: Final = {
 }
 """For each name that is read, the forms that browsers, editors and other systems make of it."""
 _PROJECT_LINE: Final = re.compile(r"""^["']?project["']?[ \t]*:""", re.MULTILINE)
+_OWN_KEY: Final = re.compile(r"""\b(project|jobs)["']?[ \t]*:""")
+_OTHER_KEYS: Final = ("jobs", "namespaces", "host", "edition")  # of a prime.yaml, beside `project`
 _READ_MAX: Final = 1 << 20  # characters, as in `yaml_document.TEXT_MAX`
 
 
@@ -62,16 +64,41 @@ def why_not_in_project(place: Path) -> str:
 def project_files(folder: Path) -> list[str]:
     """Return the names of the project files in a folder. `load_project` rejects a folder that has both."""
     names = [OPTIMUS_FILE] if (folder / OPTIMUS_FILE).is_file() else []
-    if os.path.isfile(folder / PRIME_FILE) and not why_no_project(folder / PRIME_FILE):  # noqa: PTH113  never raises
-        names.append(PRIME_FILE)
-    return names
+    path = folder / PRIME_FILE
+    if not os.path.isfile(path):  # noqa: PTH113  never raises
+        return names
+    if not why_no_project(path):
+        return [*names, PRIME_FILE]
+    return names or ([PRIME_FILE] if _is_broken_project(path) else [])
+
+
+def _is_broken_project(path: Path) -> bool:
+    """Return whether a prime.yaml without a readable `project` key still seems to be prime's.
+
+    Skipping it would run the jobs of a project further up, so it counts as a project file, whose errors are reported.
+    """
+    from agent.jobspec.yaml_document import MappingNode, Problems, closest, compose
+
+    try:
+        text = _text_of(path)
+    except OSError:
+        return True
+    root = compose(text, PRIME_FILE, Problems())
+    if not isinstance(root, MappingNode):
+        return _OWN_KEY.search(text.replace("\0", "")) is not None  # UTF-16 has a NUL beside each letter
+    others = (key for key in root.entries if key not in _OTHER_KEYS and not key.startswith("x-"))
+    return "jobs" in root.entries and all(closest(key, ["project"]) for key in others)
+
+
+def _text_of(path: Path) -> str:
+    with path.open(encoding="utf-8-sig", errors="replace") as file:
+        return file.read(_READ_MAX)
 
 
 def why_no_project(path: Path) -> str:
     """Return why a prime.yaml is not a project file, or "" if it is one. Other tools' files can have that name too."""
     try:
-        with path.open(encoding="utf-8-sig", errors="replace") as file:
-            text = file.read(_READ_MAX)
+        text = _text_of(path)
     except OSError as error:
         return f"it cannot be read: {error.strerror}"
     if _PROJECT_LINE.search(text):

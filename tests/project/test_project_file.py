@@ -44,7 +44,7 @@ def test_a_file_as_people_save_it_gives_the_same_job(tmp_path: Path, text: str) 
         "tool:\n  project: shop",
         "[",
         "",
-        FIRST.encode("utf-16"),
+        "on: push\njobs: {build: {steps: []}}",
     ],
 )
 def test_another_prime_yaml_is_ignored_but_mentioned_if_there_is_no_project(tmp_path: Path, content: str) -> None:
@@ -63,6 +63,26 @@ def test_a_damaged_project_file_is_an_error_instead_of_falling_back_to_the_proje
     write(tmp_path, {"optimus.yaml": OPTIMUS, "inner/prime.yaml": content})
     [problem] = load_folder(tmp_path / "inner").problems
     assert (problem.file, problem.line > 6) == ("prime.yaml", True)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        FIRST.encode("utf-16"),
+        FIRST.replace("project:", "projct:"),
+        FIRST.replace("project:", "# project:"),
+        FIRST.replace("project:", "project"),
+        '{"project": "shop", "jobs": {',
+    ],
+)
+def test_a_project_file_whose_name_cannot_be_read_is_reported_too(tmp_path: Path, content: str | bytes) -> None:
+    write(tmp_path, {"prime.yaml": FIRST, "inner/prime.yaml": content})
+    refused = prime("job", "run", "export", "--local", folder=tmp_path / "inner")
+    assert (refused.code, "prime.yaml:" in refused.err) == (2, True)
+    assert find_folder(tmp_path / "inner") == tmp_path / "inner"
+
+    write(tmp_path, {"inner/optimus.yaml": OPTIMUS})
+    assert load_folder(tmp_path / "inner").problems == []
 
 
 @pytest.mark.parametrize("command", ["job list", "job apply", "job run export --local", "test"])
