@@ -4,6 +4,7 @@
 
 - a scalar keeps its source text, so `yes`, `010` and `2021-01-01` never turn into something else;
 - a duplicate key is an error, and so is a second document in the text;
+- so is a `!` or a `&word` that YAML would silently remove from the start of a value;
 - aliases and merge keys (`<<`) are expanded within limits: a few lines of YAML can name billions of nodes (P12).
 
 `agent.jobspec.files.node_reader` reads values from the nodes.
@@ -17,7 +18,7 @@ import unicodedata
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Final
+from typing import Final, NamedTuple
 
 import yaml
 
@@ -27,10 +28,14 @@ TEXT_MAX: Final = 1 << 20
 """Characters in one document."""
 NODES_MAX: Final = 100_000
 """Nodes in one document. Each alias counts as all nodes that it refers to."""
+EXPANDED_MAX: Final = 32 << 20
+"""Characters in the scalars of one document, with aliases expanded."""
 DEPTH_MAX: Final = 64
 """Nested collections, with aliases expanded."""
 PROBLEMS_MAX: Final = 100
 """Problems listed for one document."""
+NULL_WORDS: Final = frozenset({"~", "null", "Null", "NULL"})
+"""The unquoted words that mean no value."""
 _LINES_BEFORE = 4  # lines before an error that are searched for its cause
 _LINE_MAX = 160  # characters quoted from a line
 _WORDS_MAX = 20
@@ -44,8 +49,8 @@ _INVISIBLE = re.compile("[\xa0\xad\u2000-\u200b\u2028\u2029\u202f\u205f\u2060\uf
 _CURLY_QUOTES = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u201b\u00ab\u00bb"
 _NEEDS_QUOTES = "@`%*"  # at the beginning of a value
 _DASHES = "\u2010\u2011\u2012\u2013\u2014\u2022"
-_NULL = frozenset({"", "~", "null", "Null", "NULL"})
-_CORE_TAG = re.compile(r"!|tag:yaml\.org,2002:(str|int|float|bool|null|map|seq|timestamp)")
+_NULL = NULL_WORDS | {""}
+_CORE_TAG = re.compile(r"tag:yaml\.org,2002:(str|int|float|bool|null|map|seq|timestamp)")
 
 
 @dataclass(slots=True, eq=False)
@@ -54,6 +59,7 @@ class Scalar:
 
     `is_block` = written after `|`, so that each of its lines is a line of the file.
     `folded_lines` = its lines in the file, if there are several and YAML joins them with spaces.
+    `has_quoted_key` = it follows a key in quotes, as in JSON.
     """
 
     text: str
@@ -61,6 +67,7 @@ class Scalar:
     position: Position
     is_block: bool = False
     folded_lines: tuple[str, ...] = ()
+    has_quoted_key: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -259,6 +266,7 @@ def compose(text: str, file: str, problems: Problems) -> Node | None:
         position = Position(file, mark.line + 1, mark.column + 1) if mark else Position(file, 1, 1)
         problems.add(position, "", _broken(error) + (likely_cause(text, position.line) or _unquoted(error, text)))
         return None
+    composer.report_lost_words()
     return composer.root
 
 
@@ -314,6 +322,15 @@ class _Refused(Exception):
         self.message = message
 
 
+class _Anchored(NamedTuple):
+    """A node with an anchor, and what each alias of it adds to the document."""
+
+    node: Node
+    nodes: int
+    characters: int
+    height: int
+
+
 @dataclass(slots=True, eq=False)
 class _Open:
     """A collection whose end was not read yet. In a mapping, keys and values alternate in `children`."""
@@ -322,6 +339,7 @@ class _Open:
     position: Position
     anchor: str | None
     nodes_before: int
+    characters_before: int
     children: list[Node] = field(default_factory=list)
     height: int = 1
 
@@ -335,8 +353,10 @@ class _Composer:
         self._file = file
         self._problems = problems
         self._open: list[_Open] = []
-        self._anchors: dict[str, tuple[Node, int, int] | None] = {}  # node, nodes, height; None while still open
+        self._anchors: dict[str, _Anchored | None] = {}  # None while still open
+        self._lost_words: dict[Node, str] = {}  # the anchors that are probably text, unless an alias refers to them
         self._nodes = 0
+        self._characters = 0
 
     def handle(self, event: yaml.Event) -> None:
         """Process one event of the parser."""
@@ -348,9 +368,10 @@ class _Composer:
             node = Scalar(event.value, bool(event.implicit[0]) and not event.tag, position, event.style == "|")
             if not node.is_block:
                 node.folded_lines = self._folded_lines(event)
-            self._add(node, 1, 0)
             if event.anchor is not None:
-                self._anchors[event.anchor] = (node, 1, 0)
+                self._anchor_scalar(event.anchor, node)
+            self._characters += len(node.text)
+            self._add(node, 1, 0)
         elif isinstance(event, yaml.MappingStartEvent | yaml.SequenceStartEvent):
             position = self._at(event)
             if event.tag:
@@ -361,13 +382,30 @@ class _Composer:
             if event.anchor is not None:
                 self._anchors[event.anchor] = None
             is_mapping = isinstance(event, yaml.MappingStartEvent)
-            self._open.append(_Open(is_mapping, position, event.anchor, self._nodes))
+            self._open.append(_Open(is_mapping, position, event.anchor, self._nodes, self._characters))
         elif isinstance(event, yaml.MappingEndEvent | yaml.SequenceEndEvent):
             self._close()
         elif isinstance(event, yaml.AliasEvent):
             self._alias(str(event.anchor), self._at(event))
         elif isinstance(event, yaml.DocumentStartEvent) and self.root is not None:
             raise _Refused(self._at(event), "a second document starts here; use only one YAML document per file")
+
+    def report_lost_words(self) -> None:
+        """Report the unused anchors that were probably meant as the start of a value. Call it after the last event."""
+        for node, name in self._lost_words.items():
+            message = f"YAML reads &{name} as an anchor and removes it; put the value in quotes, or remove the anchor"
+            self._problems.add(node.position, "", message, code=Code.TAG_OR_ALIAS)
+
+    def _anchor_scalar(self, name: str, node: Scalar) -> None:
+        """Note an anchor. An unused one is harmless, unless it is the whole value or starts a free text in `env`."""
+        self._anchors[name] = _Anchored(node, 1, len(node.text), 0)
+        if node.plain and (not node.text or self._is_below("env")):
+            self._lost_words[node] = name
+
+    def _is_below(self, key: str) -> bool:
+        """Return whether the innermost open collection is the value of a key."""
+        keys = [node for parent in self._open[-2:-1] if parent.is_mapping for node in parent.children[-1:]]
+        return any(isinstance(node, Scalar) and node.text == key for node in keys)
 
     @cached_property
     def _lines(self) -> list[str]:
@@ -392,7 +430,8 @@ class _Composer:
 
     def _check_tag(self, tag: str, position: Position) -> None:
         if not _CORE_TAG.fullmatch(tag):
-            self._problems.add(position, "", f"unknown YAML tag {shorten(tag)}; remove it", code=Code.TAG_OR_ALIAS)
+            message = f"YAML reads {shorten(tag)} as a tag; put the value in quotes, or remove the tag"
+            self._problems.add(position, "", message, code=Code.TAG_OR_ALIAS)
 
     def _alias(self, name: str, position: Position) -> None:
         if name not in self._anchors:
@@ -400,10 +439,14 @@ class _Composer:
         anchored = self._anchors[name]
         if anchored is None:
             raise _Refused(position, f"*{name} refers to a value that contains it", Code.TAG_OR_ALIAS)
-        node, nodes, height = anchored
-        if len(self._open) + height > DEPTH_MAX:
+        if len(self._open) + anchored.height > DEPTH_MAX:
             raise _Refused(position, f"*{name} makes the document deeper than {DEPTH_MAX} levels", Code.TAG_OR_ALIAS)
-        self._add(node, nodes, height)
+        self._characters += anchored.characters
+        if self._characters > EXPANDED_MAX:
+            message = f"*{name} makes the document longer than {EXPANDED_MAX} characters; move long texts to files"
+            raise _Refused(position, message, Code.TAG_OR_ALIAS)
+        self._lost_words.pop(anchored.node, None)
+        self._add(anchored.node, anchored.nodes, anchored.height)
 
     def _close(self) -> None:
         closed = self._open.pop()
@@ -414,7 +457,9 @@ class _Composer:
             node = Sequence(closed.children, closed.position)
         if closed.anchor is not None:
             # The children are counted already, and `_add` below counts the node itself.
-            self._anchors[closed.anchor] = (node, self._nodes - closed.nodes_before + 1, closed.height)
+            nodes = self._nodes - closed.nodes_before + 1
+            characters = self._characters - closed.characters_before
+            self._anchors[closed.anchor] = _Anchored(node, nodes, characters, closed.height)
         self._add(node, 1, closed.height)
 
     def _add(self, node: Node, nodes: int, height: int) -> None:
@@ -444,6 +489,8 @@ class _Composer:
                 self._problems.add(key.position, "", message)
             else:
                 entries[key.text] = Entry(key.position, value)
+                if isinstance(value, Scalar) and not key.plain:
+                    value.has_quoted_key = True
         for value in merged:
             self._merge(entries, value)
         return entries

@@ -15,14 +15,18 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.plugin import SHELL
+from agent.jobspec.files.retry import inherits_count
 from agent.jobspec.files.window_zone import with_window_zone
 from agent.jobspec.instances import tasks_of, written_instances
 from agent.jobspec.intervals import rule_of
-from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, TaskSpec
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, StepSpec, TaskSpec
+from agent.jobspec.project_files import is_inline
 from agent.jobspec.python_calls import has_argument, has_sources, is_dag
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
+from agent.migrations.old_json import has_inexact_number, has_yaml_literal
 from agent.migrations.old_shell import with_old_shell
 from prime._contract import ANNOTATED
 
@@ -37,6 +41,7 @@ class Change(NamedTuple):
         text: what an affected job does once it is applied again.
         hint: what to write in its files to avoid that.
         spell_out: returns a bundle that behaves as before. None if the stored job needs no conversion.
+        concerns: rules a job out by what only its blob records, such as the kind of its file.
     """
 
     name: str
@@ -44,6 +49,7 @@ class Change(NamedTuple):
     hint: str
     affects: Callable[[Bundle], bool]
     spell_out: Callable[[Bundle], Bundle] | None = None
+    concerns: Callable[[JobBlob], bool] = lambda _blob: True
 
 
 def changes_of(bundle: Bundle) -> list[Change]:
@@ -111,6 +117,12 @@ def _gets_failure_alerts(bundle: Bundle) -> bool:
     stored = bundle.job.behavior
     implied = with_implied_behavior(bundle.job).behavior
     return (implied.notify, implied.webhook) != (stored.notify, stored.webhook)
+
+
+def _inherits_zero_retries(bundle: Bundle) -> bool:
+    job = bundle.job
+    specs: list[HookSpec | StepSpec] = [*job.hooks, *(job.steps or ())]
+    return job.behavior.retry.count == 0 and any(map(inherits_count, specs))
 
 
 def _is_incremental_script(bundle: Bundle) -> bool:
@@ -198,12 +210,6 @@ _OF_EDITION_2027: Final = (
         _gets_a_limit,
     ),
     Change(
-        "alerts_without_schedule",
-        "failed runs are sent to the `on: problem` endpoints, as `failure` events",
-        "in a custom body, read `.event.problem` inside `with`",
-        _gets_failure_alerts,
-    ),
-    Change(
         "manual_run_at_latest_tick",
         "since the upgrade, a manual run loads the latest complete period instead of the current one",
         "pass `--at now`",
@@ -213,6 +219,33 @@ _OF_EDITION_2027: Final = (
 """These were opt-in in 0.30.0, so they do not affect the jobs that it stored with an edition."""
 
 _OF_LEVEL_27: Final = (
+    Change(
+        "alerts_without_schedule",
+        "failed runs are sent to the `on: problem` endpoints, as `failure` events",
+        "in a custom body, read `.event.problem` inside `with`",
+        _gets_failure_alerts,
+    ),
+    Change(
+        "inherited_zero_retries",
+        "a step or hook that sets no retry count takes its job's 0, instead of retrying three times",
+        "set `retries` on the step, or `retry.count` on the hook",
+        _inherits_zero_retries,
+        concerns=lambda blob: not blob.project_retry,
+    ),
+    Change(
+        "yaml_literals_in_json",
+        "an unquoted `False`, `True` or `.5` in a JSON default, `state` or a webhook body is no longer a string",
+        "put the value in quotes",
+        has_yaml_literal,
+        concerns=lambda blob: is_inline(blob.path) or "#" not in blob.path,  # Python and DAG files have no YAML
+    ),
+    Change(
+        "inline_json_numbers",
+        "an unquoted `1e-3`, `1.10` or 19-digit ID in a JSON default, `state` or a webhook body is a number",
+        "put the value in quotes",
+        has_inexact_number,
+        concerns=lambda blob: is_inline(blob.path),
+    ),
     Change(
         "own_datetime_defaults",
         "with `typed_params`, a function's `datetime(...)` default is not converted to the job's time zone",

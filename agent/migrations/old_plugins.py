@@ -16,9 +16,9 @@ _RENAMED: Final = {  # the first programs of copies up to 0.22.0
 _SINCE_0_31: Final = "lib/prime/_agent_versions.py"
 
 
-def load_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ...]]:
+def load_plugin(text: str, file: str, *, is_applied: bool = False) -> tuple[Plugin | None, tuple[Problem, ...]]:
     """Parse a project's plugin, which may be a copy from any release. See `parse_plugin`."""
-    plugin, problems = parse_plugin(text, file)
+    plugin, problems = parse_plugin(text, file, is_applied=is_applied)
     return plugin and with_program_names(plugin), problems
 
 

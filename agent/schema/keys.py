@@ -43,6 +43,7 @@ _BOOLEAN: Final[Schema] = {
     "minimum": 0,
     "maximum": 1,
 }
+_INTEGER: Final[Schema] = {"type": ["integer", "string", "null"], "pattern": r"^[+-]?(0|[1-9][0-9]*)$"}
 _DURATION: Final[Schema] = {
     "type": ["string", "integer", "null"],
     "pattern": r"^[+-]?(0|([Pp][Tt]?)?([0-9.]+ *[nuµμmshdwNUMSHDW][A-Za-z]*,? *)+)$",
@@ -128,7 +129,7 @@ class _Asked(Reader):
 
     def integer(self, key: str, default: D, *, minimum: int = 0, maximum: int = _LARGEST) -> int | D:
         usable = isinstance(default, int) and default >= minimum  # else it only stands for a missing value
-        schema = {"type": ["integer", "null"], "minimum": minimum, "maximum": maximum}
+        schema = {**_INTEGER, "minimum": minimum, "maximum": maximum}
         self._note(
             key,
             "number" if maximum in (minimum, _LARGEST) else f"{minimum} to {maximum}",
@@ -155,12 +156,12 @@ class _Asked(Reader):
         self._note(key, "string, or list of strings", TEXT_OR_TEXTS)
         return ""
 
-    def string_map(self, key: str) -> dict[str, str]:
+    def string_map(self, key: str, **_options: Any) -> dict[str, str]:
         self._note(key, "mapping of strings", TEXTS_BY_NAME)
         return {}
 
     def nodes(self, key: str) -> list[Node]:
-        self._note(key, "number, or list", {"type": ["integer", "array", "null"], "items": {"type": "integer"}})
+        self._note(key, "number, or list", {**_INTEGER, "type": ["array", *_INTEGER["type"]], "items": _INTEGER})
         return []
 
     def child(self, key: str) -> _Asked:

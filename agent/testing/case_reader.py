@@ -9,8 +9,8 @@ from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from typing import Final
 
 from agent.jobspec.errors import Position, Problem
-from agent.jobspec.files.declared_params import as_json
 from agent.jobspec.files.job import JOB_NAME
+from agent.jobspec.files.json_values import as_json
 from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.files.partitions import check_keys
 from agent.jobspec.files.state import read_state

@@ -8,7 +8,7 @@ from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.project import parse_project
 from agent.jobspec.quantity import size_bytes
-from tests.jobspec.written_values import BOOLEANS, DATES, DURATIONS, PLACES, SIZES, job_text
+from tests.jobspec.written_values import BOOLEANS, DATES, DURATIONS, SIZES, job_text
 
 
 def parsed(key: str, text: str):
@@ -133,12 +133,15 @@ def test_the_durations_of_a_project_are_stored_in_go_syntax() -> None:
     assert list(project.config.values()) == ["720h", "90s", "5m", "30d"]
 
 
-@pytest.mark.parametrize("key", [key for key in PLACES if key.startswith("json ")])
-def test_a_capital_boolean_in_json_stays_a_string_and_gets_a_warning(key: str) -> None:
-    found = parsed(key, "{a: [1,\n    False], b: TRUE, c: 'False', d: false}")
-    quoted = parsed(key, "{a: [1,\n    'False'], b: 'TRUE', c: 'False', d: false}")
-    assert found.job == quoted.job
-    first, second = (problem for problem in found.problems if problem.key not in {one.key for one in quoted.problems})
-    assert (first.key.endswith(".a[1]"), first.severity, first.column) == (True, Severity.WARNING, 5)
-    assert "write false" in first.message
-    assert "write true" in second.message
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "behavior: {retry: {count: @3@, exponential_backoff: @true@}, max_active_runs: @2@}",
+        "hooks: [{name: shell, skip_exit_code: @99@}, {name: shell, instance: b, skip_exit_code: [@7@, 8]}]",
+    ],
+)
+def test_a_number_or_a_boolean_can_be_quoted(keys: str) -> None:
+    head = "version: @3@\nname: load\nowner: me\ntask: {name: shell}\n"
+    plain, quoted = (parse_job((head + keys).replace("@", quote), "job.yaml") for quote in ("", '"'))
+    assert plain.job is not None
+    assert quoted.job == plain.job

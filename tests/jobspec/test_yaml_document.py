@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from agent.jobspec.errors import Position, Problem, Severity, SpecError, has_errors
 from agent.jobspec.yaml_document import (
     DEPTH_MAX,
+    EXPANDED_MAX,
     NODES_MAX,
     PROBLEMS_MAX,
     TEXT_MAX,
@@ -269,3 +270,49 @@ def test_other_errors_do_not_ask_for_quotes() -> None:
 )
 def test_a_folded_text_keeps_its_lines(text, lines):
     assert composed(text).entries["a"].value.folded_lines == lines
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "run: ! grep -q ERROR export.log",
+        'run: ! "$CHECK"',
+        "run: ! [ -f done ]",
+        "run: !grep -q ERROR export.log",
+        "env: {MOOD: ! wow}",
+        "env:\n  NOTE: &more to come",
+        "config:\n  PASSWORD: &s3cret\n  USER: me",
+        "[&word ]",
+    ],
+)
+def test_a_start_that_yaml_would_remove_from_a_value_needs_quotes(text: str) -> None:
+    (message,) = refused(text)
+    assert "in quotes" in message
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "run: '! grep -q ERROR export.log'",
+        "run: |\n  ! grep -q ERROR export.log",
+        "env: {A: &region eu, B: *region}",
+        "env: {A: &nothing , B: *nothing}",
+        "env: {A: &unused 'eu'}",
+        "env: &unused {A: eu}",
+        "config: {DATASET: &unused playground}",
+        "[env, [&unused eu]]",
+        "&unused eu",
+    ],
+)
+def test_quoted_values_and_real_anchors_are_accepted(text: str) -> None:
+    assert composed(text) is not None
+
+
+@pytest.mark.parametrize("anchored", ["{}", "[{}]", "{{? {} : a}}"], ids=["string", "list", "key"])
+def test_p12_aliases_of_a_long_text_are_refused_at_the_first_one_over_the_limit(anchored: str) -> None:
+    length = EXPANDED_MAX // 100
+    head = f"- &text {anchored.format('x' * length)}\n"
+    assert composed(head + "- *text\n" * 98) is not None
+    (message,) = refused(head + "- *text\n" * 1000)
+    assert message.startswith(("a.yaml:100:3: ", "a.yaml:101:3: "))
+    assert str(EXPANDED_MAX) in message

@@ -12,7 +12,7 @@ from agent.jobspec.errors import SecretsNeeded
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import WindowSpec
+from agent.jobspec.jobspec import NotifySpec, RetrySpec, WindowSpec
 from agent.jobspec.render.compile import compile_instance
 from agent.migrations.blobs import load_bundle, load_job
 from agent.migrations.old_defaults import changes_of, spelled_out
@@ -111,6 +111,52 @@ def test_a_stored_window_stays_in_utc_until_the_next_apply(preset, names):
     window = replace(bundle.job.task.window, location="")
     bundle = replace(bundle, job=replace(bundle.job, task=replace(bundle.job.task, window=window)), preset=preset)
     assert (changed(bundle), zone_of(spelled_out(bundle)).key) == (names, "UTC")
+
+
+def changed_by_apply(bundle, **blob):
+    return {change.name for change in changes_of(bundle) if change.concerns(JobBlob(bundle.job, **blob))}
+
+
+def test_a_job_with_an_edition_gets_failure_alerts_only_for_silenced_channels():
+    def with_failures_to(channel):
+        notify = (NotifySpec(on="problem", channels=("slack://#data",)), NotifySpec(on="failure", channels=(channel,)))
+        return stored(SQL, lacking=("level",), notify=notify)
+
+    assert changed(with_failures_to("slack://#audit")) == {"alerts_without_schedule"}
+    assert changed(with_failures_to("slack://#data")) == set()
+
+
+def test_a_step_keeps_its_retries_until_the_next_apply_gives_it_the_jobs_zero():
+    def with_retry(own, **behavior):
+        return stored({"steps": {"pay": {"task": "sql", "retry": own}}}, lacking=("level",), **behavior)
+
+    bundle = with_retry({"delay": "1s"})
+    assert spelled_out(bundle).job.retry_of(bundle.job.steps[0]).count == 3
+    assert changed_by_apply(bundle) == {"inherited_zero_retries"}
+    assert changed_by_apply(bundle, project_retry=True) == set()
+    assert changed_by_apply(with_retry({"count": 1})) == set()
+    assert changed_by_apply(with_retry({"delay": "1s"}, retry=RetrySpec(count=2))) == set()
+
+
+@pytest.mark.parametrize(
+    ("text", "in_job_file", "inline"),
+    [
+        *((text, {"yaml_literals_in_json"}, {"yaml_literals_in_json"}) for text in ("False", ".5")),
+        *((text, set(), {"inline_json_numbers"}) for text in ("1e-3", "1.10", "1234567890123456789")),
+        *((text, set(), set()) for text in ("false", "42", "4.0", "007", "eu")),
+    ],
+)
+@pytest.mark.parametrize("place", ["default", "state", "body"])
+def test_a_json_string_changes_only_if_it_may_have_been_unquoted(place, text, in_job_file, inline):
+    value = {"a": [text]}
+    keys = {
+        "default": {"params": {"options": {"type": "json", "default": value}}},
+        "state": {"state": value},
+        "body": {"behavior": {"webhook": [{"on": "failure", "endpoints": [{"url": "http://a.test", "body": value}]}]}},
+    }
+    bundle = stored(SQL | keys[place], lacking=("level",))
+    found = [changed_by_apply(bundle, path=path) for path in ("load/job.yaml", "prime.yaml#load", "jobs.py#load")]
+    assert found == [in_job_file, inline, set()]
 
 
 def test_a_datetime_default_changes_for_a_job_with_an_edition_too():

@@ -40,3 +40,10 @@ def test_only_an_old_copy_of_airflow_needs_optimus_names_without_a_run():
     old, _problems = load_plugin(copy_with("programs/airflow/start.py"), "plugin.yaml")
     assert variables_without_run(bundle, old) == {"PROJECT": "p", "NAMESPACE": "n"}
     assert [variables_without_run(bundle, plugin) for plugin in shipped().values()] == [{}] * len(shipped())
+
+
+def test_an_applied_plugin_keeps_its_meaning_if_todays_checks_reject_it():
+    text = "{name: ours, plugintype: task, image: none, defaultconfig: {A: ! text, B: &word , C: null}}"
+    assert load_plugin(text, "plugin.yaml")[0] is None
+    plugin, _problems = load_plugin(text, "plugin.yaml", is_applied=True)
+    assert plugin.default_config == {"A": "text", "B": "", "C": ""}

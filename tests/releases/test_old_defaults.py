@@ -1,6 +1,7 @@
 """Jobs that 0.30.0 stored without an edition write the same after the upgrade, until an apply accepts the change."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -19,6 +20,7 @@ pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover, pytest.
 
 RELEASE = "5bb61477"
 NAMES = "$PROJECT $NAMESPACE $JOB_NAME"
+SECOND_TRY = 'test "$PRIME_ATTEMPT" = 2; echo paid'
 PADDED = {"PADDED": " a "}
 FOLDER = 'echo "${PWD#"$JOB_DIR"}/"'
 PYTHON = "import os\nprint(os.path.relpath('.', os.environ['JOB_DIR']), os.environ['PROJECT'])"
@@ -78,6 +80,23 @@ CASES = {
     "padded-fail-hook": Case(padded("fail", "false"), "<a> <--token> 11", instance="tell", state="failed"),
     "padded-teardown": Case(padded("teardown", "true"), "<a> <--token> 11", instance="tell"),
     "missing-secret": Case(WITHOUT_SECRET, "<a> <> 11", instance="tell", state="failed"),
+    "zero-retries": Case(
+        {
+            "edition": 2027,
+            "behavior": {"retry": {"count": 0}},
+            "steps": {"pay": {"task": "shell", "config": {"SCRIPT": SECOND_TRY}, "retry": {"delay": "0s"}}},
+        },
+        "paid",
+        instance="pay",
+    ),
+    "capital-false": Case(
+        shell(
+            "echo {{ if .params.options.delete }}deleted{{ end }}",
+            params={"options": {"type": "json", "default": {"delete": "unquoted False"}}},
+            edition=2027,
+        ),
+        "deleted",
+    ),
     "edits": Case(shell("echo 2 > in/data/a.csv; echo edited", files=["data"]), "edited"),
     "state": Case(shell("""echo '{"last": 1}' > out/outputs.json; echo moved""", state={"last": 0}), "moved"),
     "container": Case(
@@ -125,7 +144,8 @@ class Site:
 
     def write(self, name, text):
         (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (self.folder / name).write_text(text if isinstance(text, str) else json.dumps(text))
+        text = text if isinstance(text, str) else re.sub(r'"unquoted (.*?)"', r"\1", json.dumps(text))
+        (self.folder / name).write_text(text)
 
     def write_settings(self, **variables):
         project = {"name": "p", "config": {"executor": "process"}, "variables": variables | PADDED}
@@ -168,7 +188,7 @@ def stored(tmp_path_factory):
     site.write("data/a.csv", "1\n")
     site.write("jobs/jobs.py", FUNCTION % sys.executable)
     plugin = {"name": "loader", "plugintype": "task", "image": "none", "entrypoint": f"false; echo {NAMES}"}
-    site.write("plugins/optimus-plugin-loader.yaml", plugin)
+    site.write("plugins/optimus-plugin-loader.yaml", plugin | {"description": "unquoted ! today's checks reject this"})
     for name, case in (CASES | UNAFFECTED).items():
         site.write_job(name, case.keys)
         for asset, text in (case.assets or {}).items():
@@ -184,6 +204,7 @@ def stored(tmp_path_factory):
     site.agent.start()
     try:
         site.apply_as_released("plugin")
+        site.write("plugins/optimus-plugin-loader.yaml", plugin)
         site.apply_as_released("job", "--python", sys.executable)
         site.agent.client().put(path("projects", "p", "secrets", "TOKEN"), {"value": "open-sesame "})
         site.check_writes()

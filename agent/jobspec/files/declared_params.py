@@ -9,12 +9,12 @@ from dataclasses import replace
 from msgspec import UNSET
 
 from agent.jobspec.files import param_pattern, params
+from agent.jobspec.files.json_values import literal_of, read_json
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.jobspec import ParamSpec, ParamType
-from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, is_null, shorten
+from agent.jobspec.yaml_document import MappingNode, Scalar, Sequence, shorten
 
 _PARAM_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_JSON_WORD = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 
 
 def read_params(job: Reader, timezone: str) -> dict[str, ParamSpec]:
@@ -73,20 +73,10 @@ def _default(param: Reader, spec: ParamSpec, key: str) -> str | None:
     if spec.multiple and isinstance(node, Sequence):
         return json.dumps(param.strings(key))
     if spec.type is ParamType.JSON and isinstance(node, MappingNode | Sequence):
-        param.warn_of_capital_booleans(key, node)
-        return as_json(node)
+        return read_json(param, key, node)
+    if spec.type is ParamType.JSON and isinstance(node, Scalar) and (literal := literal_of(node.text)):
+        return literal
     return None if node is None else param.string(key, None)
-
-
-def as_json(node: Node) -> str:
-    """Return a value of YAML as the text of JSON. A word that JSON has no meaning for is a string."""
-    if isinstance(node, Scalar):
-        is_word = node.plain and _JSON_WORD.fullmatch(node.text)
-        return node.text if is_word else json.dumps(None if is_null(node) else node.text, ensure_ascii=False)
-    if isinstance(node, Sequence):
-        return f"[{', '.join(map(as_json, node.items))}]"
-    pairs = (f"{json.dumps(key, ensure_ascii=False)}: {as_json(entry.value)}" for key, entry in node.entries.items())
-    return f"{{{', '.join(pairs)}}}"
 
 
 def _choices(param: Reader, spec: ParamSpec) -> tuple[str, ...]:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
+from typing import Final
 
-from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.jobspec import EndpointSpec, JobSpec, NotifySpec, WebhookSpec
+
+_FAILURES: Final = ("failure", "job_failure")
 
 
 def with_implied_behavior(job: JobSpec) -> JobSpec:
@@ -27,9 +31,20 @@ def _with_failure_alerts(job: JobSpec) -> JobSpec:
     behavior = job.behavior
     if job.schedule.text or job.schedule.continuous or job.trigger:
         return job
-    events = {entry.on for entry in behavior.notify} | {entry.on for entry in behavior.webhook}
-    if events & {"failure", "job_failure"}:
-        return job
-    notify = tuple(replace(entry, on="failure") if entry.on == "problem" else entry for entry in behavior.notify)
-    webhook = tuple(replace(entry, on="failure") if entry.on == "problem" else entry for entry in behavior.webhook)
+    channels = [channel for entry in behavior.notify if entry.on in _FAILURES for channel in entry.channels]
+    endpoints = [endpoint for entry in behavior.webhook if entry.on in _FAILURES for endpoint in entry.endpoints]
+    notify = tuple(_notify_on_failure(entry, channels) for entry in behavior.notify)
+    webhook = tuple(_webhook_on_failure(entry, endpoints) for entry in behavior.webhook)
     return replace(job, behavior=replace(behavior, notify=notify, webhook=webhook))
+
+
+def _notify_on_failure(entry: NotifySpec, subscribed: Collection[str]) -> NotifySpec:
+    """Turn a `problem` entry into a `failure` entry for those of its channels that get no failures yet."""
+    others = tuple(channel for channel in entry.channels if channel not in subscribed)
+    return replace(entry, on="failure", channels=others) if entry.on == "problem" and others else entry
+
+
+def _webhook_on_failure(entry: WebhookSpec, subscribed: Collection[EndpointSpec]) -> WebhookSpec:
+    """Do the same for endpoints. One URL with two bodies counts as two endpoints."""
+    others = tuple(endpoint for endpoint in entry.endpoints if endpoint not in subscribed)
+    return replace(entry, on="failure", endpoints=others) if entry.on == "problem" and others else entry

@@ -31,7 +31,7 @@ from agent.jobspec.jobspec import (
 )
 from agent.jobspec.template.literals import go_quote
 from agent.jobspec.timing import cron, window
-from agent.jobspec.yaml_document import is_null, shorten
+from agent.jobspec.yaml_document import NULL_WORDS, Scalar, is_null, shorten
 from prime._contract import ITEMS_MAX
 
 VERSIONS: Final = (1, 2, 3)
@@ -42,6 +42,11 @@ _CONFIG_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
 OF_JOB: Final = ("workdir", "volumes")  # top-level keys that users may put on a task or a step
 _OF_METADATA: Final = {"memory": "metadata.resource.request.memory", "memory_limit": "metadata.resource.limit.memory"}
 _MEMORY: Final = re.compile(r"[0-9]+(\.[0-9]+)?(k|[MGTPE]|[KMGTPE]i)?")  # a Kubernetes quantity without an exponent
+_EMPTY_IN_CONFIG: Final[dict[str, Collection[str]]] = {
+    **dict.fromkeys(("shell", "container"), ()),
+    **dict.fromkeys(("python", "sql", "dbt"), ("null",)),  # an Optimus project can have its own plugins of these names
+}
+"""For prime's plugins, the spellings of null that a config accepts. Other plugins accept all, as Optimus does."""
 EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 
 
@@ -61,7 +66,7 @@ def task_keys(reader: Reader, plugin_key: str, freed: Collection[str]) -> dict[s
     return {
         "name": _plugin(reader, plugin_key),
         "version": reader.string("version", ""),
-        **_config_keys(reader, freed),
+        **_config_keys(reader, plugin_key, freed),
         "requirements": read_requirements(reader),
         **read_artifacts(reader),
         "executor": read_executor(reader),
@@ -82,7 +87,7 @@ def read_hook(reader: Reader, freed: Collection[str]) -> HookSpec:
         instance=reader.string("instance", "", pattern=INSTANCE_NAME, expected=f"1 to 100 {CHARACTERS}"),
         after=reader.strings("after"),
         version=reader.string("version", ""),
-        **_config_keys(reader, freed),
+        **_config_keys(reader, "name", freed),
         requirements=read_requirements(reader),
         hooktype=reader.choice("hooktype", HookType, None),
         executor=read_executor(reader),
@@ -121,15 +126,17 @@ def read_executor(reader: Reader) -> str:
     return reader.string("executor", "", pattern=EXECUTOR, expected="an executor such as docker or process")
 
 
-def _config_keys(reader: Reader, freed: Collection[str]) -> dict[str, Any]:
+def _config_keys(reader: Reader, plugin_key: str, freed: Collection[str]) -> dict[str, Any]:
     """Read an instance's `config`, `env` and `secrets`."""
-    config = read_config(reader, "config")
+    plugin = reader.find(plugin_key)
+    empty = _EMPTY_IN_CONFIG.get(plugin.text if isinstance(plugin, Scalar) else "", NULL_WORDS)
+    config = read_config(reader, "config", empty)
     return {"config": config, **read_environment(reader, freed, config)}
 
 
-def read_config(reader: Reader, key: str) -> dict[str, str]:
-    """Return a config. Its keys become names of environment variables."""
-    config = reader.string_map(key)
+def read_config(reader: Reader, key: str, empty: Collection[str] = ()) -> dict[str, str]:
+    """Return a config. Its keys become names of environment variables. empty: see `Reader.string_map`."""
+    config = reader.string_map(key, empty=empty)
     for name in config:
         if not _CONFIG_KEY.fullmatch(name):
             message = (

@@ -23,7 +23,7 @@ from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
-from agent.jobspec.files.declared_params import as_json, read_params
+from agent.jobspec.files.declared_params import read_params
 from agent.jobspec.files.default_start import with_start
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.edition_key import check_edition
@@ -32,11 +32,12 @@ from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
 from agent.jobspec.files.job_dump import dump_job
+from agent.jobspec.files.json_values import read_json
 from agent.jobspec.files.keywords import JOB_KEYWORDS, expand
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
 from agent.jobspec.files.partitions import with_partitions
-from agent.jobspec.files.retry import read_job_retry
+from agent.jobspec.files.retry import read_job_retry, with_explicit_zero
 from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_day, read_times
 from agent.jobspec.files.state import with_state
 from agent.jobspec.files.steps import read_work
@@ -87,7 +88,7 @@ from agent.jobspec.python_calls import is_dag
 from agent.jobspec.state import why_not_repeated
 from agent.jobspec.timing import cron, duration, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
-from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
+from agent.jobspec.yaml_document import NULL_WORDS, MappingNode, Problems, Scalar, compose, nearest, shorten
 from agent.util import pod_templates
 from prime._contract import BATCH_SIZE_MAX
 from prime._habits import habits
@@ -237,7 +238,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         task=task,
         steps=steps or UNSET,
         hooks=tuple(read_hook(hook, freed) for hook in reader.children("hooks")),
-        labels=reader.string_map("labels"),
+        labels=reader.string_map("labels", empty=NULL_WORDS),
         dependencies=tuple(dependencies),
         metadata=_metadata(reader.child("metadata")),
         params=read_params(reader, _timezone(schedule, task)),
@@ -259,6 +260,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_workdir(with_partitions(job, reader), reader)
+    job = with_explicit_zero(job, reader)
     job = with_start(with_implied_behavior(with_window_zone(job)), reader.child("schedule"))
     check_approvals(job, reader)
     check_conditions(job, reader)
@@ -457,7 +459,7 @@ def _start_within(behavior: Reader, *, catch_up: bool) -> float | None:
 def _notify(reader: Reader) -> NotifySpec:
     notify = NotifySpec(
         on=reader.required("on", "an event such as failure or sla_miss", pattern=_EVENT),
-        config=reader.string_map("config"),
+        config=reader.string_map("config", empty=NULL_WORDS),
         channels=reader.strings("channels"),
         severity=reader.string("severity", ""),
         team=reader.string("team", ""),
@@ -481,7 +483,9 @@ def _webhook(reader: Reader) -> WebhookSpec:
     endpoints = []
     for endpoint in reader.children("endpoints"):
         url = endpoint.required("url", "an http:// or https:// address", pattern=_URL)
-        endpoints.append(EndpointSpec(url=url, headers=endpoint.string_map("headers"), body=_body(endpoint)))
+        endpoints.append(
+            EndpointSpec(url=url, headers=endpoint.string_map("headers", empty=NULL_WORDS), body=_body(endpoint))
+        )
         endpoint.close()
     reader.close()
     return WebhookSpec(on=on, endpoints=tuple(endpoints))
@@ -525,8 +529,8 @@ def _http(dependency: Reader) -> HttpDependencySpec:
     http = HttpDependencySpec(
         name=reader.required("name", "a name for the HTTP dependency"),
         url=reader.required("url", "an http:// or https:// address", pattern=_URL),
-        headers=reader.string_map("headers"),
-        params=reader.string_map("params"),
+        headers=reader.string_map("headers", empty=NULL_WORDS),
+        params=reader.string_map("params", empty=NULL_WORDS),
     )
     reader.close()
     return http
@@ -635,6 +639,5 @@ def _body(endpoint: Reader) -> dict[str, Any] | list[Any] | UnsetType:
     if isinstance(node, Scalar):
         endpoint.problem("body", 'expected a mapping or a list, such as {text: "{{ .event.text }}"}, got a string')
         return UNSET
-    endpoint.warn_of_capital_booleans("body", node)
-    body = endpoint.converted("body", lambda: params.read(ParamType.JSON, as_json(node)))
+    body = endpoint.converted("body", lambda: params.read(ParamType.JSON, read_json(endpoint, "body", node)))
     return body if isinstance(body, dict | list) else UNSET

@@ -12,6 +12,7 @@ from typing import Any
 
 import yaml
 
+from agent.jobspec.files.json_values import literal_of
 from agent.jobspec.jobspec import CONTINUOUS, JobSpec
 from agent.jobspec.plain_wording import hides_ticks
 from agent.jobspec.timing import duration, time_lists
@@ -19,7 +20,6 @@ from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.schedules import NO_START
 
 _RARE_LINE_ENDS = re.compile("[\x85\u2028\u2029]")
-_EXPONENT = re.compile(r"-?[0-9.]+[eE][+-]?[0-9]+")  # a number in `state`, although not in YAML 1.1
 _DIRECTIONS = re.compile("[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")  # they reorder the text that a reader sees
 
 
@@ -67,7 +67,7 @@ class _Dumper(yaml.SafeDumper):
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     # Unusual line ends are escaped: written as they are, they would be read back as the usual one.
     style = '"' if _RARE_LINE_ENDS.search(text) or _DIRECTIONS.search(text) else "|" if "\n" in text else None
-    style = "'" if _EXPONENT.fullmatch(text) else style
+    style = "'" if literal_of(text) else style  # such as 1e3, a number in `state` although not in YAML 1.1
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 

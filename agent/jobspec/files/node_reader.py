@@ -7,7 +7,7 @@ path, and continues with the default. So one pass finds all mistakes.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeVar
@@ -100,6 +100,10 @@ class Reader:
         path = self.path(key) if key else self._path
         self._reading.problems.add(self.position(key), path, message, severity, code, hint=hint)
 
+    def problem_at(self, node: Node, path: str, message: str) -> None:
+        """Add an error at a node inside one of the values. path: its full path."""
+        self._reading.problems.add(node.position, path, message)
+
     def converted(self, key: str, convert: Callable[[], D]) -> D | None:
         """Return the result of `convert`. If it raises ValueError, report that at the key and return None."""
         try:
@@ -177,24 +181,21 @@ class Reader:
             return default
 
     def integer(self, key: str, default: D, *, minimum: int = 0, maximum: int = 2**31 - 1) -> int | D:
-        """Return a whole number from `minimum` to `maximum`."""
+        """Return a whole number from `minimum` to `maximum`, with or without quotes."""
         expected = f"a whole number from {minimum} to {maximum}"
         node = self._scalar(key, expected)
         if node is None:
             return default
         value = self.integer_of(node, minimum, maximum)
         if value is None:
-            is_quoted_number = not node.plain and _INTEGER.fullmatch(node.text)
-            self.problem(
-                key, f"expected {expected}, got {shorten(node.text)}{' in quotes' if is_quoted_number else ''}"
-            )
+            self.problem(key, f"expected {expected}, got {shorten(node.text)}")
             return default
         return value
 
     @staticmethod
     def integer_of(node: Node, minimum: int, maximum: int) -> int | None:
         """Return the whole number in a node, or None if it has none within the bounds."""
-        if not isinstance(node, Scalar) or not node.plain or not _INTEGER.fullmatch(node.text):
+        if not isinstance(node, Scalar) or not _INTEGER.fullmatch(node.text):
             return None
         value = int(node.text)
         return value if minimum <= value <= maximum else None
@@ -263,20 +264,17 @@ class Reader:
                 passed = False
         return passed
 
-    def warn_of_capital_booleans(self, key: str, node: Node) -> None:
-        """Warn of each unquoted `True` or `False` in a key's value that is read as JSON, where it is a string."""
-        for path, scalar in _scalars(node, self.path(key)):
-            if scalar.plain and scalar.text in ("True", "TRUE", "False", "FALSE"):
-                what = f'{scalar.text} is the string "{scalar.text}" here, which conditions treat as true'
-                cure = f"write {scalar.text.lower()} for the boolean, or quote it to keep the string"
-                self._reading.problems.add(scalar.position, path, f"{what}; {cure}", Severity.WARNING)
-
     def texts(self, key: str) -> str | tuple[str, ...]:
         """Return a text, or a list of texts."""
         return self.strings(key) if isinstance(self.find(key), Sequence) else self.string(key, "")
 
-    def string_map(self, key: str) -> dict[str, str]:
-        """Return a mapping of texts to texts. Null and invalid values become an empty text."""
+    def string_map(self, key: str, *, empty: Collection[str] = ()) -> dict[str, str]:
+        """Return a mapping of texts to texts. Omitted and invalid values become an empty text.
+
+        An unquoted `null` could mean that word or no value, so it is an error, except in JSON.
+
+        empty: the spellings of null that only get a warning, because Optimus reads them as an empty text.
+        """
         texts: dict[str, str] = {}
         node = self.find(key)
         if not isinstance(node, MappingNode):
@@ -296,8 +294,19 @@ class Reader:
                 if message := misleading(name, plain=True):
                     self._reading.problems.add(entry.position, path, f"the name {message}", Severity.WARNING)
                 self._check_text(entry.value, name, path)
-                texts[name] = "" if is_null(entry.value) else entry.value.text
+                texts[name] = self._null_as_text(entry.value, path, empty) if is_null(entry.value) else entry.value.text
         return texts
+
+    def _null_as_text(self, node: Scalar, path: str, empty: Collection[str]) -> str:
+        is_json = node.text == "null" and node.has_quoted_key  # where the word would have quotes
+        if is_json or not node.text:
+            return ""
+        message = f'YAML reads {node.text} as no value; write "{node.text}" for that text, or "" for an empty one'
+        if node.text in empty:
+            self._reading.problems.add(node.position, path, message, Severity.WARNING)
+            return ""
+        self.problem_at(node, path, message)
+        return node.text  # so that no other check reports an empty value
 
     def child(self, key: str) -> Reader:
         """Return the reader of a mapping, or of an empty one if the key is absent."""
@@ -385,16 +394,4 @@ class Reader:
         return []
 
     def _item_problem(self, key: str, index: int, node: Node, message: str) -> None:
-        self._reading.problems.add(node.position, f"{self.path(key)}[{index}]", message)
-
-
-def _scalars(node: Node, path: str) -> Iterator[tuple[str, Scalar]]:
-    """Yield the scalar values in a node at any depth, with their paths."""
-    if isinstance(node, Scalar):
-        yield path, node
-    elif isinstance(node, Sequence):
-        for index, item in enumerate(node.items):
-            yield from _scalars(item, f"{path}[{index}]")
-    else:
-        for name, entry in node.entries.items():
-            yield from _scalars(entry.value, f"{path}.{name}")
+        self.problem_at(node, f"{self.path(key)}[{index}]", message)

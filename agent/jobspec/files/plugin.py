@@ -24,7 +24,7 @@ from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.files.plugin_programs import SEPARATOR, read_programs
 from agent.jobspec.jobspec import HookType
 from agent.jobspec.limits import argument_problem, asset_problems
-from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
+from agent.jobspec.yaml_document import NULL_WORDS, MappingNode, Problems, Scalar, compose, nearest, shorten
 
 DEFAULT: Final = "default"
 """The version of a job that names none. Other versions inherit its values for missing keys."""
@@ -207,7 +207,7 @@ BUILTIN: Final[Mapping[str, Plugin]] = {plugin.name: plugin for plugin in (SHELL
 """The built-in plugins, which need no file."""
 
 
-def parse_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ...]]:
+def parse_plugin(text: str, file: str, *, is_applied: bool = False) -> tuple[Plugin | None, tuple[Problem, ...]]:
     """Parse a plugin of either form. Return the plugin and all problems; raises nothing.
 
     The plugin is None exactly if there is an error.
@@ -215,6 +215,7 @@ def parse_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ..
     Args:
         text: the content of the YAML file, with its programs (`plugin_programs.with_programs`).
         file: the file name in problems.
+        is_applied: it passed the checks of the release that stored it, so it is returned even if today's find errors.
     """
     problems = Problems()
     text, _, appended = text.partition(SEPARATOR)
@@ -223,7 +224,8 @@ def parse_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ..
     parsers, ignored = read_asset_parsers(reader.find(asset_parsers.KEY))
     reader.close()
     problems.extend(ignored)
-    return None if problems.refused else replace(plugin, asset_parsers=parsers), problems.listed()
+    is_usable = is_applied or not problems.refused
+    return replace(plugin, asset_parsers=parsers) if is_usable else None, problems.listed()
 
 
 def read_plugin(reader: Reader, appended: str = "") -> Plugin:
@@ -344,7 +346,7 @@ def _command(reader: Reader) -> tuple[str, ...]:
 def _pairs(reader: Reader, key: str) -> dict[str, str]:
     """Return names and values, written as a mapping or as a list of `name` and `value`."""
     if isinstance(reader.find(key), MappingNode):
-        return reader.string_map(key)
+        return reader.string_map(key, empty=NULL_WORDS)
     pairs: dict[str, str] = {}
     for item in reader.children(key):
         name = item.required("name", "the entry's name")

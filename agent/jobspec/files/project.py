@@ -16,7 +16,7 @@ from agent.jobspec.files.pools import POOL_PREFIX, pools_of
 from agent.jobspec.files.unexpanded import plain_values
 from agent.jobspec.project_files import PRIME_FILE
 from agent.jobspec.timing import duration
-from agent.jobspec.yaml_document import Entry, MappingNode, Problems, Scalar, compose, kind_of, shorten
+from agent.jobspec.yaml_document import NULL_WORDS, Entry, MappingNode, Problems, Scalar, compose, kind_of, shorten
 from prime._habits import equivalent
 
 if TYPE_CHECKING:
@@ -141,7 +141,7 @@ def read_project(reader: Reader, *, is_prime_file: bool = False) -> ProjectConfi
         preset_path=project.string("preset_path", ""),
         password_exemptions=project.strings("password_exemptions"),
         namespaces=_namespaces(reader, is_prime_file=is_prime_file),
-        auth=reader.string_map("auth"),
+        auth=reader.string_map("auth", empty=NULL_WORDS),
         has_edition=is_prime_file or reader.has("edition"),
         inline_jobs=_inline_jobs(reader) if is_prime_file else {},
     )

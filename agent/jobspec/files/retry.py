@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from typing import TypeVar
+
 from msgspec import UNSET, UnsetType
 
 from agent.jobspec.files.node_reader import RETRIES_MAX, Reader
@@ -10,10 +13,15 @@ from agent.jobspec.jobspec import (
     RETRY_DELAY_S,
     WAIT_S_MIN,
     HookRetrySpec,
+    HookSpec,
+    JobSpec,
     RetryAction,
     RetryRule,
     RetrySpec,
+    StepSpec,
 )
+
+SpecT = TypeVar("SpecT", HookSpec, StepSpec)
 
 
 def read_job_retry(behavior: Reader) -> RetrySpec:
@@ -46,6 +54,26 @@ def read_hook_retry(hook: Reader) -> HookRetrySpec | UnsetType:
     )
     reader.close()
     return retry
+
+
+def with_explicit_zero(job: JobSpec, reader: Reader) -> JobSpec:
+    """Pass a job's own `count: 0` on to the hooks and steps that set only other keys of `retry`.
+
+    A parsed job cannot tell that 0 from a missing block, beside which they get the default count.
+    """
+    if job.behavior.retry.count or not reader.child("behavior").has("retry"):
+        return job
+    steps = job.steps and tuple(map(_without_retries, job.steps))
+    return replace(job, steps=steps, hooks=tuple(map(_without_retries, job.hooks)))
+
+
+def inherits_count(spec: HookSpec | StepSpec) -> bool:
+    """Return whether a hook or a step has a `retry` block without a count."""
+    return spec.retry is not UNSET and spec.retry.count is None
+
+
+def _without_retries(spec: SpecT) -> SpecT:
+    return replace(spec, retry=replace(spec.retry, count=0)) if spec.retry and inherits_count(spec) else spec
 
 
 def _retry_rules(retry: Reader) -> tuple[RetryRule, ...]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.jobspec import state
-from agent.jobspec.files.declared_params import as_json
+from agent.jobspec.files.json_values import read_json
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.instances import written_names
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, Overlap
@@ -21,9 +21,8 @@ def read_state(reader: Reader) -> state.State:
     if not (isinstance(node, MappingNode) and node.entries):
         reader.problem("state", 'expected at least one key with an initial value, such as {last: ""}')
         return {}
-    reader.warn_of_capital_booleans("state", node)
     try:
-        values = state.decoded(as_json(node).encode())
+        values = state.decoded(read_json(reader, "state", node).encode())
         return state.changed(values, values)
     except ValueError as error:
         reader.problem("state", str(error))

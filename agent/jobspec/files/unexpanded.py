@@ -8,6 +8,8 @@ from typing import Final
 
 from agent.jobspec.errors import Code, Severity
 from agent.jobspec.files.node_reader import Reader
+from agent.jobspec.project_files import OPTIMUS_FILE
+from agent.jobspec.yaml_document import NULL_WORDS
 
 _NOT_EXPANDED: Final = "prime does not expand ${...} here"
 IN_PROJECT: Final = "set a value for each environment in environments.yaml"
@@ -52,7 +54,7 @@ def warn_of_unexpanded(reader: Reader, values: Mapping[str, str], advice: str = 
 
 def plain_values(reader: Reader, key: str) -> dict[str, str]:
     """Return a mapping of texts as `Reader.string_map` does, and add the warnings about them."""
-    values = reader.string_map(key)
+    values = reader.string_map(key, empty=NULL_WORDS if reader.position().file == OPTIMUS_FILE else ())
     if any(map(_REFERENCE.search, values.values())):
         warn_of_unexpanded(reader.child(key), values)
     return values

@@ -41,7 +41,7 @@ def read_yaml(text: str, *, is_compose: bool = False) -> tuple[Any, list[tuple[i
 def _without_value(problem: Problem) -> str:
     """Return a problem's message, unless it could quote a password that YAML reads as an alias or a tag."""
     if problem.code is Code.TAG_OR_ALIAS:
-        return "invalid alias or tag; put a value that begins with * or ! in quotes"
+        return "invalid alias or tag; put a value that begins with *, & or ! in quotes"
     return problem.message
 
 

@@ -104,7 +104,7 @@ def changes_in(scope: Scope, applied: JobBlob) -> list[Change]:
     """Return the new defaults that an applied job would get."""
     if applied.job.feeds or not changes_since(applied.job):
         return []
-    return changes_of(scope.bundle(applied))
+    return [change for change in changes_of(scope.bundle(applied)) if change.concerns(applied)]
 
 
 def by_default(changes: Changes) -> list[NewDefaultView]:

@@ -47,11 +47,41 @@ def test_an_on_demand_job_sends_its_failures_to_its_problem_endpoints():
         {"schedule": {"after": "load"}},
         {"trigger": SUCCESS},
         {"trigger": {"webhook": {"secret": "HOOK"}}},
-        {"behavior": PROBLEM | {"notify": [{"on": "job_failure", "channels": ["slack://#data"]}]}},
     ],
 )
 def test_other_jobs_keep_their_subscriptions(keys):
     assert "problem" in events(parsed(**{"behavior": PROBLEM, **keys}).job)
+
+
+@pytest.mark.parametrize("on", ["failure", "job_failure"])
+@pytest.mark.parametrize(
+    ("subscribed", "converted"),
+    [
+        (["slack://#audit"], ("failure", ("slack://#data", "slack://#ops"))),
+        (["slack://#ops"], ("failure", ("slack://#data",))),
+        (["slack://#ops", "slack://#data"], ("problem", ("slack://#data", "slack://#ops"))),
+    ],
+)
+def test_each_channel_gets_a_failure_once(on, subscribed, converted):
+    notify = [{"on": "problem", "channels": ["slack://#data", "slack://#ops"]}, {"on": on, "channels": subscribed}]
+    job = parsed(behavior=PROBLEM | {"notify": notify}).job
+    assert [(entry.on, entry.channels) for entry in job.behavior.notify] == [converted, (on, tuple(subscribed))]
+    assert job.behavior.webhook[0].on == "failure"
+    assert parse_job(dump_job(job), "job.yaml").job == job
+
+
+@pytest.mark.parametrize(
+    ("subscribed", "on"),
+    [
+        ({"url": "http://audit.test/"}, "failure"),
+        ({"url": "http://alerts.test/", "body": {"room": "audit"}}, "failure"),
+        ({"url": "http://alerts.test/"}, "problem"),
+    ],
+)
+def test_each_endpoint_gets_a_failure_once(subscribed, on):
+    webhook = [*PROBLEM["webhook"], {"on": "failure", "endpoints": [subscribed]}]
+    behavior = parsed(behavior=PROBLEM | {"webhook": webhook}).job.behavior
+    assert (behavior.webhook[0].on, behavior.notify[0].on) == (on, "failure")
 
 
 @pytest.mark.parametrize(

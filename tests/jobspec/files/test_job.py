@@ -270,7 +270,7 @@ def test_the_team_of_an_alert_is_that_of_its_entries() -> None:
     assert [one.team for one in job.task.alert.sla_miss] == ["data", "own"]
 
 
-@pytest.mark.parametrize("version", ["", "version: 4\n", "version: '1'\n", "version: one\n", "version: [1]\n"])
+@pytest.mark.parametrize("version", ["", "version: 4\n", "version: '1.0'\n", "version: one\n", "version: [1]\n"])
 def test_a_version_is_1_2_or_3(version: str) -> None:
     found = errors(f"{version}name: sample-job\nowner: me\ntask: {{name: shell}}\n")
     assert len(found) == 1
@@ -310,7 +310,7 @@ def test_a_name_that_keeps_the_rule_is_taken(name: str) -> None:
         ("behavior: {start_within: 0s}", "6:26: behavior.start_within"),
         ("behavior: {start_within: 2h, catch_up: true}", "6:26: behavior.start_within"),
         ("behavior: {retry: {count: -1}}", "6:27: behavior.retry.count '-1'"),
-        ("behavior: {retry: {count: '3'}}", "6:27: behavior.retry.count '3'"),
+        ("behavior: {retry: {count: '3x'}}", "6:27: behavior.retry.count '3x'"),
         ("behavior: {retry: {count: 010}}", "6:27: behavior.retry.count '010'"),
         ("behavior: {retry: {delay: 300}}", "6:27: behavior.retry.delay"),
         ("behavior: {retry: {delay: [1]}}", "6:27: behavior.retry.delay"),

@@ -29,7 +29,7 @@ def test_what_is_not_json_or_beyond_a_limit_is_refused(text: str) -> None:
 @pytest.mark.parametrize(
     ("written", "value"),
     [
-        ("{a: [1, '1', 007, true, no, ~, 0.5]}", {"a": [1, "1", "007", True, "no", None, 0.5]}),
+        ("{a: [1, '1', 007, true, 'no', ~, 0.5]}", {"a": [1, "1", "007", True, "no", None, 0.5]}),
         ("""'{"a": 1}'""", {"a": 1}),
         ("'null'", None),
     ],

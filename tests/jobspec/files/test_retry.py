@@ -33,6 +33,23 @@ def test_a_hook_overrides_the_keys_that_it_has_written(written: str, of_job: Ret
     assert job(dump_job(spec)) == spec
 
 
+@pytest.mark.parametrize(
+    ("of_job", "counts"),
+    [("{count: 0}", [0, 2, 0]), ("{count: 1}", [1, 2, 1]), ("{delay: 1s}", [3, 2, 3]), ("null", [3, 2, 0])],
+)
+@pytest.mark.parametrize(
+    "instances",
+    [
+        "task: {name: shell}\nhooks: [{name: a, retry: {delay: 1s}}, {name: b, retry: {count: 2}}, {name: c}]",
+        "steps: {a: {task: shell, retry: {delay: 1s}}, b: {task: shell, retry: {count: 2}}, c: {task: shell}}",
+    ],
+)
+def test_only_a_job_without_a_block_leaves_the_default_count(instances: str, of_job: str, counts: list[int]) -> None:
+    spec = job(f"version: 3\nname: load\nowner: me\nbehavior: {{retry: {of_job}}}\n{instances}")
+    assert [spec.retry_of(one).count for one in spec.steps or spec.hooks] == counts
+    assert job(dump_job(spec)) == spec
+
+
 def test_wrong_values_are_reported_at_the_keys_of_the_hook() -> None:
     text = f"{HEAD}hooks: [{{name: shell, retry: {{count: 100, rules: [{{exit_code: 1}}]}}}}]\n"
     keys = [problem.key for problem in parse_job(text, "job.yaml").problems]
