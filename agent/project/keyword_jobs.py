@@ -20,6 +20,7 @@ from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scal
 
 _TYPED: Final = re.compile(r"([-+.]*[0-9][\w+.-]*|[-+]?\.(inf|nan)|~|null|true|false|yes|no|on|off|)", re.ASCII | re.I)
 """The words that can mean something else in quotes."""
+_PLAIN_KEY: Final = re.compile(r"\w[\w./-]*", re.ASCII)
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _LAST_STEP: Final = re.compile(r"(\.?[^.\[]+|\[[0-9]+\]|.)$", re.DOTALL)
 _quoted: Final = json.JSONEncoder(ensure_ascii=False).encode
@@ -117,11 +118,12 @@ def _flow(node: Node) -> str:
         return node.text if node.plain and _TYPED.fullmatch(node.text) else _quoted(node.text)
     if isinstance(node, Sequence):
         return f"[{', '.join(_flow(item) or 'null' for item in node.items)}]"
-    return f"{{{', '.join(f'{_quoted(key)}: {_flow(entry.value)}' for key, entry in node.entries.items())}}}"
+    return f"{{{', '.join(f'{_key(key)}: {_flow(entry.value)}' for key, entry in node.entries.items())}}}"
 
 
 def _key(key: str) -> str:
-    return key if key.isidentifier() and key.isascii() else _quoted(key)
+    """Return a key without quotes where possible. After a quoted key, `null` would pass as JSON's empty value."""
+    return key if _PLAIN_KEY.fullmatch(key) else _quoted(key)
 
 
 def _node_of(value: object, lines: Iterator[int]) -> Node:

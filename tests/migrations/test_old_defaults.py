@@ -126,12 +126,12 @@ def test_a_job_with_an_edition_gets_failure_alerts_only_for_silenced_channels():
     assert changed(with_failures_to("slack://#data")) == set()
 
 
-def test_a_step_keeps_its_retries_until_the_next_apply_gives_it_the_jobs_zero():
+def test_a_hook_keeps_its_retries_until_the_next_apply_gives_it_the_jobs_zero():
     def with_retry(own, **behavior):
-        return stored({"steps": {"pay": {"task": "sql", "retry": own}}}, lacking=("level",), **behavior)
+        return stored(SQL | {"hooks": [{"name": "shell", "retry": own}]}, lacking=("level",), **behavior)
 
     bundle = with_retry({"delay": "1s"})
-    assert spelled_out(bundle).job.retry_of(bundle.job.steps[0]).count == 3
+    assert spelled_out(bundle).job.retry_of(bundle.job.hooks[0]).count == 3
     assert changed_by_apply(bundle) == {"inherited_zero_retries"}
     assert changed_by_apply(bundle, project_retry=True) == set()
     assert changed_by_apply(with_retry({"count": 1})) == set()

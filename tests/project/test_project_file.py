@@ -176,3 +176,10 @@ def test_any_edition_but_2027_is_rejected_at_its_line(tmp_path: Path, file: str,
     write(tmp_path, {file: f"{OPTIMUS}edition: {edition}"})
     [problem] = load_folder(tmp_path).problems
     assert (problem.file, problem.line, problem.key) == (file, 3, "edition")
+
+
+@pytest.mark.parametrize("word", ["NULL", "null", "~"])
+def test_an_inline_job_rejects_an_unquoted_null_word_and_accepts_an_empty_value(tmp_path: Path, word: str) -> None:
+    write(tmp_path, {"prime.yaml": f"project: shop\njobs:\n  export: {{run: echo, env: {{A: {word}, EMPTY: }}}}\n"})
+    [job] = load_folder(tmp_path).jobs()
+    assert [problem.key for problem in job.file.parsed.problems] == ["env.A"]
