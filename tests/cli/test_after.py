@@ -25,7 +25,8 @@ def test_validate_reports_a_job_that_starts_no_runs_at_the_key_after(folder: Pat
         for problem in report[severity]
         if "convert" in problem["file"]
     ]
-    assert found == ([(kind, 5, "schedule.after")] if kind else [])
+    times = 2 if upstream == "missing" else 1  # its window cannot be inherited either
+    assert found == ([(kind, 5, "schedule.after")] * times if kind else [])
 
 
 @pytest.mark.e2e

@@ -54,7 +54,7 @@ def test_a_mistake_in_python_gets_one_error_with_its_fix(tmp_path: Path, source:
         (SHELL % "{{ START_DATE }}", "write {{ .START_DATE }}"),
         (SHELL % "{{ secrets.KEY }}", "{{ .secret.NAME }}"),
         (SHELL % "{{ ref `orders` }}", "the `dbt` task"),
-        (SHELL % "hi" + "depends_on: [other]\n", "move it to dependencies"),
+        (SHELL % "hi" + "depends_on: [other]\n", "`needs: [JOB]`"),
         (SHELL % "hi" + "dependencies: [other]\n", "write `- job: NAME`"),
     ],
 )

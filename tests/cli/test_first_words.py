@@ -52,8 +52,8 @@ def test_each_command_prints_the_days_of_data_that_the_same_two_dates_select(ask
 @pytest.mark.parametrize(
     ("path", "text", "named"),
     [
-        ("this.yaml", "retries: 3", "behavior.retry.count"),
-        ("this.yaml", "cron: '@daily'", "schedule.interval"),
+        ("this.yaml", "behavior: {retries: 3}", "behavior.retry.count"),
+        ("this.yaml", "schedule: {cron: '@daily'}", "schedule.interval"),
         ("this.yaml", "schedule: {timezone: UTC}", "schedule.location"),
         ("jobs.py", FUNCTION.format('schedule="@daily"'), 'cron="@daily"'),
         ("jobs.py", FUNCTION.format('cron="@daily", window="1d"'), "start: YYYY-MM-DD"),

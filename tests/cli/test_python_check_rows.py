@@ -41,7 +41,6 @@ def test_a_function_can_expect_the_gaps_of_its_schedule(folder: Path) -> None:
 
 def test_a_key_of_behavior_without_a_keyword_is_refused_with_its_place(folder: Path) -> None:
     write(folder, {"jobs/jobs.py": "import prime\n@prime.job(needs_ticks='all')\ndef load(): ...\n"})
-    project = load_folder(folder)
-    assert not list(project.jobs(folder / "jobs"))
-    (problem,) = project.problems
-    assert 'behavior={"needs_ticks"' in str(problem)
+    (load,) = load_folder(folder).jobs(folder / "jobs")
+    (problem,) = load.file.parsed.problems
+    assert "behavior.needs_ticks" in str(problem)

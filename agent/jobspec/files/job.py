@@ -132,7 +132,6 @@ _MOVED: Final = {
     **{key: f"task.{key}" for key in ("config", "executor")},
     **{key: f"metadata.{key}" for key in ("pull", "resource")},
     "catchup": "behavior.catch_up",
-    "depends_on": "dependencies",
     "run": "the top level of the job",
 }
 

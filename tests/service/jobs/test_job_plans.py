@@ -103,15 +103,16 @@ async def test_content_that_is_lost_is_brought_back_by_an_apply(tmp_path: Path) 
 
 
 @in_loop
-async def test_a_window_that_moves_is_told_also_if_only_the_rule_of_prime_has_changed(tmp_path: Path) -> None:
+async def test_a_plan_shows_a_window_that_moves_to_another_zone(tmp_path: Path) -> None:
     def function(window: str = "preset: incremental", config: str = "") -> JobFile:
         schedule = "{interval: 0 2 * * *, start_date: '2024-01-01', location: Asia/Jakarta}"
         task = f"{{name: container, executor: mock, window: {{{window}}}, config: {{IMAGE: x, {config}}}}}"
         return JobFile("a/job.yaml", f"{{version: 3, name: load, owner: o, schedule: {schedule}, task: {task}}}", {})
 
     async with prime(tmp_path) as agent:
-        await apply(agent, function())
-        assert (await plan(agent, function(config="A: b"))).window is None
-        moved = (await plan(agent, function(config="PRIME_VALUES: '{}'"))).window  # 0.22.0 has applied it without
-        assert (moved.before[-14:], moved.after[-14:]) == ("19:00:00+00:00", "02:00:00+07:00")
-        assert (await plan(agent, function("size: 1d"))).window.after.endswith("T00:00:00+00:00")
+        await apply(agent, function("preset: incremental, location: UTC"))
+        assert (await plan(agent, function("preset: incremental, location: UTC", "A: b"))).window is None
+        for config in ("", "PRIME_VALUES: '{}'"):  # a command, and a function
+            moved = (await plan(agent, function(config=config))).window
+            assert (moved.before[-14:], moved.after[-14:]) == ("19:00:00+00:00", "02:00:00+07:00")
+        assert (await plan(agent, function("size: 1d"))).window.after.endswith("T00:00:00+07:00")
