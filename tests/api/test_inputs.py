@@ -9,6 +9,7 @@ from typing import Any
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
 from executors.base import AttemptSpec, Started
+from tests.api.asking import JOBS
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, day, job, warehouse
 
@@ -61,7 +62,16 @@ async def test_a_trigger_rule_lets_a_failed_tick_pass_and_no_value_leaves_its_na
         house.down.clear()
         await house.repair()
         spec = {"path": "job.yaml", "yaml": json.dumps(job("alien", "load", inputs=["load"], schedule={}))}
-        await house.agent.ok("POST", "/api/v1/projects/p/namespaces/other/jobs", {"specs": [spec]})
+        elsewhere = "/api/v1/projects/p/namespaces/other/jobs"
+        assert await house.agent.refused("POST", elsewhere, {"specs": [spec]}) == (422, "spec_invalid")
+
+        async def apply_load(url: str) -> None:
+            load = {"path": "job.yaml", "yaml": json.dumps(job("load"))}
+            await house.agent.ok("POST", url, {"specs": [load], "move": True})
+
+        await apply_load(elsewhere)
+        await house.agent.ok("POST", elsewhere, {"specs": [spec]})
+        await apply_load(JOBS)
         (attempt,) = (await manual_run(house, "alien", 1))["instances"][0]["attempts"]
         assert (attempt["reason"], "namespace" in attempt["message"]) == ("executor_error", True)
 

@@ -188,7 +188,7 @@ async def test_a_job_has_one_name_and_one_namespace(tmp_path: Path) -> None:
         catalog = agent.service.catalog
         twice = await refused(agent.service.applier.put_jobs("p", "n", [file(), replace(file(), path="other.yaml")]))
         assert (twice.code, twice.status) == ("spec_invalid", 422)
-        assert "'hello'" in twice.message
+        assert "hello/job.yaml" in twice.message
         await agent.service.applier.put_jobs("p", "n", [file()])
         moved = await refused(agent.service.applier.put_jobs("p", "m", [file()]))
         assert (moved.code, moved.status) == ("job_elsewhere", 409)

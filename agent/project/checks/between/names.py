@@ -19,8 +19,8 @@ def duplicate_names(jobs: Iterable[tuple[str, ParsedJob]]) -> Iterator[Problem]:
     names = {job.name + SUFFIX: f"the watcher of {path}" for path, job in drafts if job.trigger and job.trigger.watcher}
     for path, parsed in listed_jobs:
         name = parsed.draft.name if parsed.draft is not None else ""
-        first = names.setdefault(name, path)
-        if name and first != path:
+        if name and name in names:
             at = parsed.positions.get("name", Position(path, 1, 1))
-            message = f"the name {name} is taken by {first}; job names must be unique within a project"
+            message = f"the name {name} is taken by {names[name]}; job names must be unique within a project"
             yield Problem(*at, "name", message)
+        names.setdefault(name, path)
