@@ -384,6 +384,8 @@ def _in_order(names: Iterable[str], depends_on: Mapping[str, tuple[str, ...]]) -
 
     Raises PluginError on a circle.
     """
+    if not any(depends_on.values()):  # the usual case, which needs no sorter
+        return list(names)
     places = {name: place for place, name in enumerate(names)}
     sorter = TopologicalSorter({name: [each for each in depends_on[name] if each in places] for name in places})
     try:

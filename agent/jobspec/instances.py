@@ -53,10 +53,12 @@ def plugin_key(path: str) -> str:
     return f"{path}.task" if path.startswith("steps.") else f"{path}.name"
 
 
-def written_instances(job: JobSpec) -> Iterator[tuple[str, TaskSpec | HookSpec]]:
-    """Yield the task or the steps, and then the hooks, each with its path in the file."""
-    yield from ((task_path(task), task) for task in tasks_of(job).values())
-    yield from ((f"hooks[{number}]", hook) for number, hook in enumerate(job.hooks))
+def written_instances(job: JobSpec) -> list[tuple[str, TaskSpec | HookSpec]]:
+    """Return the task or the steps, and then the hooks, each with its path in the file."""
+    found: list[tuple[str, TaskSpec | HookSpec]] = [(task_path(task), task) for task in job.steps or (job.task,)]
+    if job.hooks:
+        found += ((f"hooks[{number}]", hook) for number, hook in enumerate(job.hooks))
+    return found
 
 
 def written_names(job: JobSpec) -> set[str]:

@@ -12,6 +12,7 @@ from typing import Final
 OLDEST: Final = 2  # the generation that a full collection includes
 FULL_EVERY: Final = 3  # collections of the middle generation between two full ones; Python's default is 10
 SURVIVORS_MAX: Final = 20_000  # a collection of so many objects takes about 5 ms
+_NEVER: Final = 2**31 - 1  # as a threshold
 COMPARE_S: Final = 86_400.0
 
 
@@ -44,9 +45,9 @@ def uncollected() -> Iterator[None]:
 
 @contextmanager
 def rare_collections() -> Iterator[None]:
-    """Collect seldom during the block. That is for a command that keeps most of the objects that it creates."""
+    """Collect seldom during the block, and only new objects. That is for a command that keeps most of its objects."""
     thresholds = gc.get_threshold()
-    gc.set_threshold(SURVIVORS_MAX, *thresholds[1:])
+    gc.set_threshold(SURVIVORS_MAX, _NEVER)
     try:
         yield
     finally:

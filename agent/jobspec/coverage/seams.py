@@ -63,9 +63,12 @@ def last_beginning_before(timeline: Timeline, rule: WindowRule, at_ms: int) -> i
 
 def _unit_ms(rule: WindowRule) -> int:
     """Return a time that is longer than the unit to which a window is truncated."""
-    if "y" in rule.spec.size + rule.spec.truncate_to:
+    units = rule.spec.size + rule.spec.truncate_to
+    if "y" in units:
         return 370 * DAY_MS
-    return 5 * WEEK_MS if _counts_months(rule) else WEEK_MS + DAY_MS
+    if _counts_months(rule):
+        return 5 * WEEK_MS
+    return WEEK_MS + DAY_MS if "w" in units else 2 * DAY_MS
 
 
 def _counts_months(rule: WindowRule) -> bool:

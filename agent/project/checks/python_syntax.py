@@ -6,6 +6,7 @@ import posixpath
 import re
 import sys
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -27,7 +28,8 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
 
     elsewhere: the job is for an agent, whose Python is not known.
     """
-    defaults = {name: one.default_config for name, one in shipped_or_copied(folder).items() if one.origin == "python"}
+    plugins = shipped_or_copied(folder, spec)
+    defaults = {name: one.default_config for name, one in plugins.items() if one.origin == "python"}
     for _path, instance in written_instances(spec):
         config = defaults.get(instance.name, {}) | instance.config
         found = _script(folder, job, spec, config) if instance.name in defaults else None
@@ -66,6 +68,7 @@ def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> tuple[str
     return None
 
 
+@lru_cache(maxsize=128)  # many jobs share their scripts
 def _error_in(source: bytes) -> SyntaxError | None:
     try:
         parse_python(source)

@@ -17,7 +17,7 @@ from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.files.plugin import Plugin
-from agent.jobspec.instances import plugin_key, task_path, tasks_of, written_instances
+from agent.jobspec.instances import plugin_key, plugins_named, task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import nearest
 from agent.plugins import shipped, with_shipped
@@ -31,10 +31,11 @@ from agent.project.layout import ASSETS
 _CHECKS: Final = "checks"
 
 
-def shipped_or_copied(folder: Folder) -> dict[str, Plugin]:
-    """Return the plugins of a project that run the programs of a shipped one, by name."""
-    plugins = with_shipped(folder.plugins).items()
-    return {name: plugin for name, plugin in plugins if plugin.origin and name not in folder.broken_plugins}
+def shipped_or_copied(folder: Folder, spec: JobSpec) -> dict[str, Plugin]:
+    """Return those of a job's plugins that run the programs of a shipped one, by name."""
+    known = with_shipped(folder.plugins)
+    names = set(plugins_named(spec).values()) - folder.broken_plugins
+    return {name: known[name] for name in sorted(names) if name in known and known[name].origin}
 
 
 def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
@@ -43,7 +44,7 @@ def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
     spec = parsed.job
     if spec is None:
         return []
-    checked = shipped_or_copied(folder)
+    checked = shipped_or_copied(folder, spec)
     if not any(_instances(spec, checked)):
         return []
     packed, errors = folder.packer.pack(file.path, spec.files or ())

@@ -8,7 +8,6 @@ from __future__ import annotations
 import glob
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from pathlib import PurePosixPath
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, warning_of
@@ -35,8 +34,8 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
     if errors or (code := code_of(folder, job, spec, packed)) is None:
         return []
     uses = paths_used_by(code, [archive.data for archive in packed.values()])
-    checkout = _Checkout(folder, job, {*job.file.assets, *code.file_paths})
-    missing = {entry for pattern in uses.inputs() for entry in checkout.left_behind(pattern, uses.folders)}
+    checkout = _Checkout(folder, job, {*job.file.assets, *code.file_paths}, uses.folders)
+    missing = {entry for pattern in uses.inputs() for entry in checkout.left_behind(pattern)}
     if not missing:
         return []
     message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
@@ -53,17 +52,17 @@ def names_other_files(spec: JobSpec, assets: Mapping[str, bytes]) -> bool:
 class _Checkout:
     """A project's folder, compared with the files that one job's runs get."""
 
-    def __init__(self, folder: Folder, job: FolderJob, sent: Collection[str]) -> None:
+    def __init__(self, folder: Folder, job: FolderJob, sent: Collection[str], script_folders: Iterable[str]) -> None:
         self._folder = folder
         self._job = job.file.path
-        self._sent = {"", *sent, *(str(parent) for path in sent for parent in PurePosixPath(path).parents)}
+        self._sent = _with_parents(sent)
+        self._starts = list(map(glob.escape, _with_parents(script_folders)))
 
-    def left_behind(self, pattern: str, script_folders: Iterable[str]) -> set[str]:
+    def left_behind(self, pattern: str) -> set[str]:
         """Return what `files` lacks for a pattern, which may be relative to a script or to any folder above one."""
-        starts = {"", *(str(start) for one in script_folders for start in PurePosixPath(one, "script").parents)}
         missing: set[str] = set()
-        for start in starts:
-            matches = set(self._matches(posixpath.normpath(posixpath.join(glob.escape(start), pattern))))
+        for start in self._starts:
+            matches = set(self._matches(posixpath.normpath(posixpath.join(start, pattern))))
             if matches and matches <= self._sent:
                 return set()
             missing |= matches - self._sent - {self._folder.project_file}
@@ -76,3 +75,14 @@ class _Checkout:
                 yield folder
                 return
             yield path
+
+
+def _with_parents(paths: Iterable[str]) -> set[str]:
+    """Return relative paths with all folders above them. The top folder is ""."""
+    found = {""}
+    for path in paths:
+        above = path
+        while above not in found:
+            found.add(above)
+            above = posixpath.dirname(above)
+    return found

@@ -95,10 +95,10 @@ class JobCode:
     def _partials(self) -> Template:
         return join(parse_or_empty(text, path, self._budget) for path, text in self.assets.items() if "{{" in text)
 
-    def own_script(self, spec: TaskSpec | HookSpec) -> tuple[str, str]:
-        """Return what messages call an instance's script, and its text without template actions."""
+    def own_script(self, spec: TaskSpec | HookSpec, config: Mapping[str, str] | None = None) -> tuple[str, str]:
+        """Return what messages call an instance's script, and its text without actions. config: in place of its own."""
         key = self.bundle.plugins[spec.name].script_key
-        text = spec.config.get(key, "").strip()
+        text = (config or spec.config).get(key, "").strip()
         if not text and key == SHELL.script_key and (asset := script_asset(self.assets)):
             return asset, without_actions(self.assets[asset])
         return "the script", without_actions(text)

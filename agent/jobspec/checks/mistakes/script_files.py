@@ -65,6 +65,8 @@ class ScriptFiles:
 
     def find(self, word: str, caller: str) -> str:
         """Return the script that a word in the file `caller` names, or "" if there is none or several."""
+        if not self.texts:
+            return ""
         tail = re.sub(r"^(\.{0,2}/)+", "", word)
         namesakes = self._by_name.get(posixpath.basename(tail), ())
         matches = [path for path in namesakes if f"/{path}".endswith(f"/{tail}") or tail.endswith(f"/{path}")]

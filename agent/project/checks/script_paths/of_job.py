@@ -6,7 +6,6 @@ import ast
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
@@ -34,7 +33,7 @@ def paths_used_by(code: JobCode, archives: Sequence[bytes]) -> PathUses:
     instances = [one for _place, one in written_instances(code.job) if one.name in (SHELL.name, "python")]
     for instance in instances:
         _add_instance(uses, code, instance, {})
-    if settings := settings_read_by(uses, archives):  # the first pass found the config files
+    if archives and (settings := settings_read_by(uses, archives)):  # the first pass found the config files
         for instance in instances:
             _add_instance(uses, code, instance, settings)
     return uses
@@ -44,7 +43,7 @@ def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, 
     variables = {name: _with_defaults(text, code.job) for name, text in env_of(code.job, instance).items()}
     environment = {**settings, **variables}
     config = {key: _with_defaults(text, code.job) for key, text in instance.config.items()}
-    own_name, own_script = code.own_script(replace(instance, config=config))
+    own_name, own_script = code.own_script(instance, config)
     if arguments := config.get("ARGS"):
         add_shell_paths(uses, f"./ {arguments}", environment)
     reached: dict[str, set[str]] = {}
@@ -59,7 +58,8 @@ def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, 
             statements += _statements(file, text, definitions)
         elif file == own_name or file.endswith((".sh", ".bash")) or text.startswith("#!"):
             add_shell_paths(uses, text, environment)
-    add_python_paths(uses, statements, environment)
+    if statements:
+        add_python_paths(uses, statements, environment)
 
 
 def _with_defaults(template: str, job: JobSpec) -> str:

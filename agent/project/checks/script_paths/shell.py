@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import dropwhile
 from typing import Final
 
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses, Use, is_relative, looks_like_path
@@ -24,6 +25,7 @@ _WORD_MAX: Final = 1024
 
 _KEYWORDS: Final = frozenset({"if", "then", "elif", "else", "while", "until", "do", "!", "{", "exec", "time"})
 _DECLARES: Final = frozenset({"export", "local", "readonly", "declare", "env"})
+_BEFORE_PROGRAM: Final = _KEYWORDS | _DECLARES
 _IGNORES_PATHS: Final = frozenset({"echo", "printf", "rm", "git", "case"})
 _WRITES_ALL: Final = frozenset({"touch", "tee"})
 _WRITES_LAST: Final = frozenset({"cp", "mv", "ln", "rsync", "scp"})
@@ -37,7 +39,7 @@ def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str])
     variables = dict(environment)
     for command in _commands(script):
         words = [_expanded(word, variables) for word in command]
-        while words and (words[0] in _KEYWORDS | _DECLARES or "=" in words[0]):
+        while words and (words[0] in _BEFORE_PROGRAM or "=" in words[0]):
             if assignment := _ASSIGNMENT.fullmatch(words.pop(0)):
                 variables[assignment[1]] = assignment[2]
         if words := _without_redirections(uses, words):
@@ -101,7 +103,5 @@ def _add_command(uses: PathUses, program: str, arguments: Sequence[str]) -> None
     elif program in _LISTS:
         uses.add(path if looks_like_path(path) else f"{path}/*" for path in operands[:1])
     elif program not in _IGNORES_PATHS:
-        takes_paths = program in _TAKES_PATHS
-        for word in (program, *operands):  # the words after a script are its arguments, not subcommands
-            takes_paths |= looks_like_path(word)
-            uses.add([word] if takes_paths else [])
+        words = (program, *operands)  # the words after a script are its arguments, not subcommands
+        uses.add(words if program in _TAKES_PATHS else dropwhile(lambda word: not looks_like_path(word), words))

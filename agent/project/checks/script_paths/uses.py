@@ -12,6 +12,7 @@ from typing import Final
 
 UNKNOWN: Final = "\0"  # in a path: a part that is computed at run time
 _WILDCARD: Final = re.compile(r"[*?[]")
+_LETTER: Final = re.compile(r"\w")
 _CLIMBING: Final = re.compile(r"^(\.\.(/|$))+")
 
 
@@ -83,8 +84,10 @@ class _Tree:
         return bool(nodes)
 
     def matching(self, name: str) -> list[_Tree]:
-        candidates = self.children.keys() if _WILDCARD.search(name) else self.wildcards | {name}
-        names = (one for one in candidates if fnmatchcase(one, name) or fnmatchcase(name, one))
+        if _WILDCARD.search(name):
+            names = [one for one in self.children if fnmatchcase(one, name) or fnmatchcase(name, one)]
+        else:  # it is never used as a pattern, because compiling one is slow
+            names = [name, *(one for one in self.wildcards if fnmatchcase(name, one))]
         return [self.children[one] for one in names if one in self.children]
 
 
@@ -100,4 +103,4 @@ def looks_like_path(text: str) -> bool:
 
 def _pattern(path: str) -> str:
     pattern = _CLIMBING.sub("", posixpath.normpath(path.replace(UNKNOWN, "*")))
-    return pattern if re.search(r"\w", pattern) and "\n" not in pattern else ""
+    return pattern if _LETTER.search(pattern) and "\n" not in pattern else ""
