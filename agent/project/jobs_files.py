@@ -304,7 +304,7 @@ class Importer:
         if packages.requirements not in ("", PACKAGES_ASSET, MANIFEST):
             return f"add its package to {packages.requirements}, or {own_modules}"
         if not packages.requirements and (unused := self._finder.unused_file()):
-            place = f"beside `job.path` in {self._packer.project_file}"
+            place = f"under `job` in an entry of `namespaces` in {self._packer.project_file}"
             return f"to install the packages in {unused}, add `requirements: {unused}` {place}"
         block = f'\n    # /// script\n    # dependencies = ["{module}"]\n    # ///'
         in_file = f"{own_modules}, or declare the package in the jobs file:{block}"

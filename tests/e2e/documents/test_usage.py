@@ -47,6 +47,10 @@ def test_a_page_does_what_it_shows_in_an_empty_folder(page: str, empty: Shell) -
     follow(document(page), empty)
 
 
+def test_a_secret_reaches_a_function_and_a_file(empty: Shell) -> None:
+    follow(above(document("docs/secrets.md"), "External secret stores"), empty)
+
+
 def test_a_project_grows_from_one_file(empty: Shell) -> None:
     follow(document("docs/project-file.md").replace("project: shop", "project: one-file"), empty)  # `shop` is taken
 
