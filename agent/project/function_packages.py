@@ -154,12 +154,16 @@ class PackageFinder:
             where = os.path.relpath(workspace / MANIFEST, self._root)
             hint = f"run `uv export --no-dev --no-emit-project -o requirements.txt` in its folder, and {_NAME_EXPORT}"
             raise ChildFailed(f"{manifest} is only a member of the uv workspace in {where}", hint=hint)
-        if not re.search(r"(?m)^\s*\[(project|tool\.uv\.workspace)\]", texts[manifest]):
+        project = document.get("project", {} if "[tool.uv.workspace]" in texts[manifest] else None)
+        if not isinstance(project, dict):
             hint = f"name a requirements file, or {POETRY} for a Poetry project"
             raise ChildFailed(f"{manifest} has no [project] table", hint=hint)
-        if "dependencies" in document.get("project", {}).get("dynamic", ()):
+        dynamic = project.get("dynamic") or ()
+        if "dependencies" in dynamic:
             hint = "name the requirements file that lists them"
             raise ChildFailed(f"{manifest} has dynamic dependencies", hint=hint)
+        if "version" in dynamic and lock not in texts:  # uv would build the project, whose sources are not uploaded
+            raise ChildFailed(f"{manifest} has a dynamic version and no lock file", hint="run `uv lock`")
         return self._of_uv("", document, manifest, texts)
 
     def _of_file(self, file: str, path: str, python: str) -> Packages:
@@ -277,7 +281,7 @@ def _declaration(file: str, declaration: str) -> Mapping[str, Any]:
     except tomllib.TOMLDecodeError as error:
         raise ChildFailed(f"the packages in {file} are not valid TOML: {error}") from error
     declared: Mapping[str, Any] = document.get("project", document)
-    required = declared.get("dependencies", ())
+    required = declared.get("dependencies", ()) if isinstance(declared, dict) else ()  # uv reports a wrong type
     if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
         why = "that name belongs to an unrelated project on PyPI"
         raise ChildFailed(f"{file} requires the prime package, but {why}", hint=_FROM_AGENT)

@@ -89,6 +89,8 @@ def test_a_missing_file_is_watched_so_that_creating_it_is_noticed(tmp_path):
         ("pyproject.toml", {"pyproject.toml": "[tool.black]\n"}, "[project]"),
         ("pyproject.toml", {"pyproject.toml": PYPROJECT, "poetry.lock": ""}, "name poetry.lock"),
         ("pyproject.toml", {"pyproject.toml": '[project]\ndynamic = ["dependencies"]\n'}, "dynamic"),
+        ("pyproject.toml", {"pyproject.toml": '[project]\ndynamic = ["version"]\n'}, "uv lock"),
+        ("pyproject.toml", {"pyproject.toml": "project = 1\n[tool.uv.workspace]\n"}, "[project]"),
         (
             "etl/pyproject.toml",
             {"etl/pyproject.toml": PYPROJECT, "pyproject.toml": '[tool.uv.workspace]\nmembers = ["etl"]\n'},
