@@ -111,3 +111,8 @@ def test_only_requirements_can_use_their_folder():
     assert not list(files_problems({entry: listing}, ["a.txt"]))
     assert list(files_problems({".": listing}, []))
     assert parse_job(json.dumps(json.loads(with_task()) | {"files": [entry]}), "job.yaml").job is None
+
+
+def test_instances_without_requirements_need_no_archive_and_no_check():
+    plain = bundle(with_task(name="container"))
+    assert (declarations(plain.job), list(requirements_problems(plain))) == (set(), [])
