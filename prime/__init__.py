@@ -221,14 +221,13 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         name: defaults to the function name.
         cron, start: the schedule and its start date or time.
         times: explicit run times, instead of `cron`.
-        timezone: the time zone for the schedule and window. Default: UTC.
+        timezone: the time zone for the schedule, the window and TZ. Default: UTC.
         window: the period a run covers, such as "1d" or "incremental". Default: the `after` job's window.
         after: run after each successful tick of this upstream job. Given a list, the first job triggers the run,
             which also waits for the others.
         needs: additional upstream jobs, as a list or keyed by argument name.
-        retries, retry_delay: the number of retries and the delay before each, such as "30s".
+        retries, retry_delay: the number of retries and the delay before each, such as "30s". A number means seconds.
         lookback: how far back each new tick reloads earlier ticks to pick up late-arriving rows, such as "3d".
-            Here and in `retry_delay`, a number means seconds.
         on_stale: what to do when a finished tick's input changes: "wait" for a repair, "run" again, or "ignore" it.
         compare_data: declares that the job's only outputs are its return value and the tables passed to `wrote`.
             If a rerun produces the same data, downstream jobs do not need to rerun.
@@ -240,8 +239,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         for_each: call the function once per value, passed as `item`. Also accepts a step or an upstream job that
             returns the values.
         args: constant arguments for the function. Strings can contain variables, such as "{{ .proj.schema }}".
-        typed_params: also make params of arguments annotated as `T | None`, `datetime`, an `Enum`, `list[T]` or
-            `File`, and convert `partition` to its annotated type.
+        typed_params: has no effect. Only True is accepted.
         state: keys that persist between runs, with their initial values. A `State` argument receives them.
         approval: require manual approval before the function starts. Accepts `text`, `by` and `within`, all optional.
         store: the fsspec URL of a folder for return values over 1 MiB. By default, the agents store them.

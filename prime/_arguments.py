@@ -18,7 +18,6 @@ from enum import Enum
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
-from uuid import UUID
 
 import prime
 from prime import _typed
@@ -39,8 +38,6 @@ def sources_of(
     given: Mapping[str, Source],
     args: Mapping[str, Any],
     declared: Collection[str],
-    *,
-    typed: bool = False,
 ) -> dict[str, Source]:
     """Return the source of each argument. Raises ValueError.
 
@@ -48,7 +45,6 @@ def sources_of(
         given: the sources that an argument gets by its name: steps, upstream jobs and the item.
         args: the constants.
         declared: the params that the job's keywords declare.
-        typed: whether the job has `typed_params=True`.
     """
     arguments = _typed.arguments_of(function)
     sources = {}
@@ -65,12 +61,12 @@ def sources_of(
             raise ValueError(f"args: {name!r} already receives the {next(iter(source))} of that name; rename it")
         if name in args:
             continue
-        if typed and "partition" in source and _typed.converts_key(hint):
-            sources[name] = {"partition": ANNOTATED}
+        if "partition" in source:
+            sources[name] = _key_source(hint)
         elif source:
             sources[name] = _with_hint(source, name, hint)
         else:
-            sources[name] = _own_source(argument, hint, given, declared, typed=typed)
+            sources[name] = _own_source(argument, hint, given, declared)
     return sources | {name: _constant(name, value) for name, value in args.items()}
 
 
@@ -96,31 +92,26 @@ def _with_hint(source: Source, name: str, hint: Any) -> Source:
     return {"ticks": source["job"]}
 
 
-def key_warning(function: Callable[..., Any]) -> str:
-    """Return a warning if the argument `partition` has an annotation that a string does not fit, or else ""."""
-    _argument, hint = _named(function)["partition"]
-    if hint in (inspect.Parameter.empty, None) or _fits_string(hint):
-        return ""
-    name = hint.__name__ if isinstance(hint, type) else str(hint).removeprefix("typing.")
+def _key_source(hint: Any) -> Source:
+    """Return the source of the argument `partition`. Raises ValueError if no key can have its annotation."""
     if _typed.converts_key(hint):
-        return f"`partition` is annotated as {name}, but receives a string; add typed_params=True to convert it"
-    example = f", as in {name}(partition)" if isinstance(hint, type) else ""
-    return (
-        f"`partition` is annotated as {name}, but keys are always strings; annotate it as str and convert it{example}"
-    )
+        return {"partition": ANNOTATED}
+    if hint in (inspect.Parameter.empty, None) or _fits_string(hint):
+        return {"partition": True}
+    name = hint.__name__ if isinstance(hint, type) else str(hint).removeprefix("typing.")
+    raise ValueError(f"`partition` cannot be converted to {name}; annotate it as str, int, date, UUID or an Enum")
 
 
-def item_warning(function: Callable[..., Any]) -> str:
-    """Return a warning if the argument `item` is annotated with a type that an item from JSON never has, or else ""."""
-    hint, _is_optional = _typed.unwrapped(_named(function)["item"][1])
-    is_class = isinstance(hint, type) and typing.get_origin(hint) is None
-    if not (is_class and issubclass(hint, Enum | date | UUID | Path)):
-        return ""
-    convert = f"{hint.__name__}.fromisoformat" if issubclass(hint, date) else hint.__name__
-    return (
-        f"`item` is annotated as {hint.__name__}, but receives a plain string or number; "
-        f"remove the annotation and convert it with {convert}(item)"
-    )
+def converts_item(function: Callable[..., Any], values: Any, *, is_result: bool) -> bool:
+    """Return whether a task must convert `item` to its annotation. Raises ValueError for an invalid constant.
+
+    values: the constants or the template of `for_each`. is_result: a function returns them, so numbers are numbers.
+    """
+    _argument, hint = _named(function).get("item", (None, None))
+    if is_result or isinstance(values, str):
+        return _typed.item_type(hint) not in ((None, int, float) if is_result else (None,))
+    converted = [value for value in values if _typed.item_as(hint, value) is not value]
+    return bool(converted)
 
 
 def check_keys(function: Callable[..., Any], keys: Iterable[object]) -> None:
@@ -147,24 +138,19 @@ def _fits_string(hint: Any) -> bool:
         return True
 
 
-def _own_source(
-    argument: inspect.Parameter, hint: Any, given: Collection[str], declared: Collection[str], *, typed: bool
-) -> Source:
+def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], declared: Collection[str]) -> Source:
     """Return the source of an argument that is a secret or can be a param."""
     if hint is prime.Secret:
         return {"secret": argument.name.upper()}
     if hint is prime.PartitionSecret:
         return {"partition_secret": argument.name.upper()}
-    kind = _declaration(argument, hint, typed=typed).get("type")
+    kind = _declaration(argument, hint).get("type")
     has_default = argument.default is not argument.empty
-    if typed and kind and _typed.needs_conversion(hint, has_default=has_default):
+    if (kind or argument.name in declared) and _typed.needs_conversion(hint, has_default=has_default):
         return {"param": ANNOTATED}
     if kind is None and not has_default and argument.name not in declared:
         known = f"available inputs: {', '.join(given)}" if given else "the job has no upstream jobs or steps"
-        remedy = _remedy(argument.name)
-        if not typed and _typed.declaration(hint, has_default=False):
-            remedy = f"to make it a param, add typed_params=True to the job; {remedy}"
-        raise ValueError(f"the argument {argument.name!r} has no value ({known}); {remedy}")
+        raise ValueError(f"the argument {argument.name!r} has no value ({known}); {_remedy(argument.name)}")
     return {"param": kind or "any"}
 
 
@@ -237,24 +223,25 @@ def unrendered(source: Source) -> str:
 
 def params_of(
     calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]],
-    of_webhook: Collection[str],
-    *,
-    typed: bool = False,
+    of_json: Collection[str],
 ) -> dict[str, Any]:
     """Return the params that the annotations of a job's functions declare. Raises ValueError.
 
     A param has a default only if that is the same literal in every function. Else each function keeps its own,
     and templates get the value that it has now.
+
+    of_json: the params that a trigger or the job's keywords declare as JSON.
     """
     now: dict[str, list[object]] = {}
     uses: dict[str, list[tuple[dict[str, Any], object]]] = {}
     for function, sources in calls:
         for name, (argument, hint) in _named(function).items():
             if "param" in sources[name]:
-                declared = _declaration(argument, hint, typed=typed) or ({"type": "json"} if name in of_webhook else {})
-                default = _typed_default(function, argument, hint) if typed else _default(function, argument)
-                uses.setdefault(name, []).append((declared, default))
-                now.setdefault(name, []).append(_typed.plain(argument.default) if typed else argument.default)
+                declared = _declaration(argument, hint)
+                if name in of_json and (not declared or declared.get("multiple")):
+                    declared = {"type": "json"}
+                uses.setdefault(name, []).append((declared, _default(function, argument, hint)))
+                now.setdefault(name, []).append(_typed.plain(argument.default))
     params = {}
     for name, each in uses.items():
         declarations = [declared for declared, _ in each if declared]
@@ -287,49 +274,31 @@ def _fits(param: Mapping[str, Any], value: object) -> bool:
     return has_type and is_finite and value in param.get("choices", [value])
 
 
-def _declaration(argument: inspect.Parameter, hint: Any, *, typed: bool) -> dict[str, Any]:
+def _declaration(argument: inspect.Parameter, hint: Any) -> dict[str, Any]:
     """Return the type and the choices of the param that an annotation declares, {} if it declares none."""
-    if typed and (declared := _typed.declaration(hint, has_default=argument.default is not argument.empty)):
-        return declared
-    if argument.default is argument.empty and (typing.get_origin(hint) or hint) in (dict, list):
-        return {"type": "json"}
-    choices = typing.get_args(hint) if typing.get_origin(hint) is typing.Literal else ()
-    kinds = {type(choice) for choice in choices} or [hint]
-    kind = next((name for known, name in _TYPES.items() if [*kinds] == [known]), None)
-    return {"type": kind, **({"choices": [*choices]} if choices else {})} if kind else {}
+    return _typed.declaration(hint, has_default=argument.default is not argument.empty)
 
 
-def _default(function: Callable[..., Any], argument: inspect.Parameter) -> object:
-    """Return the default of an argument if its `def` has it as a literal, else _COMPUTED."""
-    if argument.default is argument.empty:
-        return argument.default
-    return argument.default if _is_literal(_written_default(function, argument), argument.default) else _COMPUTED
-
-
-def _typed_default(function: Callable[..., Any], argument: inspect.Parameter, hint: Any) -> object:
-    """Return `_default` in a job with `typed_params`. An optional argument without a default has None."""
+def _default(function: Callable[..., Any], argument: inspect.Parameter, hint: Any) -> object:
+    """Return an argument's default if its `def` has it as a literal, else _COMPUTED. An optional one needs none."""
     if argument.default is argument.empty:
         return None if _typed.unwrapped(hint)[1] else argument.default
-    is_literal = _is_typed_literal(_written_default(function, argument), argument.default)
+    is_literal = _is_literal(_written_default(function, argument), argument.default)
     return _typed.plain(argument.default) if is_literal and _typed.unwrapped(hint)[0] is not prime.File else _COMPUTED
 
 
 def _is_literal(node: ast.expr | None, value: object) -> bool:
-    if isinstance(node, ast.Call) and type(value) is date and ast.unparse(node.func).endswith("date"):
-        return len(node.args) == 3 and all(isinstance(part, ast.Constant) for part in node.args)
-    return isinstance(node.operand if isinstance(node, ast.UnaryOp) else node, ast.Constant)
-
-
-def _is_typed_literal(node: ast.expr | None, value: object) -> bool:
     """Return whether a default is a literal, an enum member, or a list of them.
 
     A `datetime(...)` is none, because as a param it would get another time zone than the function gives it.
     """
     if isinstance(node, ast.List | ast.Tuple) and isinstance(value, list | tuple):
-        return len(node.elts) == len(value) and all(map(_is_typed_literal, node.elts, value))
+        return len(node.elts) == len(value) and all(map(_is_literal, node.elts, value))
     if isinstance(value, Enum):
         return isinstance(node, ast.Attribute) and node.attr == value.name
-    return _is_literal(node, value)
+    if isinstance(node, ast.Call) and type(value) is date and ast.unparse(node.func).endswith("date"):
+        return len(node.args) == 3 and all(isinstance(part, ast.Constant) for part in node.args)
+    return isinstance(node.operand if isinstance(node, ast.UnaryOp) else node, ast.Constant)
 
 
 def _written_default(function: Callable[..., Any], argument: inspect.Parameter) -> ast.expr | None:

@@ -14,10 +14,9 @@ from prime._arguments import (
     Source,
     as_template,
     check_keys,
+    converts_item,
     escaped,
     is_json,
-    item_warning,
-    key_warning,
     params_of,
     sources_of,
     unrendered,
@@ -88,8 +87,7 @@ class Calls:
         modules: those of its functions.
         tick_inputs: the upstream jobs that a function reads with `prime.Ticks`.
         has_run: whether a function takes the argument `run`.
-        warnings: about constants and annotations.
-        item_warnings: about items that are not converted to their annotated type. `allow` can silence these.
+        warnings: about its items.
         side_steps: the steps whose skip reaches the job's function only because that runs last.
     """
 
@@ -97,7 +95,6 @@ class Calls:
         """job_named: returns the name of the job that a function defines, or ""."""
         assert job.function is not None
         self._keys = job.keys
-        self._typed: bool = job.keys.get("typed_params", False)
         self._upstreams = upstreams
         self._job_named = job_named
         self._functions = _functions(job.function, job.keys.get("steps", ()), upstreams)
@@ -105,7 +102,6 @@ class Calls:
         self._steps: dict[str, Spec] = {}
         self._inputs: list[str] = []
         self.warnings: list[str] = []
-        self.item_warnings: list[str] = []
         *before, last = self._functions
         for name in before:
             try:
@@ -125,13 +121,15 @@ class Calls:
         every = [source for sources in self._sources.values() for source in sources.values()]
         self.tick_inputs = {name for source in every for name in listed(source.get("ticks", []))}
         self.has_run = any("run" in source for source in every)
-        remedy = "only variables such as {{ .proj.schema }} are rendered; use `run`, a param or prime.Secret"
-        self.warnings += [f"args: {text} is left as is, because {remedy}" for text in map(unrendered, every) if text]
+        if text := next(filter(None, map(unrendered, every)), ""):
+            why = "only variables such as {{ .proj.schema }} are rendered"
+            cure = "use `run`, a param or prime.Secret, or write the text inside the function"
+            raise ValueError(f"args: {text} would be left as is, because {why}; {cure}")
 
     def _spec(self, function: _Function, last: str) -> Spec:
         keys = self._keys
         calls = [(self._functions[name], sources) for name, sources in self._sources.items()]
-        params = params_of(calls, _trigger_params(self._keys), typed=self._typed)
+        params = params_of(calls, [*_trigger_params(keys), *_json_params(keys)])
         more = {"description": inspect.getdoc(function), "params": params}
         spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
         task = dict(keys.get("task", {}))
@@ -177,21 +175,17 @@ class Calls:
         step: Spec = {"after": [self._step_named(one, "after") for one in listed(keys.get("after", []))]}
         reads: Spec = {}
         if "for_each" in keys:
-            step["for_each"], form, split = self._items(keys["for_each"], function, keys)
-            given.setdefault("item", {"item": form})
+            step["for_each"], source, split = self._items(keys["for_each"], function, keys)
+            given.setdefault("item", source)
             reads = {"item": split} if split else {}
         if name == [*self._functions][-1]:
             reads["after"] = step["after"]  # so that an agent does not warn when one of them skips the function
         declared = [*self._keys.get("params", ()), *_trigger_params(self._keys)]
-        sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared, typed=self._typed)
+        sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
         if any("state" in source for source in sources.values()) and not self._keys.get("state"):
             raise ValueError('prime.State requires the `state` keyword with initial values, such as state={"last": ""}')
         if any("partition_secret" in source for source in sources.values()) and not self._keys.get("partitions"):
             raise ValueError("prime.PartitionSecret requires the `partitions` keyword; add it, or use prime.Secret")
-        if sources.get("partition") is _PARTITION and (warning := key_warning(function)):
-            self.warnings.append(warning)
-        if sources.get("item") == {"item": "plain"} and (warning := item_warning(function)):
-            self.item_warnings.append(f"{name}: {warning}")
         if sources.get("partition") == {"partition": ANNOTATED} and not isinstance(self._keys["partitions"], str):
             check_keys(function, self._keys["partitions"])
         merge(step, self._task(function, sources, reads))
@@ -220,17 +214,19 @@ class Calls:
         }
         return {"skip_exit_code": [SKIPPED], "config": config, "after": [*steps, *filter(None, [reads.get("item")])]}
 
-    def _items(self, written: Any, function: _Function, keys: Mapping[str, Any]) -> tuple[Spec, str, str]:
-        """Return the key `for_each` of a step, the form of its items, and the name of the step that splits the list."""
+    def _items(self, written: Any, function: _Function, keys: Mapping[str, Any]) -> tuple[Spec, Source, str]:
+        """Return the key `for_each` of a step, the source of its items, and the step that splits the list."""
         is_block = isinstance(written, Mapping) and "values" in written
         block = dict(written) if is_block else {"values": written}
         values = block["values"]
         jobs = [job for jobs in self._upstreams.values() for job in listed(jobs)]
         if not (callable(values) or (isinstance(values, str) and values in (*[*self._functions][:-1], *jobs))):
-            text, form = constant_items(values)
             if isinstance(values, set | frozenset):
                 self.warnings.append("for_each: a set has no stable order for the results; use a list, or sorted()")
-            return {**block, "values": escaped([IDLE]) if text == "[]" else text}, form, ""
+            values = [*values] if isinstance(values, Iterator) else values  # it is read twice
+            text, form = constant_items(values)
+            source = _item_source(form, converts=converts_item(function, values, is_result=False))
+            return {**block, "values": escaped([IDLE]) if text == "[]" else text}, source, ""
         job = values if isinstance(values, str) else self._job_named(values)
         is_step = any(values is one or values == name for name, one in [*self._functions.items()][:-1])
         if job and not is_step and job not in jobs:
@@ -243,7 +239,9 @@ class Calls:
             self._steps[split] = merge(self._task(function, {"values": source}, {}, producer), place)
             if "step" in source:  # if the producer is skipped, there is nothing to split
                 merge(self._steps[split], self.condition((_step_keys(self._functions[producer]) or {}).get("when")))
-        return {**block, "values": f'{{{{ toJson (index .tasks "{split}").outputs.return_value }}}}'}, "split", split
+        template = f'{{{{ toJson (index .tasks "{split}").outputs.return_value }}}}'
+        converts = converts_item(function, values, is_result=True)
+        return {**block, "values": template}, _item_source("split", converts=converts), split
 
     def condition(self, when: object) -> Spec:
         """Return the keys for a `when` keyword. A step becomes a template that reads its value, and is awaited."""
@@ -265,6 +263,10 @@ class Calls:
             if step is function or step == name:
                 return name
         raise ValueError(f"{keyword}: {getattr(step, '__name__', step)} is not a step of this job; add it to `steps`")
+
+
+def _item_source(form: str, *, converts: bool) -> Source:
+    return {"item": form, ANNOTATED: True} if converts else {"item": form}
 
 
 def _functions(own: _Function, steps: object, upstreams: Upstreams) -> dict[str, _Function]:
@@ -323,6 +325,12 @@ def _trigger_params(keys: Mapping[str, Any]) -> list[str]:
         return []
     names_headers = isinstance(trigger.get("webhook"), Mapping) and trigger["webhook"].get("headers")
     return ["event", "headers"] if names_headers else ["event"]
+
+
+def _json_params(keys: Mapping[str, Any]) -> list[str]:
+    """Return the params that the keyword `params` declares as JSON."""
+    params = keys["params"] if isinstance(keys.get("params"), Mapping) else {}
+    return [name for name, param in params.items() if isinstance(param, Mapping) and param.get("type") == "json"]
 
 
 def watch_keys(written: object) -> Spec:

@@ -188,7 +188,6 @@ def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
         "modules": modules,
         "code": code,
         "files": sorted({*code.values()}),
-        "item_warnings": [] if calls is None else calls.item_warnings,
         "has_run": calls is None or calls.has_run,
         "warnings": warnings,
     }

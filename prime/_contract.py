@@ -113,7 +113,7 @@ STATE_SAVE: Final = "state-save"
 APPROVAL_OF: Final = "approve-"  # before the name of a step, in that of its generated approval
 APPROVE: Final = "Approve"  # the options of an approval. The words are Airflow's
 REJECT: Final = "Reject"
-ANNOTATED: Final = "annotated"  # in a source of CALL: the task converts this param or key by its annotation
+ANNOTATED: Final = "annotated"  # in a source of CALL: the task converts this param, key or item by its annotation
 IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
 _HEAD: Final = ('{"function": ', ', "split": ')
 

@@ -54,8 +54,9 @@ def _check_keywords(keys: Spec) -> None:
         raise TypeError(
             "state: expected a dict of strings, numbers, booleans, None, lists and dicts; write dates as strings"
         )
-    if not isinstance(keys.get("typed_params", False), bool):
-        raise TypeError(f"typed_params: expected True or False, got {keys['typed_params']!r}")
+    if keys.get("typed_params", True) is not True:
+        cure = "remove the keyword, and the annotations of arguments that should not be params"
+        raise ValueError(f"typed_params: arguments are always converted to their annotations; {cure}")
     if "when" in keys:
         raise ValueError(f"when: {NOT_CONDITIONAL}")
     for keyword in keys:

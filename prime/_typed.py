@@ -1,4 +1,4 @@
-"""The annotations of functions: the params that they declare with `typed_params=True`, and the values that arrive."""
+"""The annotations of functions: the params that they declare, and the values that arrive."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ _SCALARS: Final = {
     date: "date",
     datetime: "datetime",
 }
-_CHOICE_TYPES: Final = (str, int, float, date)
+_CHOICE_TYPES: Final = (str, int, float, bool, date)
+_FROM_TEXT: Final = (UUID, Path)  # no param has these types
 
 
 def unwrapped(hint: Any) -> tuple[Any, bool]:
@@ -81,7 +82,9 @@ def declaration(annotation: Any, *, has_default: bool) -> dict[str, Any]:
 def needs_conversion(annotation: Any, *, has_default: bool) -> bool:
     """Return whether a task must read the annotation, because the param's type does not determine the argument."""
     hint, is_optional = unwrapped(annotation)
-    return _is_enum(_element(hint) or hint) or (is_optional and not has_default)
+    return (
+        _is_enum(_element(hint) or hint) or (_element(hint) or hint) in _FROM_TEXT or (is_optional and not has_default)
+    )
 
 
 def plain(value: object) -> object:
@@ -107,13 +110,30 @@ def from_json(kind: str, value: Any, job_dir: Path) -> Any:
 
 
 def _as_annotated(annotation: Any, value: Any) -> Any:
-    """Return a param's value with the members of the enum that its annotation names. Raises ValueError."""
+    """Return a param's value as the enum, UUID or path that its annotation names. Raises ValueError."""
     hint, _is_optional = unwrapped(annotation)
-    if value is not None and _is_enum(hint):
-        return hint(value)
-    if value is not None and _is_enum(element := _element(hint)):
-        return [element(one) for one in value]
-    return value
+    if isinstance(value, list) and (element := _element(hint)):
+        return [_as_annotated(element, one) for one in value]
+    return hint(value) if value is not None and (_is_enum(hint) or hint in _FROM_TEXT) else value
+
+
+def item_type(annotation: Any) -> Any:
+    """Return the type to which an item with this annotation is converted, or None."""
+    hint, _is_optional = unwrapped(annotation)
+    return hint if _is_enum(hint) or hint in (int, float, date, datetime, *_FROM_TEXT) else None
+
+
+def item_as(annotation: Any, item: Any) -> Any:
+    """Return an item as its annotated type. Only a string or a number is converted. Raises ValueError."""
+    kind = item_type(annotation)
+    if kind is None or type(item) not in (str, int, float) or type(item) is kind or (kind, type(item)) == (float, int):
+        return item
+    try:
+        if _is_enum(kind):
+            return next(member for member in kind if str(member.value) == str(item))
+        return from_json(_SCALARS[kind], str(item), Path()) if kind in (date, datetime) else kind(str(item))
+    except (ValueError, StopIteration):
+        raise ValueError(f"the item {item!r} is not a valid {kind.__name__}; fix the item or the annotation") from None
 
 
 def converts_key(annotation: Any) -> bool:

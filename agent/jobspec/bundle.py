@@ -129,6 +129,7 @@ class Bundle:
         original_names: {file param: the name with which its file was uploaded}, where that is not the safe `name`.
             Only for display. Unset if there are none.
         trims_env: the values of `env` and `secrets` lose their outer spaces, like those of `config`. Never stored.
+        keeps_host_zone: the job's time zone does not set TZ. Never stored.
     """
 
     job: JobSpec
@@ -153,6 +154,7 @@ class Bundle:
     batch: int | msgspec.UnsetType = msgspec.UNSET
     original_names: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     trims_env: bool | msgspec.UnsetType = msgspec.UNSET
+    keeps_host_zone: bool | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def unbatched(self) -> Bundle:

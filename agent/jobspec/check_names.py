@@ -32,7 +32,6 @@ class Check(StrEnum):
     IGNORED_FAILURE = "ignored_failure"
     UNSEEN_ARTIFACTS = "unseen_artifacts"
     UNORDERED_STEPS = "unordered_steps"
-    UNCONVERTED_ITEM = "unconverted_item"
     MISSING_REPOSITORY = "missing_repository"
     UNSENT_DOTENV = "unsent_dotenv"
     UNSENT_FILE = "unsent_file"
@@ -64,7 +63,9 @@ REJECTING: Final = frozenset(
     }
 )
 """The checks that reject a job instead of warning, unless it lists them in `allow`."""
-RETIRED: Final = frozenset({"missing_value", "missing_workdir", "overlapping_runs", "printed_list", "replaced_default"})
+RETIRED: Final = frozenset(
+    {"missing_value", "missing_workdir", "overlapping_runs", "printed_list", "replaced_default", "unconverted_item"}
+)
 """The names that `allow` accepts without effect."""
 
 

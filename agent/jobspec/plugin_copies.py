@@ -17,6 +17,7 @@ Release = tuple[int, int]
 _CONTRACT: Final = "lib/prime/_contract.py"
 # A copy does not record its release, so these signs date it: a program, and a text in it.
 _SIGNS: Final[dict[Release, tuple[str, str]]] = {
+    (0, 31): ("lib/prime/_typed.py", "def item_as"),
     (0, 30): ("lib/prime/_file_patterns.py", ""),
     (0, 29): ("lib/prime/_typed.py", ""),
     (0, 28): (_CONTRACT, BATCH),
@@ -33,9 +34,10 @@ class Feature(Enum):
     FULL_REFRESH = (0, 25), "--full-refresh"
     INCREMENTAL = (0, 25), "the INCREMENTAL setting"
     BATCHES = (0, 28), "`batch_size`"
-    TYPED_PARAMS = (0, 29), "`typed_params`"
+    TYPED_PARAMS = (0, 29), "params such as lists, times and enums"
     WORKDIR = (0, 29), "`workdir`"
     FILE_TRIGGERS = (0, 30), "`trigger.files`"
+    TYPED_ITEMS = (0, 31), "converted items"
 
     def __init__(self, release: Release, words: str) -> None:
         self.release = release

@@ -96,7 +96,7 @@ def jobs_read_by_tick(job: JobSpec) -> set[str]:
     return named.union(name for name in job.inputs or () if split_member(name, families)) if families else named
 
 
-def has_argument(job: JobSpec, source: Mapping[str, str], name: str = "") -> bool:
+def has_argument(job: JobSpec, source: Mapping[str, object], name: str = "") -> bool:
     """Return whether an argument of a job's functions, by default any, has a source."""
     calls = (task.config[CALL] for task in job.steps or (job.task,) if CALL in task.config)
     return any(call_has_source(call, json.dumps(source), name) for call in calls)
@@ -107,8 +107,13 @@ def _reads_annotations(job: JobSpec) -> bool:
     return has_argument(job, {"param": ANNOTATED}) or has_argument(job, {"partition": ANNOTATED})
 
 
+def converts_items(job: JobSpec) -> bool:
+    """Return whether a job's tasks convert `item` by its annotation."""
+    return any(has_argument(job, {"item": form, ANNOTATED: True}) for form in ("plain", "tagged", "split"))
+
+
 def has_typed_arguments(job: JobSpec) -> bool:
-    """Return whether a job's functions need a `python` plugin that knows `typed_params`."""
+    """Return whether a job's functions need a `python` plugin that converts params and keys."""
     return _reads_annotations(job) or (has_sources(job) and any(map(_is_typed, job.params.values())))
 
 
@@ -159,7 +164,8 @@ def call_file(text: str, job: JobSpec, params: Mapping[str, object], item: objec
     if ticks is not None and arguments.get("run") == {"run": True}:
         arguments["run"] = {"run": {"ticks": ticks}}
     role = {"idle": True} if item == IDLE else {"split": call.split} if call.split else {}
-    return msgspec.json.encode({"function": call.function, **role, "arguments": arguments})
+    converts = {"converts_item": True} if ANNOTATED in call.sources.get("item", ()) else {}
+    return msgspec.json.encode({"function": call.function, **role, **converts, "arguments": arguments})
 
 
 def _arguments(call: _Call, job: JobSpec, params: Mapping[str, object], item: object) -> Iterator[tuple[str, object]]:

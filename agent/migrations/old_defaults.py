@@ -23,7 +23,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, StepSpec, TaskSpec
 from agent.jobspec.project_files import is_inline
 from agent.jobspec.python_calls import has_argument, has_sources, is_dag
-from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files
+from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
@@ -149,6 +149,18 @@ def _has_converted_items(bundle: Bundle) -> bool:
     return any(_CONVERTED_ITEM.match(text) for task in tasks if task.for_each for text in task.for_each.values)
 
 
+def _gets_tz(bundle: Bundle) -> bool:
+    """Return whether a job's tasks would get TZ."""
+    return any(task_zone(bundle, spec) for _path, spec in written_instances(bundle.job))
+
+
+def _may_ignore_annotations(bundle: Bundle) -> bool:
+    """Return whether a function has an argument that was passed on as it came, or left at its default."""
+    job = bundle.job
+    sources = ({"item": "plain"}, {"item": "split"}, {"partition": True}, {"param": "any"}, {"param": "json"})
+    return any(has_argument(job, source) for source in sources)
+
+
 def _allowing(check: Check) -> Callable[[Bundle], Bundle]:
     return lambda bundle: replace(bundle, job=replace(bundle.job, allow=(*(bundle.job.allow or ()), check)))
 
@@ -248,7 +260,7 @@ _OF_LEVEL_27: Final = (
     ),
     Change(
         "own_datetime_defaults",
-        "with `typed_params`, a function's `datetime(...)` default is not converted to the job's time zone",
+        "a function's `datetime(...)` default is not converted to the job's time zone",
         "give the default a `tzinfo`",
         _has_datetime_default,
     ),
@@ -275,6 +287,19 @@ _OF_LEVEL_27: Final = (
         "a `for_each` list in YAML renders its templates, keeps numbers such as 4.0, and reads `False` as a boolean",
         "write each item as the task should receive it",
         _has_converted_items,
+    ),
+    Change(
+        "timezone_sets_tz",
+        "shell, container and Python tasks get the job's time zone as TZ, so `date` and local times change",
+        "set TZ in `env` to the zone that the code expects",
+        _gets_tz,
+        lambda bundle: replace(bundle, keeps_host_zone=True),
+    ),
+    Change(
+        "converted_arguments",
+        "a function's params, item and partition key are converted to their annotations, such as `list[date]` or `int`",
+        "annotate the argument with the type that the function handles, such as `str`",
+        _may_ignore_annotations,
     ),
 )
 

@@ -470,7 +470,6 @@ class Folder(Reader):
         )
         jobs = self._followed(found.jobs, parents)
         problems = [*found.problems, *found.warnings]
-        problems += (warning for file, job in jobs for warning in _item_warnings(name, file, job))
         problems += inherited.image_errors(found.jobs)
         self._add_of_definitions(name, problems)
         if has_errors(problems):
@@ -688,14 +687,3 @@ def _load_presets(folder: Folder) -> None:
     presets, problems = parse_presets(text, folder.name(path))
     folder.presets = presets or {}
     folder.problems += problems
-
-
-def _item_warnings(jobs_file: str, file: JobOnDisk, job: jobs_files.Defined) -> list[Problem]:
-    """Return the warnings about a Python job's items, unless the job or a `this.yaml` above it allows them."""
-    from agent.jobspec.check_names import Check, warning_of
-    from agent.jobspec.checks.review import review
-
-    if not job.item_warnings or file.parsed.job is None:
-        return []
-    warnings = (warning_of(Check.UNCONVERTED_ITEM, "", text) for text in job.item_warnings)
-    return review(file.parsed.job, [replace(warning, file=jobs_file, line=job.line) for warning in warnings])

@@ -54,7 +54,6 @@ class Defined:
         modules: those of its functions.
         found: the data files and folders that the import of these modules has read.
         has_run: whether its tasks may read their window.
-        item_warnings: about the annotations of its functions' `item` arguments.
     """
 
     path: str
@@ -67,7 +66,6 @@ class Defined:
     files: tuple[str, ...] = ()
     found: tuple[str, ...] = ()
     has_run: bool = True
-    item_warnings: tuple[str, ...] = ()
 
     @property
     def is_python(self) -> bool:
@@ -524,5 +522,4 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
         files=tuple(files),
         found=tuple(job["found"]),
         has_run=job["has_run"],
-        item_warnings=tuple(job["item_warnings"]),
     )

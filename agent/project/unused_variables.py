@@ -1,4 +1,4 @@
-"""The warning about a variable of an environment that nothing declares or uses. Its name is probably misspelt."""
+"""The error for a variable of an environment that nothing declares or uses. Its name is probably misspelt."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.render.launch import TASK_IMAGE
 from agent.jobspec.yaml_document import closest
 from agent.project.environments import read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_project
 
 
-def unused_variables(folder: Folder, jobs: Sequence[FolderJob], only: str = "") -> list[Problem]:
-    """Return the warnings. jobs: all of the folder. only: the name of an environment, "" = all."""
+def unused_variables(folder: Folder, jobs: Sequence[FolderJob] | None, only: str = "") -> list[Problem]:
+    """Return the errors. jobs: all of the folder, or None to read them if needed. only: one environment, "" = all."""
     environments = [one for name, one in read_environments(folder)[0].items() if only in ("", name) and one.variables]
     project = load_project(folder.root).project if environments and not folder.unread else None  # without their values
     if project is None:
@@ -29,7 +29,7 @@ def unused_variables(folder: Folder, jobs: Sequence[FolderJob], only: str = "") 
         use = rf"""(?:\.|GLOBAL__|AIRFLOW_VAR_)({names})(?!\w)|["']({names})\\?["']"""  # in a template, or in quotes
         unused -= {"".join(found).upper() for found in re.findall(use, text, re.IGNORECASE)}
     return [
-        Problem(*place, f"{one.name}.variables.{name}", _message(folder, name, declared), Severity.WARNING)
+        Problem(*place, f"{one.name}.variables.{name}", _message(folder, name, declared))
         for one in environments
         for name, place in one.places.items()
         if name.upper() in unused
@@ -38,13 +38,14 @@ def unused_variables(folder: Folder, jobs: Sequence[FolderJob], only: str = "") 
 
 def _message(folder: Folder, name: str, declared: set[str]) -> str:
     near = closest(name, sorted(declared))
-    cure = f"did you mean {near!r}?" if near else "correct its name, or remove it"
+    cure = f"did you mean {near!r}?" if near else "correct its name, declare it there, or remove it"
     return f"{folder.project_file} does not declare this variable, and no job uses it; {cure}"
 
 
-def _texts(folder: Folder, jobs: Sequence[FolderJob]) -> Iterator[str]:
+def _texts(folder: Folder, jobs: Sequence[FolderJob] | None) -> Iterator[str]:
     """Yield what can read a variable: templates first, then the code in `files`."""
     yield from (text for _path, text in folder.plugin_files)
+    jobs = list(folder.jobs()) if jobs is None else jobs
     for job in jobs:
         yield from (job.file.text, *(text for _path, text in job.file.parents))
         yield from (data.decode(errors="replace") for data in job.file.assets.values())

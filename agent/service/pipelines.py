@@ -39,7 +39,7 @@ from agent.service.queries import CANDIDATES_MAX, Queries
 from agent.service.submit.earlier_params import with_earlier_params
 from agent.service.submit.gates import run_gates, upstreams_of
 from agent.service.submit.overrides import audited, require_user
-from agent.service.submit.param_notes import notes_on_lists, notes_on_other_jobs
+from agent.service.submit.param_notes import notes_on_other_jobs
 from agent.service.submit.param_problems import needing_defaults
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
@@ -181,7 +181,6 @@ class Pipelines:
         """Return the notes about a request's params and the requested job's window, and warnings about any window."""
         now = this_second(self._context)
         return [
-            *notes_on_lists(own.job, request.params),
             *notes_on_other_jobs(own, request.params, others),
             *window_notes(own, at, now),
             *filter(None, (open_window_warning(other, at, now) for other in others)),

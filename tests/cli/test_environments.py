@@ -220,21 +220,21 @@ def test_only_commands_that_ask_a_cluster_get_the_options(text: str, expected: s
         assert completed(text) == (expected or text).format(*[" --environment 'a b'"] * 2)
 
 
-def test_a_variable_that_nothing_declares_or_uses_is_a_warning(folder: Path) -> None:
+def test_a_variable_that_nothing_declares_or_uses_is_an_error(folder: Path) -> None:
     names = "greetin: a, GREETING: b, who: c, bucket: d, in_asset: e, in_code: f, echo: g"
     (folder / "environments.yaml").write_text(f"staging: {{variables: {{{names}}}}}")
     shell_job(folder, "load", "echo {{ .proj.bucket }}", "files: [./main.py]")
     (folder / "jobs/load/main.py").write_text("Variable.get('in_code')")
     (folder / "jobs/greet/assets/more.txt").write_text("{{ .GLOBAL__IN_ASSET }}")
-    warnings = prime("job", "validate", "--environment", "staging", "-o", "json", folder=folder).json()["warnings"]
-    found = {one["key"]: one["message"] for one in warnings if one["file"] == "environments.yaml"}
+    errors = prime("job", "validate", "--environment", "staging", "-o", "json", folder=folder).json()["errors"]
+    found = {one["key"]: one["message"] for one in errors if one["file"] == "environments.yaml"}
     assert found.keys() == {"staging.variables.greetin", "staging.variables.echo"}
     assert "'greeting'" in found["staging.variables.greetin"]
 
 
 @pytest.mark.e2e
-def test_a_plan_and_an_apply_warn_of_the_unused_variables_of_their_environment(applied: Prime, folder: Path) -> None:
+def test_a_plan_and_an_apply_reject_the_unused_variables_of_their_environment(applied: Prime, folder: Path) -> None:
     (folder / "environments.yaml").write_text("staging: {variables: {greetin: a}}\nother: {variables: {odd: b}}")
-    for command in ("plan", "apply"):
-        warnings = applied("job", command, "--environment", "staging").err
-        assert ("staging.variables.greetin" in warnings, "odd" in warnings) == (True, False)
+    for command in (["plan"], ["apply"], ["apply", "jobs/greet"]):
+        done = applied("job", *command, "--environment", "staging")
+        assert (done.code, "staging.variables.greetin" in done.err, "odd" in done.err) == (1, True, False)

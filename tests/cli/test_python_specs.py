@@ -226,7 +226,6 @@ def test_what_a_task_would_silently_lack_is_a_warning(folder: Path) -> None:
         "import prime, reads; open('a.ini'); from plain import copy": "",
         "prime.job(reads.load, name='lacks')": "a.ini, sql",
         "prime.job(reads.load, name='has', files=['a.ini', 'sql'])": "",
-        "prime.job(copy, name='copy', args={'text': '{{ .START_DATE }}'})": "START_DATE",
         "prime.job(copy, name='far', after='other/job')": "window=",
         "prime.job(copy, name='old', after='optimus')": "version 2",
         "prime.job(copy, name='zoned', after='changes', timezone='Europe/Berlin')": "",
@@ -287,13 +286,17 @@ def test_only_the_beginning_of_a_huge_list_of_times_is_read(folder: Path) -> Non
     assert [error["key"] for error in errors] == ["schedule.times"]
 
 
-def test_a_small_number_as_lookback_stays_in_seconds_and_is_a_warning(folder: Path) -> None:
+def test_a_template_in_args_that_would_stay_literal_is_rejected(folder: Path) -> None:
+    job = "import prime\n@prime.job(args={'text': '{{ .START_DATE }}'})\ndef load(text): ..."
+    write(folder, {"jobs/jobs.py": job})
+    assert "START_DATE" in reported(folder, "errors")[2]
+
+
+def test_a_small_number_as_lookback_is_rejected(folder: Path) -> None:
     lookbacks = ("3", "1.5", "86400", "'3d'", "datetime.timedelta(days=3)")
     jobs = [f"prime.job(load, name='job{n}', {DAILY}, window='1d', lookback={one})" for n, one in enumerate(lookbacks)]
     write(folder, {"jobs/jobs.py": "\n".join(("import datetime, prime", "def load(run): ...", *jobs))})
-    specs = [job.file.parsed.job for job in load_folder(folder).jobs()]
-    assert {spec.name: spec.behavior.lookback for spec in specs}["job0"] == "3s"
-    assert {line for line, message in reported(folder, "warnings").items() if "lookback" in message} == {3, 4}
+    assert reported(folder, "errors").keys() == {3, 4}
 
 
 def test_a_number_without_a_unit_is_refused_for_other_durations(folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""`typed_params=True` and file params, from a jobs file to what its functions receive."""
+"""Annotations and file params, from a jobs file to what its functions receive."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Mode(enum.Enum):
 def count(year: int | None, modes: list[Mode] = [Mode.FAST]):
     return repr((year, modes))
 
-@prime.job(typed_params=True, steps=[count], timezone="Asia/Tokyo")
+@prime.job(steps=[count], timezone="Asia/Tokyo")
 def census(
     count,
     days: list[date],
@@ -44,17 +44,17 @@ def census(
 ):
     return [count, [day.day for day in days], since.isoformat(), mode.name, size, repr(shares)]
 
-@prime.job(typed_params=True, partitions=[7])
+@prime.job(partitions=[7])
 def store(partition: int):
     return partition + 1
 
 @prime.job
-def untyped(year: int | None = None): ...
+def untyped(years: set[int] | None = None): ...
 """
 FILES = """\
 import prime
 
-@prime.job(typed_params=True)
+@prime.job
 def load(sheet: prime.File, extra: prime.File | None = None):
     return {"name": sheet.path.name, "text": sheet.path.read_text(), "extra": extra and extra.path.read_text()}
 
@@ -119,13 +119,13 @@ def test_each_annotation_declares_a_param_and_receives_its_type(ask, folder, cli
     assert client.result(key) == 8
     assert len(client.result(started(ask, "census", "--param", "days=2026-03-01, yesterday"))[1]) == 2
     assert ask("job", "run", "census", "--param", "days=", "--param", "mode=FAST").code == 4
-    assert "typed_params=True" in ask("job", "run", "untyped", "--param", "year=2020").err
+    assert "declares no param" in ask("job", "run", "untyped", "--param", "years=2020").err
 
 
 @pytest.mark.parametrize(
     ("keys", "argument"),
     [
-        ("", "sheet: prime.File"),
+        ("typed_params=False", ""),
         ("typed_params=True", "sheets: list[prime.File]"),
         ("typed_params=True, partitions=['1_2']", "partition: int"),
         ("typed_params=True, cron='@daily', start='2026-01-01'", "sheet: prime.File"),

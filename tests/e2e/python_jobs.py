@@ -70,7 +70,7 @@ def second(first):
     print("got", first)
 
 
-@prime.job(typed_params=True, env={{"SHEET": "{{{{ .params.sheet.path }}}}"}}, **KEYS)
+@prime.job(env={{"SHEET": "{{{{ .params.sheet.path }}}}"}}, **KEYS)
 def uploaded(sheet: prime.File):
     import os
 

@@ -34,7 +34,7 @@ def ending(how: str):
     raise {"skip": prime.Skip("no rows"), "fail": prime.Fail("unknown customer"), "raise": KeyError("amount")}[how]
 
 
-@prime.job(typed_params=True, **KEYS)
+@prime.job(**KEYS)
 def digest(sheet: prime.File, note: str = ""):
     return [hashlib.sha256(sheet.path.read_bytes()).hexdigest(), note]
 

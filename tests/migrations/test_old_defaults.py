@@ -14,6 +14,7 @@ from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import NotifySpec, RetrySpec, WindowSpec
 from agent.jobspec.render.compile import compile_instance
+from agent.jobspec.render.launch import attempt_environment
 from agent.migrations.blobs import load_bundle, load_job
 from agent.migrations.old_defaults import changes_of, spelled_out
 from agent.plugins import shipped
@@ -157,6 +158,20 @@ def test_a_json_string_changes_only_if_it_may_have_been_unquoted(place, text, in
     bundle = stored(SQL | keys[place], lacking=("level",))
     found = [changed_by_apply(bundle, path=path) for path in ("load/job.yaml", "prime.yaml#load", "jobs.py#load")]
     assert found == [in_job_file, inline, set()]
+
+
+def test_a_stored_job_keeps_its_hosts_time_zone():
+    bundle = stored(shell() | {"timezone": "Asia/Tokyo"}, lacking=("level",))
+    assert changed(bundle) == {"timezone_sets_tz"}
+    assert "TZ" not in attempt_environment(spelled_out(bundle), "shell", AT, "shell", {})
+
+
+@pytest.mark.parametrize(
+    ("source", "names"), [('{"param": "json"}', {"converted_arguments"}), ('{"param": "date"}', set())]
+)
+def test_a_function_gets_converted_arguments_at_its_next_apply(source, names):
+    config = {CALL: call_text("jobs:load", "", [('"days"', source)]), VALUES: "{}"}
+    assert changed(stored({"task": {"name": "python", "config": config}}, lacking=("level",))) == names
 
 
 def test_a_datetime_default_changes_for_a_job_with_an_edition_too():

@@ -1,44 +1,62 @@
-"""The warning about a function whose `item` argument is annotated with a type that its items do not have."""
+"""A function receives its `item` as the type of its annotation."""
 
 from __future__ import annotations
 
 import pytest
 
-from agent.jobspec.check_names import Check
-from agent.project.checks.offline_checks import validate
+from agent.jobspec.python_calls import converts_items
 from agent.project.folder import load_folder
+from tests.cli.terminal import prime
 from tests.project.trees import write
 
 pytestmark = pytest.mark.system
 
-PROJECT = "version: 1\nproject: {name: shop}\nnamespaces: [{name: main, job: {path: jobs}}]\n"
-JOBS = """
-import enum
-from datetime import date
+HEAD = """
+import enum, uuid
+from datetime import date, datetime
+from pathlib import Path
 import prime
 
 class Region(enum.Enum):
     EU = "eu"
 
-@prime.job(typed_params=True, for_each="{{ .params.regions }}")
-def by_region(item: Region, regions: list[Region]): ...
-
-@prime.job(for_each=["2026-03-01"])
-def by_day(item: date | None): ...
-
-@prime.job(for_each=["2026-03-01"], allow=["unconverted_item"])
-def allowed(item: date): ...
-
-@prime.job(for_each=[date(2026, 3, 1)])
-def with_real_dates(item: date): ...
-
-@prime.job(for_each=[["eu"]])
-def with_lists(item: list[str]): ...
+def days():
+    return ["2026-03-01"]
 """
 
 
-def test_only_items_that_arrive_as_another_type_get_a_warning(tmp_path):
-    write(tmp_path, {"optimus.yaml": PROJECT, "jobs/jobs.py": JOBS})
-    problems = validate(load_folder(tmp_path)).problems
-    assert [problem.check for problem in problems] == [Check.UNCONVERTED_ITEM] * 2
-    assert [problem.message.partition(":")[0] for problem in problems] == ["by_region", "by_day"]
+def project(root, keys, hint):
+    job = f"@prime.job({keys})\ndef load(item: {hint}):\n    print('got', repr(item))"
+    write(root, {"prime.yaml": "project: shop", "jobs/jobs.py": f"{HEAD}\n{job}"})
+    return root
+
+
+@pytest.mark.parametrize(
+    ("keys", "hint", "received"),
+    [
+        ("for_each=['2026-03-01']", "date | None", "datetime.date(2026, 3, 1)"),
+        ("for_each='{{ \"eu\" }}'", "Region", "<Region.EU: 'eu'>"),
+        ("for_each='{{ \"007\" }}'", "int", "7"),
+        ("steps=[days], for_each=days", "date", "datetime.date(2026, 3, 1)"),
+    ],
+)
+def test_an_item_is_converted(tmp_path, keys, hint, received):
+    done = prime("job", "run", "load", "--local", folder=project(tmp_path, keys, hint))
+    assert (done.code, f"got {received}\n" in done.out) == (0, True), done.out + done.err
+
+
+@pytest.mark.parametrize(
+    ("keys", "hint"),
+    [("for_each=[date(2026, 3, 1)]", "date"), ("for_each=[['eu']]", "list[str]"), ("for_each=iter([1, 2])", "float")],
+)
+def test_items_that_have_their_type_need_no_conversion(tmp_path, keys, hint):
+    [job] = load_folder(project(tmp_path, keys, hint)).jobs()
+    assert job.file.parsed.job.task.for_each.values
+    assert not converts_items(job.file.parsed.job)
+
+
+def test_an_invalid_constant_is_rejected_and_any_other_invalid_item_fails(tmp_path):
+    rejected = prime("job", "validate", folder=project(tmp_path, "for_each=['eu', 'asia']", "Region"))
+    assert (rejected.code, "'asia' is not a valid Region" in rejected.err) == (1, True)
+    failed = prime("job", "run", "load", "--local", folder=project(tmp_path, "for_each='{{ 1.5 }}'", "int"))
+    assert (failed.code, "is not a valid int" in failed.out + failed.err) == (1, True)

@@ -1,4 +1,4 @@
-"""The warning about a `partition` argument whose annotation does not fit its key, which is always a string."""
+"""A `partition` argument receives its key as the type of its annotation, or its job is rejected."""
 
 import enum
 import uuid
@@ -7,19 +7,19 @@ from typing import Annotated, Any, Literal, NewType
 
 import pytest
 
-from prime._arguments import key_warning
+from prime._arguments import sources_of
 
 
 class Region(enum.StrEnum):
     EU = "eu"
 
 
-def annotated(hint):
+def source(hint):
     def load(partition):
         return partition
 
     load.__annotations__["partition"] = hint
-    return load
+    return sources_of(load, {"partition": {"partition": True}}, {}, ())["partition"]["partition"]
 
 
 @pytest.mark.parametrize(
@@ -35,19 +35,20 @@ def annotated(hint):
         Sequence[str],
         Literal["eu"],
         Annotated[str, 1],
+        NewType("Name", str),
         "Absent",
     ],
 )
 def test_a_string_fits_these_annotations(hint):
-    assert not key_warning(annotated(hint))
+    assert source(hint) is True
 
 
-@pytest.mark.parametrize("hint", [int, "int", int | None, uuid.UUID, Region, Literal[7], Annotated[int, 1], list[str]])
-def test_other_types_get_a_warning(hint):
-    assert key_warning(annotated(hint))
+@pytest.mark.parametrize("hint", [int, "int", int | None, uuid.UUID, Region, Annotated[int, 1], NewType("Number", int)])
+def test_these_annotations_convert_the_key(hint):
+    assert source(hint) == "annotated"
 
 
-def test_a_new_type_is_judged_by_its_base_and_no_annotation_is_fine():
-    assert not key_warning(annotated(NewType("Name", str)))
-    assert key_warning(annotated(NewType("Number", int)))
-    assert not key_warning(lambda partition: partition)
+@pytest.mark.parametrize("hint", [Literal[7], list[str], float])
+def test_other_annotations_are_rejected(hint):
+    with pytest.raises(ValueError, match="cannot be converted"):
+        source(hint)

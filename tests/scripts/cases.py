@@ -228,7 +228,7 @@ class Case:
         return "shell", {"SCRIPT": f'HERE="{self.name}"\nset -- {argument}\n{self.shell_script()}'}
 
     def _function(self, outside: Path) -> str:
-        keys = self._common_keys(outside) | {"owner": "me", "typed_params": True}
+        keys = self._common_keys(outside) | {"owner": "me"}
         if self.is_flaky:
             keys |= {"retries": 2, "retry_delay": "0s"}
         value = self.value

@@ -23,7 +23,9 @@ TASK = Compiled(
 
 
 def test_a_server_gets_only_the_config_and_the_layout() -> None:
-    warm = warm_start("p", "n", TASK, [*CONFIG, "PASSWORD", "PYTHONUNBUFFERED", "PRIME_API", "OF_A_LATER_FEATURE"])
+    warm = warm_start(
+        "p", "n", TASK, [*CONFIG, "PASSWORD", "PYTHONUNBUFFERED", "TZ", "PRIME_API", "OF_A_LATER_FEATURE"]
+    )
     assert warm.own_variables == ["DSTART", "OF_A_LATER_FEATURE", "PRIME_AIRFLOW", "PRIME_API", "PRIME_PARAMS"]
     assert warm.own_files == [".env", ".outputs.json", ".secret", VALUES_FILE]
 

@@ -96,6 +96,8 @@ def _job(entry: Entry, owner: Owner, cron: Cron, conversion: Conversion) -> Job:
     check_command(command, posixpath.basename(variables["SHELL"]))
     timezone = _timezone(entry, cron)
 
+    if timezone != cron.zone:  # CRON_TZ moves only the run times, but a job's `timezone` also sets TZ
+        variables = {"TZ": cron.zone, **variables}
     env, secrets, exports = _place_variables(variables, conversion.secrets)
     script = [f"#!{variables['SHELL']}", f"cd {shlex.quote(variables.get('HOME', owner.home))} || exit", *exports]
     read = dict.fromkeys(re.findall(r"\$\{?(\w+)", command))

@@ -206,19 +206,17 @@ class Applier:
         jobs = {job.file.path: job for job in folder.jobs()}
         errors = [problem for problem in folder.problems[known:] if problem.severity is Severity.ERROR]
         unreadable = {*errors} - self._imported(folder, watch)
-        unused = unused_variables(folder, list(jobs.values()), folder.environment) if folder.environment else ()
-        ignored = [*folder.ignored, *unused]
-        show_problems([problem for problem in ignored if problem not in self._ignored], folder)
-        self._ignored = set(ignored)
+        unused = unused_variables(folder, list(jobs.values()), folder.environment) if folder.environment else []
+        show_problems([problem for problem in folder.ignored if problem not in self._ignored], folder)
+        self._ignored = set(folder.ignored)
         read = self._read(folder, jobs.values(), watch)
         before = self._applied.jobs
         changed = {read[path].name for path in jobs if before.get(path) != read[path]}
         if again:  # they count as changed until they are sent
             before.update({path: _Job("", job.name, job.namespace) for path, job in before.items()})
-        if unreadable:  # a job would lose the asset or the defaults
-            places = [
-                problem_view(problem) for problem in folder_problems(folder) if problem.severity is Severity.ERROR
-            ]
+        if unreadable or unused:  # a job would lose the asset or the defaults, or read the wrong variable
+            problems = (*folder_problems(folder), *unused)
+            places = [problem_view(problem) for problem in problems if problem.severity is Severity.ERROR]
             self._refuse(folder, WHOLE, None, places)
             return [], []
         owners: dict[str, str] = {}

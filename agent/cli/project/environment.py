@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from agent.cli.common import REFUSED, F, environment_name, fail, folder_here, show_problems
+from agent.cli.common import REFUSED, RUN_FAILED, F, environment_name, fail, folder_here, show_problems
 from agent.cli.lazy import ENVIRONMENT, IMAGE, SharedOption
 from agent.cli.terminal import formatting
 
@@ -75,12 +75,13 @@ def show_unexpanded(folder: Folder) -> None:
     show_problems(warnings, folder)
 
 
-def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
-    """Print the warnings about variables of the command's environment that nothing reads. jobs: all of the folder."""
+def refuse_unused(folder: Folder, jobs: Sequence[FolderJob] | None) -> None:
+    """Exit if nothing reads a variable of the command's environment. jobs: all of the folder, if they are read."""
     from agent.project.unused_variables import unused_variables
 
-    if folder.environment:
-        show_problems(unused_variables(folder, jobs, folder.environment), folder)
+    if folder.environment and (errors := unused_variables(folder, jobs, folder.environment)):
+        show_problems(errors, folder)
+        fail(f"the environment {folder.environment} has errors", RUN_FAILED)
 
 
 def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from agent.cli.common import REFUSED, RUN_FAILED, USAGE, count, fail, listed, problem_view, show_problems
 from agent.cli.connection.own_namespaces import Own, own_namespaces
 from agent.cli.project.detached_dags import detached_dag_warnings
-from agent.cli.project.environment import show_unused
+from agent.cli.project.environment import refuse_unused
 from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
@@ -167,8 +167,7 @@ def read_jobs(
     import_with(client, folder, is_plan=is_plan)
     with Progress("reading jobs") as progress:
         selection = Selection(folder, list(progress.over(folder.jobs(below))), below, is_plan=is_plan)
-    if below is None:
-        show_unused(folder, selection.jobs)
+    refuse_unused(folder, selection.jobs if below is None else None)
     try:
         if folder.project is not None:
             _leave_out_others(selection, folder.project.name, own_namespaces(client, folder.project.name))

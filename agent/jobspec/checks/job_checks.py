@@ -38,7 +38,7 @@ from agent.jobspec.jobspec import (
 from agent.jobspec.limits import argument_problem, asset_problems
 from agent.jobspec.plugin_copies import Feature, why_too_old
 from agent.jobspec.project_files import asset_path
-from agent.jobspec.python_calls import has_typed_arguments, is_dag
+from agent.jobspec.python_calls import converts_items, has_typed_arguments, is_dag
 from agent.jobspec.render import notifications, text_assets
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.watchers import function_plugin
@@ -188,6 +188,8 @@ def _check_plugin_copies(job: JobSpec, plugins: Mapping[str, Plugin], report: _R
         uses.append(("behavior.batch_size", Feature.BATCHES, of_tasks))
     if has_typed_arguments(job):
         uses.append(("params", Feature.TYPED_PARAMS, of_tasks))
+    if converts_items(job):
+        uses.append(("", Feature.TYPED_ITEMS, of_tasks))
     if job.workdir:
         uses.append(("workdir", Feature.WORKDIR, {spec.name for _path, spec in written_instances(job)}))
     if job.trigger and job.trigger.files:
@@ -392,7 +394,7 @@ def _check_store(job: JobSpec, report: _Report) -> None:
                 "so downstream tasks cannot read large return values; "
                 "use a URL, or an absolute path that all agents share"
             )
-            report(f"{path}.config.{STORE}", message, Severity.WARNING)
+            report(f"{path}.config.{STORE}", message)
 
 
 def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report: _Report) -> None:

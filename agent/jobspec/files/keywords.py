@@ -167,11 +167,7 @@ class _Expansion:
             case "memory" if _is_number(entry.value):  # it would mean bytes
                 self._reject(name, entry, f"expected a size with a unit, such as 512Mi or 4Gi, got {entry.value.text}")
             case "lookback" if _is_number(entry.value) and float(entry.value.text) < _MEANT_AS_SECONDS_MIN:
-                seconds = entry.value.text
-                self._warn(
-                    name, entry, f'{seconds} means {seconds} seconds; write it with a unit, such as "3d" or "6h"'
-                )
-                self._set(name, JOB_KEYWORDS[name], entry, _with_unit(name, entry.value))
+                self._reject(name, entry, f"{entry.value.text} would mean seconds", 'add a unit, such as "3d" or "6h"')
             case _:
                 self._set(name, JOB_KEYWORDS[name], entry, _with_unit(name, entry.value))
 

@@ -38,6 +38,7 @@ _EXPECTED: Final = {
     ParamType.FILE: "a file",
 }
 _THOUSANDS: Final = re.compile(r"[+-]?[0-9]{1,3}(,[0-9]{3})+(\.[0-9]+)?")  # 1,000
+_THREE_DIGITS: Final = re.compile(r"[1-9][0-9]{2}(,[1-9][0-9]{2})+")  # 101,102
 _DECIMAL_COMMA: Final = re.compile(r"[+-]?[0-9]+,[0-9]+")  # 1,5
 CHOICES_MAX: Final = 1000
 ELEMENTS_MAX: Final = 1024  # of a list (P12)
@@ -119,8 +120,10 @@ def _elements(spec: ParamSpec, given: object) -> list[object]:
     if isinstance(given, str) and given.lstrip().startswith("["):
         elements = _json(given)
     elif isinstance(given, str):
-        if "," in given and _may_contain_comma(spec):
+        if ("," in given and _may_contain_comma(spec)) or (spec.type is ParamType.STRING and "\n" in given.strip()):
             raise ValueError(f'{shorten(given)} could be one value or several; write a JSON list such as ["a", "b"]')
+        if _may_be_one_number(spec, given.strip()):
+            raise ValueError(f"{shorten(given)} could be one number or several; write a JSON list such as [1000, 2]")
         elements = [one.strip() for one in given.split(",")] if "," in given else [given] if given else []
     if not isinstance(elements, list):
         raise ValueError(f"expected a list, got {repr(given)[:100]}")  # noqa: TRY004  as for any other invalid value
@@ -129,24 +132,12 @@ def _elements(spec: ParamSpec, given: object) -> list[object]:
     return elements
 
 
-def list_warnings(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> dict[str, str]:
-    """Return a warning for each list that is given as a text whose writer may have meant other elements."""
-    texts = {name: text.strip() for name, text in given.items() if isinstance(text, str) and name in declared}
-    warnings = {name: _list_warning(declared[name], text) for name, text in texts.items() if declared[name].multiple}
-    return {name: warning for name, warning in warnings.items() if warning}
-
-
-def _list_warning(spec: ParamSpec, text: str) -> str:
-    if spec.type is ParamType.STRING and "\n" in text and not text.startswith("["):
-        return f'{shorten(text)} is one value with line breaks; for several, write a JSON list such as ["a", "b"]'
-    has_thousands = spec.type in (ParamType.INTEGER, ParamType.NUMBER) and _THOUSANDS.fullmatch(text)
-    has_decimals = spec.type is ParamType.NUMBER and _DECIMAL_COMMA.fullmatch(text)
-    if has_thousands or has_decimals:
-        return (
-            f"{shorten(text)} is split into {text.count(',') + 1} values; write one number without commas, "
-            "and put a space after each comma of a list"
-        )
-    return ""
+def _may_be_one_number(spec: ParamSpec, text: str) -> bool:
+    """Return whether the commas in a text may separate thousands or decimals. `101,102,103` is a list."""
+    has_thousands = _THOUSANDS.fullmatch(text) and not _THREE_DIGITS.fullmatch(text)
+    if spec.type is ParamType.NUMBER:
+        return bool(has_thousands or (_DECIMAL_COMMA.fullmatch(text) and not _THREE_DIGITS.fullmatch(text)))
+    return spec.type is ParamType.INTEGER and bool(has_thousands)
 
 
 def _may_contain_comma(spec: ParamSpec) -> bool:

@@ -18,6 +18,7 @@ from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import WindowSpec
+from agent.jobspec.python_calls import converts_items
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import Project
@@ -73,6 +74,8 @@ def _newer_values(blob: JobBlob, assets: Iterable[bytes], presets: Mapping[str, 
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"
     job = blob.job
+    if converts_items(job):
+        yield "an annotation that converts `item`"
     if (window := job.task.window) and window.preset and window.location:
         bare = dataclasses.replace(job, task=dataclasses.replace(job.task, window=WindowSpec(preset=window.preset)))
         if len({zone_of(timing_bundle(one, "", "", presets)) for one in (job, bare)}) > 1:

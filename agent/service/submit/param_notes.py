@@ -7,16 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.files.params import list_warnings
-from agent.jobspec.jobspec import JobSpec
 from agent.util.text import listed
 
 _DRY_RUN: Final = re.compile(r"(is[_-]?)?dry([_-]?run)?", re.IGNORECASE)
-
-
-def notes_on_lists(job: JobSpec, given: Mapping[str, object]) -> list[str]:
-    """Return a warning for each list whose text may have been split in the wrong places."""
-    return [f"warning: params.{name}: {text}" for name, text in list_warnings(job.params, given).items()]
 
 
 def notes_on_other_jobs(own: Bundle, given: Mapping[str, object], others: Sequence[Bundle]) -> Iterator[str]:

@@ -15,7 +15,7 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.python_calls import has_argument
 
 NOT_A_PARAM: Final = (
-    "this argument's annotation declares no param; a job with typed_params=True supports str, int, float, bool, date, "
+    "this argument's annotation declares no param; prime supports str, int, float, bool, date, "
     "datetime, a Literal or Enum, a list of one of these, and prime.File"
 )
 

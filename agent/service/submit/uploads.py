@@ -61,7 +61,7 @@ class Uploads:
         row = self._catalog.definition(project, job)
         blob = await self._catalog.job_blob(row)
         if not any(param.type is ParamType.FILE for param in blob.job.params.values()):
-            hint = "declare one with `type: file`, or with prime.File and typed_params=True"
+            hint = "declare one with `type: file`, or with prime.File"
             raise Refusal("invalid", f"job {job} has no file param", 422, hint=hint)
         if size > VALUE_BYTES_MAX:
             text = f"the file has {size} bytes, and the limit for an upload is {VALUE_BYTES_MAX // 2**20} MiB"

@@ -67,7 +67,7 @@ def _own_config(config: Mapping[str, str], command: Collection[str]) -> Collecti
 
 
 def _own_variables(variables: Iterable[str], config: Mapping[str, str], own: Collection[str]) -> list[str]:
-    return sorted({*variables} - (config.keys() - own) - {"PYTHONUNBUFFERED"})
+    return sorted({*variables} - (config.keys() - own) - {"PYTHONUNBUFFERED", "TZ"})  # Python reads these as it starts
 
 
 @lru_cache(maxsize=128)

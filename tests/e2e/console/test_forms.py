@@ -23,7 +23,7 @@ from typing import Literal
 
 REGIONS = ["eu", "us"]
 
-@prime.job(typed_params=True, timezone="Europe/Berlin")
+@prime.job(timezone="Europe/Berlin")
 def export(
     sheet: prime.File,
     since: datetime,

@@ -158,6 +158,7 @@ def test_a_keyword_that_a_key_replaces_gets_a_warning():
         ("run: x\ntask: {config: {SCRIPT: y}}", "run"),
         ("run: x\ntask: {config: {IMAGE: y}}", "run"),
         ("run: x\nmemory: 512", "memory"),
+        ("run: x\nlookback: 3", "lookback"),
         ("run: x\nneeds: [{job: load}]", "needs"),
         ("run: x\nafter: load\nschedule: {after: other}", "after"),
         ("run: x\nfor_each: [a, ~]", "task.for_each.values"),
@@ -179,7 +180,6 @@ def test_run_conflicts_with_a_task_that_is_no_mapping():
     [
         ("run: x\nnotify: [{on: failure}]", "notify"),
         ("run: x\nwindow: {size: 1d}", "window"),
-        (f"run: x\n{DAILY}\nlookback: 3", "lookback"),
         ("run: >\n  python3 fetch.py\n  python3 load.py", "run"),
     ],
 )

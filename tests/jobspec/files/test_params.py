@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.jobspec.files.params import DIGITS_MAX, Value, defaults, list_warnings, read, values
+from agent.jobspec.files.params import DIGITS_MAX, Value, defaults, read, values
 from agent.jobspec.jobspec import ParamSpec, ParamType
 
 DECLARED = {
@@ -134,19 +134,20 @@ def test_a_time_that_would_need_a_guess_is_rejected(clock):
 
 
 @pytest.mark.parametrize(
-    ("kind", "given_value", "value", "warns"),
+    ("kind", "given_value", "value"),
     [
-        (ParamType.INTEGER, "1,000", [1, 0], True),
-        (ParamType.NUMBER, "1,5", [1, 5], True),
-        (ParamType.STRING, "eu\nus", ["eu\nus"], True),
-        (ParamType.INTEGER, "1,5", [1, 5], False),
-        (ParamType.INTEGER, "100, 200", [100, 200], False),
-        (ParamType.STRING, '[\n"eu"]', ["eu"], False),
-        (ParamType.STRING, ["a\nb"], ["a\nb"], False),
+        (ParamType.INTEGER, "1,000", None),
+        (ParamType.INTEGER, "100,050", None),
+        (ParamType.NUMBER, "1,5", None),
+        (ParamType.STRING, "eu\nus", None),
+        (ParamType.INTEGER, "1,5", [1, 5]),
+        (ParamType.INTEGER, "101,102,103", [101, 102, 103]),
+        (ParamType.NUMBER, "101,102", [101, 102]),
+        (ParamType.INTEGER, "1, 200", [1, 200]),
+        (ParamType.STRING, '[\n"eu"]', ["eu"]),
+        (ParamType.STRING, ["a\nb"], ["a\nb"]),
     ],
 )
-def test_a_list_that_may_be_split_wrongly_keeps_its_value_and_gets_a_warning(kind, given_value, value, warns):
-    declared = {"ids": ParamSpec(type=kind, multiple=True), "note": ParamSpec()}
-    sent = {"ids": given_value, "note": "a\nb"}
-    assert values(declared, sent)[0]["ids"] == value
-    assert [*list_warnings(declared, sent)] == ["ids"] * warns
+def test_a_list_that_could_be_split_in_two_ways_is_rejected(kind, given_value, value):
+    found, errors = values({"ids": ParamSpec(type=kind, multiple=True)}, {"ids": given_value})
+    assert (found.get("ids"), bool(errors)) == (value, value is None)
