@@ -427,7 +427,7 @@ def test_only_cronie_schedules_in_cron_tz():
     crontab = "CRON_TZ=Asia/Tokyo\n@daily ./load.sh"
     zones = [converted(crontab, cron).jobs[0].settings.timezone for cron in (DEBIAN, CRONIE)]
     assert zones == ["Europe/Berlin", "Asia/Tokyo"]
-    assert converted(crontab, CRONIE).jobs[0].settings.env["TZ"] == "Europe/Berlin"  # the command keeps the host's zone
+    assert converted(crontab, CRONIE).jobs[0].settings.env["TZ"] == CRONIE.zone  # the command keeps the host's zone
 
 
 def test_values_are_read_as_debians_cron_reads_them():

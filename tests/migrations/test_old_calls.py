@@ -12,7 +12,7 @@ from agent.migrations.old_calls import with_call_file
 from agent.plugins import shipped
 from agent.service.jobs.code.work import as_upgraded
 from prime._contract import CALL, OUTPUTS_CALL_FILE, VALUES
-from tests.migrations.test_old_defaults import parsed
+from tests.migrations.jobs import parsed
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 OLD_CALL = {

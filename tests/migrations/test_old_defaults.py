@@ -9,7 +9,6 @@ import pytest
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.errors import SecretsNeeded
-from agent.jobspec.files.job import parse_job
 from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import NotifySpec, RetrySpec, WindowSpec
@@ -19,6 +18,7 @@ from agent.migrations.blobs import load_bundle, load_job
 from agent.migrations.old_defaults import changes_of, spelled_out
 from agent.plugins import shipped
 from prime._contract import ANNOTATED, CALL, DAG_ROLE, VALUES, call_text
+from tests.migrations.jobs import parsed
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 SQL = {"task": {"name": "sql", "config": {"URL": "sqlite://", "QUERY": "SELECT 1"}}}
@@ -28,12 +28,6 @@ SHELL_CHANGES = {"strict_shell", "starts_beside_files", "frees_variable_names"}
 
 def shell(script="true", **task):
     return {"task": {"name": "shell", "config": {"SCRIPT": script}, **task}}
-
-
-def parsed(keys):
-    result = parse_job(json.dumps({"version": 3, "name": "load", "owner": "me", **keys}), "job.yaml")
-    assert result.job is not None, result.problems
-    return result.job
 
 
 def stored(keys, *, lacking=("edition", "level"), **behavior):
