@@ -22,6 +22,8 @@ from agent.util.python_parser import parse_python
 _REQUIRED: Final = re.compile(rb"""requires-python\s*=\s*["'][^"'\n0-9]*3\.([0-9]{1,3})""")
 _VERSION: Final = re.compile(r"3\.([0-9]{1,3})")
 
+_Content = tuple[str | Path, bytes]  # after the name of an asset, or the path of a file
+
 
 def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere: bool) -> Iterator[Problem]:
     """Yield the syntax error of each script of a job. It is a warning if the script may get a newer Python than this.
@@ -35,7 +37,7 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
         found = _script(folder, job, spec, config) if instance.name in defaults else None
         if found is None or (error := _error_in(found[1])) is None:
             continue
-        _name, project = _read(folder, job, spec, config.get("REQUIREMENTS", "")) or ("", b"")
+        _file, project = _read(folder, job, spec, config.get("REQUIREMENTS", "")) or ("", b"")
         is_local = instance.executor in ("", "process") and not elsewhere
         message = f"invalid Python {sys.version_info.major}.{sys.version_info.minor}: {error.msg}"
         is_known = is_local and instance.name not in folder.plugins  # a copy can start any Python
@@ -45,17 +47,18 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
         else:
             severity = Severity.WARNING
             remedy = "fix the syntax, unless it targets a newer Python version"
-        yield Problem(found[0], error.lineno or 1, error.offset or 1, "", f"{message}; {remedy}", severity)
+        name = folder.name(found[0]) if isinstance(found[0], Path) else found[0]  # only now, because it is slow
+        yield Problem(name, error.lineno or 1, error.offset or 1, "", f"{message}; {remedy}", severity)
 
 
-def _script(folder: Folder, job: FolderJob, spec: JobSpec, config: Mapping[str, str]) -> tuple[str, bytes] | None:
-    """Return the name and the content of the file that FILE names, as a path or as a module."""
+def _script(folder: Folder, job: FolderJob, spec: JobSpec, config: Mapping[str, str]) -> _Content | None:
+    """Return the file that FILE names, as a path or as a module."""
     paths = script_paths(config.get("FILE", ""))
     return next(filter(None, (_read(folder, job, spec, path) for path in paths)), None)
 
 
-def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> tuple[str, bytes] | None:
-    """Return the name in the project and the content of a file in `in/`. None: it is missing, or a template."""
+def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> _Content | None:
+    """Return a file in `in/`. None: it is missing, or a template."""
     file = job.file
     path = posixpath.normpath(path)
     if path in file.assets:
@@ -63,8 +66,8 @@ def _read(folder: Folder, job: FolderJob, spec: JobSpec, path: str) -> tuple[str
         return None if b"{{" in file.assets[path] else (name, file.assets[path])
     for entry, archive in folder.packer.pack(file.path, spec.files or ())[0].items():
         if path in archive.listing.files:
-            source = Path(folder.packer.start(file.path, entry)[0], path)
-            return folder.name(source), source.read_bytes()
+            source = folder.packer.start(file.path, entry)[0] / path
+            return source, source.read_bytes()
     return None
 
 

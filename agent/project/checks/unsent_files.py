@@ -34,8 +34,11 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
     if errors or (code := code_of(folder, job, spec, packed)) is None:
         return []
     uses = paths_used_by(code, [archive.data for archive in packed.values()])
-    checkout = _Checkout(folder, job, {*job.file.assets, *code.file_paths}, uses.folders)
-    missing = {entry for pattern in uses.inputs() for entry in checkout.left_behind(pattern)}
+    if not (patterns := uses.inputs()):
+        return []
+    sent = {*job.file.assets, *(path for archive in packed.values() for path in archive.listing.files)}
+    checkout = _Checkout(folder, job, sent, uses.folders)
+    missing = {entry for pattern in patterns for entry in checkout.left_behind(pattern)}
     if not missing:
         return []
     message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
