@@ -78,7 +78,7 @@ def _counts_months(rule: WindowRule) -> bool:
     return "M" in units or "y" in units
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)  # caches find it by identity, which is faster
 class Pattern:
     """An interval with a window, whatever the dates of the schedule. Make it with `pattern_of`."""
 
@@ -149,8 +149,10 @@ class Pattern:
         """Return the offsets of its time zones around a week, or None if no other week can stand for that one."""
         if not self._repeats_each_week:
             return None
-        locations = (self.schedule.location, self.rule.spec.location or "UTC")
-        offsets = tuple(_steady_offset_s(location, week, self._reach_weeks) for location in locations)
+        offsets = (
+            _steady_offset_s(self.schedule.location, week, self._reach_weeks),
+            _steady_offset_s(self.rule.spec.location or "UTC", week, self._reach_weeks),
+        )
         return None if None in offsets else offsets
 
 

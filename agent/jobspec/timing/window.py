@@ -330,10 +330,7 @@ class _WindowV3:
 
     def interval(self, reference: datetime) -> Interval:
         try:
-            end = self._align(_utc(reference))
-            start = self.size.add_to(end, self.zone, -1)
-            start, end = (self.shift_by.add_to(at, self.zone, 1) for at in (start, end))
-            return Interval(on_clock(start, self.zone), on_clock(end, self.zone))
+            return _ending_at(self, self._align(_utc(reference)))
         except OverflowError as error:
             raise _out_of_range(reference) from error
 
@@ -344,6 +341,15 @@ class _WindowV3:
         start = _truncate(local, self.unit)
         # An hour that occurs twice has two starts. The elapsed time leads to the one of the reference.
         return at - (local - start) if self.unit == "h" else start
+
+
+@lru_cache(maxsize=4096)  # a day has one window for all its ticks, in all jobs
+def _ending_at(window: _WindowV3, end: datetime) -> Interval:
+    """Return the interval that ends at a local time or an instant in UTC, before it is shifted."""
+    zone = window.zone
+    start = window.size.add_to(end, zone, -1)
+    start, end = (window.shift_by.add_to(at, zone, 1) for at in (start, end))
+    return Interval(on_clock(start, zone), on_clock(end, zone))
 
 
 def _parse_v3(*, size: str, shift_by: str, truncate_to: str, location: str) -> _WindowV3:

@@ -48,6 +48,8 @@ def ignored_failures(code: JobCode) -> Iterator[Problem]:
 def ignored_failures_in_lists(code: JobCode) -> Iterator[Problem]:
     """Yield a warning for each strict script that goes on after `a && b`, because `set -e` ignores a failure of `a`."""
     for path, spec, name, text in shell_scripts(code):
+        if "&&" not in text:
+            continue
         if text.startswith("#!") or not _stops_at_failures(code, spec) or _DECIDES_ITSELF.search(text):
             continue
         lists = [line for line in _commands(text)[:-1] if not _IS_CONDITIONAL.search(line)]

@@ -46,6 +46,10 @@ def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, 
     own_name, own_script = code.own_script(instance, config)
     if arguments := config.get("ARGS"):
         add_shell_paths(uses, f"./ {arguments}", environment)
+    may_run_more = bool(code.scripts.texts) or "-m" in own_script  # a script of the job, or a Python module
+    if instance.name == SHELL.name and is_shell_script(own_script) and not may_run_more:
+        add_shell_paths(uses, own_script, environment)
+        return
     reached: dict[str, set[str]] = {}
     for part in code.parts_run_by(instance):
         reached.setdefault(part.file, set()).add(part.definition)

@@ -52,7 +52,9 @@ def _commands(script: str) -> Iterator[list[str]]:
     code = _OWN_FOLDER.sub(".", _IGNORED.sub(lambda ignored: ignored[2] or " ", script))
     nested = []
     for _level in range(_NESTING_MAX):
-        nested += [found[1] or found[2] or "" for found in _SUBSTITUTION.finditer(code)]
+        if not (substitutions := _SUBSTITUTION.findall(code)):
+            break
+        nested += map("".join, substitutions)
         code = _SUBSTITUTION.sub(UNKNOWN, code)
     words: list[str] = []
     for word in _TOKEN.findall("\n".join([code, *nested, ""])):
