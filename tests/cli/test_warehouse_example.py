@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.jobspec.render.resources import Resources
-from agent.project.checks.offline_checks import check, validate
+from agent.project.checks.offline_checks import check_jobs, validate
 from agent.project.folder import load_folder
 from tests.cli.examples import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 
@@ -17,7 +17,7 @@ def test_each_job_depends_on_the_writers_of_what_it_reads() -> None:
     resources: dict[str, Resources] = {}
     written: dict[str, str] = {}
     for job in folder.jobs():
-        parsed, found = job.file.parsed, check(folder, job).resources
+        parsed, found = job.file.parsed, check_jobs(folder, [job])[0].resources
         assert parsed.job is not None
         resources[parsed.job.name] = found
         if parsed.job.dependencies:

@@ -50,7 +50,7 @@ def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str])
 def _commands(script: str) -> Iterator[list[str]]:
     """Yield the words of each command, and then those of the commands in `$(...)`."""
     code = _OWN_FOLDER.sub(".", _IGNORED.sub(lambda ignored: ignored[2] or " ", script))
-    nested = []
+    nested: list[str] = []
     for _level in range(_NESTING_MAX):
         if not (substitutions := _SUBSTITUTION.findall(code)):
             break
