@@ -38,6 +38,8 @@ from agent.jobspec.yaml_document import nearest
 from prime._contract import APPROVAL_OF
 
 DEFAULT_EXECUTOR: Final = "docker"
+NO_DOCKER: Final = "runs in a container, but Docker is not available"
+WITHOUT_DOCKER: Final = "start Docker, or select an environment with `executor: process` to run without the image"
 EXECUTOR_KEY: Final = "executor"  # key in a project's config
 
 T = TypeVar("T")

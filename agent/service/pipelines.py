@@ -38,9 +38,9 @@ from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.queries import CANDIDATES_MAX, Queries
 from agent.service.submit.earlier_params import with_earlier_params
 from agent.service.submit.gates import run_gates, upstreams_of
-from agent.service.submit.overrides import audited, require_user
-from agent.service.submit.param_notes import notes_on_other_jobs
+from agent.service.submit.overrides import audited_together, require_user
 from agent.service.submit.param_problems import needing_defaults
+from agent.service.submit.pipeline_params import params_by_job, refuse_ambiguous
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
@@ -111,8 +111,8 @@ class Pipelines:
 
         depth: how many dependencies can lie between the job and another one; None = any number.
 
-        The request's config and params apply to the requested job only. Raises Refusal like `Runs.submit`, and
-        "missing_dependency" if an upstream job is not applied, "too_large".
+        The request's config applies to the requested job only, and so do the params that name no other job. Raises
+        Refusal like `Runs.submit`, and "missing_dependency" if an upstream job is not applied, "too_large".
         """
         table = self._context.replica.table
         members = families.members(table.rows, project, job) if table.is_test(project) else []  # a test runs all keys
@@ -131,11 +131,12 @@ class Pipelines:
             of_all = dict.fromkeys(key for one in requested for key in self.scope_of(one, scope, depth, caller.rights))
             keys = in_order(partial(job_links.upstreams, table), of_all)
         namespace_scope = cache(self._runs.scope)
-        without_values = replace(request, config={}, params={})  # only the requested job gets them
-        requests = dict.fromkeys(keys, without_values) | dict.fromkeys(requested, request)
+        params = params_by_job(request.params, requested[0], keys)
+        requests = {one: replace(request, config={}, params=params.get(one, {}), checked=frozenset()) for one in keys}
+        requests |= dict.fromkeys(requested, replace(request, params=params.get(requested[0], {})))
         prepared = []
         for one in keys:
-            with nullcontext() if one in requested else needing_defaults(*one):
+            with nullcontext() if one in requested or one in params else needing_defaults(*one):
                 prepared.append(await self._prepare(one, requests[one], at, namespace_scope))
         prepared = [await self._runs.with_state_rules(run, at, keys) for run in prepared]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
@@ -148,7 +149,11 @@ class Pipelines:
         scheduled_at_ms = milliseconds(at)
         pipeline = f"{PIPELINE}{new_id()}"
         own = prepared[keys.index(requested[0])].bundle
-        require_user(caller, project, own.namespace, own.job, request)
+        others = [run.bundle for run in prepared if run.bundle is not own]
+        refuse_ambiguous(own, request.params.keys(), others)
+        given = {one: run.bundle for one, run in zip(keys, prepared, strict=True) if run.bundle is own or one in params}
+        for one, bundle in given.items():
+            require_user(caller, bundle.project, bundle.namespace, bundle.job, requests[one])
         what = f"run {ids[requested[0]]} of {project}/{own.namespace}/{job}, pipeline {pipeline}"
         command = c.SubmitPipeline(
             context.now_ms(),
@@ -161,27 +166,25 @@ class Pipelines:
             keep_ms,
             runs,
             one_line(request.why),
-            audited(context, caller, what, own.job, request),
+            audited_together(context, caller, what, [(given[one].job, requests[one]) for one in given]),
         )
         refuse_large(command, "run a smaller part of the pipeline")
         assets = {digest for run in prepared for digest in run.bundle.blobs}
         await context.store([bundles.encode(run.bundle) for run in prepared], also=assets)
-        await self._runs.uploads.claim(own, ids[requested[0]])
+        for one, bundle in given.items():
+            await self._runs.uploads.claim(bundle, ids[one])
         applied = await context.propose(command)
         notes = [*on_reuse, *(note for run in prepared for note in run.notes)]
         if not table.is_test(project):
-            notes += self._request_notes(own, [run.bundle for run in prepared if run.bundle is not own], request, at)
+            notes += self._window_notes(own, others, at)
         accepted = await self._accepted(applied.run_id, caller)
         duplicate = applied.code == "duplicate" and accepted.id != pipeline
         return AcceptedPipeline(applied.index, accepted, duplicate, tuple(dict.fromkeys(notes)))
 
-    def _request_notes(
-        self, own: bundles.Bundle, others: Sequence[bundles.Bundle], request: RunRequest, at: datetime
-    ) -> list[str]:
-        """Return the notes about a request's params and the requested job's window, and warnings about any window."""
+    def _window_notes(self, own: bundles.Bundle, others: Sequence[bundles.Bundle], at: datetime) -> list[str]:
+        """Return the notes about the requested job's window, and warnings about any window."""
         now = this_second(self._context)
         return [
-            *notes_on_other_jobs(own, request.params, others),
             *window_notes(own, at, now),
             *filter(None, (open_window_warning(other, at, now) for other in others)),
         ]

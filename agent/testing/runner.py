@@ -20,7 +20,7 @@ from agent.testing.outcome import Outcome
 from agent.testing.private_agent import KUBERNETES, PROCESS, PrivateAgent, only_executor
 from agent.testing.run_tests import Engine, run_case
 from agent.testing.sandbox import given_for, jobs_of
-from executors.docker_engine.docker_context import DEFAULT_SOCKET, adopt_context
+from executors.docker_engine.docker_context import adopt_context
 
 SLOTS_PER_CORE: Final = 16  # tests get a quarter of them, and so as many as other work gets elsewhere
 
@@ -116,9 +116,7 @@ class Runner:
         if not wanted & {DEFAULT_EXECUTOR, KUBERNETES}:
             return [PROCESS, *others], f"{DEFAULT_EXECUTOR}={PROCESS},{KUBERNETES}={PROCESS}"
         # Never the user's Kubernetes: it may be production.
-        has_docker = bool(os.environ.get("DOCKER_HOST")) or DEFAULT_SOCKET.exists()
-        instead = DEFAULT_EXECUTOR if has_docker else PROCESS
-        return [PROCESS, DEFAULT_EXECUTOR, *others], f"{DEFAULT_EXECUTOR}={PROCESS},{KUBERNETES}={instead}"
+        return [PROCESS, DEFAULT_EXECUTOR, *others], f"{KUBERNETES}={DEFAULT_EXECUTOR}"
 
     def _wanted(self, cases: Sequence[Case]) -> set[str]:
         """Return the executors of all instances that run for real."""

@@ -141,8 +141,8 @@ def _without_image(attempt: LocalAttempt) -> str:
     if not attempt.unused_image:
         return ""
     return (
-        f". It ran as a local process without its image {attempt.unused_image}, because Docker is not available: "
-        "start Docker and then the agent again, or install the program on this machine"
+        f". It ran as a local process without its image {attempt.unused_image}, because of the environment's "
+        "`executor`: remove that key, or install the program on this machine"
     )
 
 

@@ -133,11 +133,18 @@ def test_a_partition_key_gets_its_own_secret(functions: Project) -> None:
     assert (done.code, functions.written()) == (0, {"load": "acme of-acme"}), done.out + done.err
 
 
-@pytest.mark.parametrize(("words", "seen"), [((), 1), (("--state", '{"seen": 6}'), 7)])
-def test_the_new_state_is_printed(functions: Project, words: tuple[str, ...], seen: int) -> None:
-    done = functions.run("count", *words)
-    assert done.out.splitlines()[-1] == f'state: {{"seen": {seen}}}', done.out + done.err
-    assert ("warning" in done.err) == (not words)
+def test_state_is_kept_between_runs_but_never_silently_lost(functions: Project) -> None:
+    def seen(*words: str) -> str:
+        done = functions.run("count", *words)
+        assert done.code == 0, done.out + done.err
+        return done.out.splitlines()[-1]
+
+    refused = functions.run("count")  # as in CI: no terminal, and a new checkout
+    assert (refused.code, ".prime/state" in refused.err) == (2, True)
+    runs = (("--state", '{"seen": 6}'), (), ("--state", "{}"), ())
+    assert [seen(*words) for words in runs] == [f'state: {{"seen": {number}}}' for number in (7, 8, 1, 2)]
+    (functions.root / ".prime/state/_/count.json").write_text("{")
+    assert functions.run("count").code == 2
 
 
 def test_the_new_state_is_printed_although_a_downstream_job_fails(functions: Project) -> None:
@@ -254,11 +261,14 @@ def test_a_missing_entry_of_files_is_named(project: Project) -> None:
     assert (done.code != 0, "absent.sh" in done.err, "KeyError" in done.err) == (True, True, False), done.err
 
 
-def test_runs_that_a_task_leaves_unfinished_are_named(project: Project) -> None:
+@pytest.mark.parametrize("code", [0, 3])
+def test_the_runs_that_a_task_starts_are_awaited(project: Project, code: int) -> None:
     start = "import prime\n@prime.job(api=True)\ndef billing(): [prime.Client().run('invoice') for _ in range(2)]\n"
-    project.add({"jobs/jobs.py": start, **shell_job("invoice", "sleep 600")})
+    sent = project.root.parent / "sent"
+    project.add({"jobs/jobs.py": start, **shell_job("invoice", f"sleep 2; echo sent >> {sent}; exit {code}")})
     done = project.run("billing")
-    assert (done.code, "invoice (2 runs)" in done.err) == (0, True), done.err
+    assert (done.code, sent.read_text()) == (0, "sent\nsent\n"), done.err
+    assert ("failed: invoice (2 runs)" in done.err) == bool(code)
 
 
 def test_a_minimal_project_says_how_to_use_an_existing_requirements_file(tmp_path: Path) -> None:

@@ -205,16 +205,22 @@ def test_a_rerun_names_the_defaults_that_the_earlier_run_did_not_store(ask, fold
     assert not capsys.readouterr().err
 
 
-def test_a_dry_run_names_the_jobs_of_its_pipeline_that_run_for_real(ask, folder):
+def test_a_pipeline_is_rejected_if_its_other_jobs_would_ignore_a_param(ask, folder, client):
     write(folder, {"jobs/jobs.py": DEFAULTS % "eu"})
     ok(ask, "job", "apply")
 
-    def warnings(param):
-        return re.findall("warning: .*", ok(ask, "job", "run", "export", "--upstream", "--wait", "--param", param).err)
+    def run(*params):
+        words = [word for param in params for word in ("--param", param)]
+        return ask("job", "run", "export", "--upstream", "--wait", *words)
 
-    (warning,) = warnings("dry_run=true")
-    assert warning.endswith("extract")
-    assert warnings("dry_run=false") == warnings("size=2") == []
+    refused = run("dry_run=true")
+    assert (refused.code, "run for real: extract" in refused.err, client.runs("extract")) == (4, True, [])
+    assert [run(*params).code for params in (["absent:size=1"], ["size=1", "export:size=2"], ["extract:size=1"])] == [
+        4
+    ] * 3
+    for params in (["dry_run=false"], ["size=2"], ["export:dry_run=true"], ["dry_run=true", "extract:dry_run=true"]):
+        assert run(*params).code == 0
+    assert [one["params"]["dry_run"] for one in client.runs("extract")] == [True, False, False, False]
 
 
 @pytest.mark.parametrize("value", [{1}, Decimal(1), [uuid.UUID(int=1)]])

@@ -8,13 +8,18 @@ from unittest import mock
 
 import pytest
 
+from agent.errors import Refusal
 from agent.lineage import job_links
 from agent.runtable import commands as c
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Limits
 from agent.service import context
 from agent.service import pipelines as service
 from agent.service.auth.caller import Caller
+from agent.service.auth.rights import Rights
+from agent.service.context import RunRequest
 from agent.service.jobs.catalog import JOB_BLOBS_MAX
 from tests.api.harness import Prime, in_loop, prime
 
@@ -119,7 +124,7 @@ async def test_config_and_params_are_the_asked_jobs_alone(tmp_path: Path) -> Non
             job("source", more="params: {day: {default: monday}}\n"),
             job("down", "source", more="params: {day: {}}\n", DAY="{{ .params.day }}"),
         )
-        sent = {"params": {"day": "friday"}, "config": {"EXTRA": "1"}}
+        sent = {"params": {"down:day": "friday"}, "config": {"EXTRA": "1"}}
         found = await submitted(agent, "down", "upstream", **sent)
         assert (await ended(agent, found["id"]))[0] == "success"
         shown = [await agent.ok("GET", f"/api/v1/runs/{run['id']}/assets") for run in found["runs"]]
@@ -129,7 +134,20 @@ async def test_config_and_params_are_the_asked_jobs_alone(tmp_path: Path) -> Non
         refused = await agent.call("POST", "/api/v1/projects/p/jobs/source/pipelines", {"scope": "downstream"})
         assert (refused[0], refused[1]["code"]) == (422, "params_invalid")
         assert refused[1]["detail"].startswith("job p/down: ")
-        assert "--param" not in refused[1]["problems"][0]["message"]  # it would reach only `source`
+        assert "--param down:" in refused[1]["problems"][0]["message"]
+
+
+@in_loop
+async def test_free_text_for_another_job_is_an_override_too(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, job("source", more="params: {day: {default: monday}}\n"), job("down", "source"))
+        request = RunRequest(params={"source:day": "friday"})
+        operator = Caller("ann", rights=Rights((Grant(Role.OPERATOR, "p", "n"),)))
+        with pytest.raises(Refusal, match="param day"):
+            await agent.service.pipelines.submit("p", "down", service.Scope.UPSTREAM, request, operator)
+        await submitted(agent, "down", "upstream", params=request.params)
+        changes = (await agent.ok("GET", "/api/v1/cluster/audit"))["changes"]
+        assert any(one["what"].endswith("param day") for one in changes)
 
 
 @in_loop

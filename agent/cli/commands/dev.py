@@ -110,7 +110,6 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
             http=http,
             bind="127.0.0.1:0",
             database=f"sqlite:///{(data_dir / 'runs.db').resolve()}",
-            fallback=(("docker", "process"),),
             lease_ttl_s=shortest_lease_s(MAX_S) if os.environ.get("PRIME_ELECTION_TIME") else SHORT_LEASE_S,
             tests=True,
             development=True,
@@ -366,10 +365,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
         option = f"--context {context}" if context else f"--host {','.join(urls)}"
         click.echo(f"watch them: prime {option} cluster status --watch")
     if "docker" in config.executors and not any("docker" in agent["executors"] for agent in agents):
-        click.echo(
-            "Docker is not available: Docker jobs run as local processes instead of in their images, so the "
-            "programs they use must be installed on this machine"
-        )
+        click.echo("Docker is not available, so jobs that use containers cannot run")
     if client.token:
         click.echo(f"the web UI and remote commands need a token: export PRIME_TOKEN={client.token}")
     if not project_files(root):

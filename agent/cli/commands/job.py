@@ -104,7 +104,9 @@ def _online_or_local(command: F) -> F:
     on_cluster = online(command)
 
     @click.option("--local", is_flag=True, help="Run the job from this folder without a cluster, and follow it.")
-    @click.option("--state", help="With --local, the state to start with. Default: the initial values.", metavar="JSON")
+    @click.option(
+        "--state", help="With --local, the state to start with. Default: that of the last local run.", metavar="JSON"
+    )
     @wraps(on_cluster)
     def wrapped(*, local: bool, state: str | None, **options: Any) -> None:
         if local:

@@ -23,6 +23,7 @@ from agent.cli.commands.named_run import stripped
 from agent.cli.commands.submission import config_option, data_options, param_option
 from agent.cli.commands.uploads import upload_option
 from agent.cli.common import (
+    REFUSED,
     RUN_FAILED,
     USAGE,
     agent_options,
@@ -261,13 +262,17 @@ def _left_out(bundle: Bundle) -> Iterator[str]:
 
 
 def _executor(bundle: Bundle, instance: str, environment: Environment | None) -> str:
-    """Return the executor with which an instance runs here."""
+    """Return the executor with which an instance runs here. Exits if it needs Docker, and that is missing."""
     from agent.cli.project.foreground import PROCESS, has_docker
-    from agent.jobspec.bundle import executor_of, spec_of
+    from agent.jobspec.bundle import NO_DOCKER, WITHOUT_DOCKER, executor_of, spec_of
 
     own = executor_of(bundle, spec_of(bundle.job, instance))
     wanted = (environment.executor if environment is not None else "") or own
-    return "docker" if wanted in ("docker", "kubernetes") and has_docker() else PROCESS
+    if wanted not in ("docker", "kubernetes"):
+        return PROCESS
+    if not has_docker():
+        fail(f"job {bundle.job.name} {NO_DOCKER}", REFUSED, hint=WITHOUT_DOCKER)
+    return "docker"
 
 
 def _in_container(bundle: Bundle, instance: str, environment: Environment | None) -> bool:

@@ -16,6 +16,7 @@ from agent.cli.commands import follow
 from agent.cli.commands.artifacts import save_local_artifacts
 from agent.cli.commands.job_state import first_state
 from agent.cli.commands.local_job import checked, find
+from agent.cli.commands.local_state import LocalState
 from agent.cli.commands.pipeline import scope_of
 from agent.cli.commands.private_agents import is_plain
 from agent.cli.common import FOLDER, REFUSED, RUN_FAILED, USAGE, client_errors, environment_of, fail, user_name
@@ -26,7 +27,7 @@ from agent.client.client import Client
 from agent.client.errors import Refused
 from agent.config import offered_volumes
 from agent.jobspec.artifacts import has_artifacts
-from agent.jobspec.bundle import DEFAULT_EXECUTOR, approvals_of
+from agent.jobspec.bundle import DEFAULT_EXECUTOR, NO_DOCKER, WITHOUT_DOCKER, approvals_of
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.instances import Relation, named_jobs
 from agent.jobspec.volumes import volume_names
@@ -75,6 +76,8 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
     running = checked(folder, lambda: _jobs_to_run(index, spec, options))
     applied = checked(folder, lambda: _jobs_to_apply(index, running))
     checked(folder, lambda: _reject_approvals(index, running))
+    states = LocalState(index, applied, {} if state is None else {spec.name: given})
+    states.refuse_if_lost(running)
     executors, fallback = checked(folder, lambda: _executors(index, applied, environment))
     plain = is_plain("`prime job run --local`")
     adopt_context(os.environ)
@@ -84,23 +87,22 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
         client = Client([agent.url], user_name())
         _check_docker(client, index, running, environment)
         _apply(client, index, applied, secrets, spec.partition or "")
-        with_state = [name for name in running if _has_own_state(index.job(name).spec)]
-        _start_states(client, index.project, with_state, {spec.name: given} if state is not None else {})
 
         def show_results() -> None:
             if any(index.job(name).spec.api for name in running):
-                _warn_of_unfinished_runs(client, index.project)
+                _wait_for_other_runs(client, index.project)
             if any(has_artifacts(index.job(name).spec) for name in applied):
                 save_local_artifacts(cast("api.Client", client), folder.root)
-            _show_states(client, index.project, with_state, spec.name)
+            states.show(client, running, spec.name)
 
-        try:
-            command(client=cast("api.Client", client), **{**options, "project": index.project, "follow": True})
-        except SystemExit as end:
-            if end.code == RUN_FAILED:  # a job can save its state before another job of its pipeline fails
-                show_results()
-            raise
-        show_results()
+        with states.kept(client):
+            try:
+                command(client=cast("api.Client", client), **{**options, "project": index.project, "follow": True})
+            except SystemExit as end:
+                if end.code == RUN_FAILED:  # a job can save its state before another job of its pipeline fails
+                    show_results()
+                raise
+            show_results()
 
 
 def _check_options(options: Mapping[str, Any]) -> None:
@@ -183,8 +185,7 @@ def _check_docker(client: Client, index: JobIndex, names: Sequence[str], environ
             continue
         [agent] = client.get(["cluster"])["agents"]
         if DEFAULT_EXECUTOR not in agent["executors"]:
-            hint = "start Docker, or select an environment with `executor: process` to run without the image"
-            fail(f"job {name} runs in a container, but Docker is not available", REFUSED, hint=hint)
+            fail(f"job {name} {NO_DOCKER}", REFUSED, hint=WITHOUT_DOCKER)
         for volume in volume_names(index.job(name).spec, executors):
             if volume not in docker_volumes.named_by(agent["labels"].items()):
                 hint = f"choose a folder for it with {offered_volumes.VARIABLE}={volume}=FOLDER"
@@ -219,15 +220,14 @@ def _apply(client: Client, index: JobIndex, names: Sequence[str], secrets: Mappi
             client.post([*place, "partitions", key_set], {"add": [{"key": key}]})
 
 
-def _warn_of_unfinished_runs(client: Client, project: str) -> None:
-    """Name the runs that a task started without waiting for them. They end with the private agent."""
-    runs = [run for state in ("queued", "running") for run in _runs_in(client, project, state)]
-    if jobs := Counter({run["id"]: run["job"] for run in runs}.values()):
-        unfinished = common.listed([f"{job} ({common.count(number, 'run')})" for job, number in sorted(jobs.items())])
-        formatting.note(
-            f"warning: cancelling the unfinished runs of {unfinished}, because the local agent ends with this command; "
-            "wait for them in the task with `Client.result`, or use `prime dev`"
-        )
+def _wait_for_other_runs(client: Client, project: str) -> None:
+    """Follow the runs that tasks have started without waiting for them, and name each run that has failed."""
+    while run := next((run for state in ("queued", "running") for run in _runs_in(client, project, state)), None):
+        formatting.note(f"waiting for run {run['id']} of {run['job']}, which a task has started")
+        follow.follow_run(cast("api.Client", client), run["id"], err=formatting.wants_document())
+    if jobs := Counter(run["job"] for run in _runs_in(client, project, "failed")):
+        failed = common.listed([f"{job} ({common.count(number, 'run')})" for job, number in sorted(jobs.items())])
+        formatting.note(f"failed: {failed}")
 
 
 def _runs_in(client: Client, project: str, state: str) -> Iterator[Mapping[str, Any]]:
@@ -237,25 +237,3 @@ def _runs_in(client: Client, project: str, state: str) -> Iterator[Mapping[str, 
         yield from page["runs"]
         if not (cursor := page["next_cursor"]):
             return
-
-
-def _has_own_state(spec: JobSpec) -> bool:
-    return bool(spec.state) and not (spec.partitions and not spec.partition)
-
-
-def _start_states(client: Client, project: str, names: Sequence[str], given: Mapping[str, dict[str, Any]]) -> None:
-    """Store the state that --state gives, and warn about each other job with state."""
-    for name in names:
-        if name in given:
-            body = {"value": given[name], "version": 0, "reason": "--state"}
-            client.put(["projects", project, "jobs", name, "state"], body)
-        else:
-            formatting.note(f"warning: {name} starts from its initial state, because local runs do not keep state")
-
-
-def _show_states(client: Client, project: str, names: Sequence[str], requested: str) -> None:
-    """Print the state of each job after its run, in the form that --state accepts."""
-    for name in names:
-        value = client.get(["projects", project, "jobs", name, "state"])["value"]
-        label = "state" if name == requested else f"state of {name}"
-        click.echo(f"{label}: {formatting.inline_json(value)}", err=formatting.wants_document())

@@ -43,13 +43,13 @@ def invalid_params(errors: Mapping[str, str], omitted: Container[str] = ()) -> R
 
 @contextmanager
 def needing_defaults(project: str, job: str) -> Iterator[None]:
-    """Correct the advice about the required params of a pipeline's other job, which a request cannot set."""
+    """Correct the advice about the required params of a pipeline's other job, which a request must name."""
     try:
         yield
     except Refusal as refusal:
         if refusal.code != "params_invalid":
             raise
-        advice = f"only the requested job of a pipeline gets params; request {job} instead, or add a default"
+        advice = f"the request names none for it; add --param {job}:NAME=VALUE"
         text = f"{job} requires this param, but {advice}"
         problems = [replace(problem, message=text) for problem in refusal.problems]
         detail = f"job {project}/{job}: {', '.join(problem.key for problem in problems)}: {text}"
