@@ -16,32 +16,16 @@ from agent.jobspec.render.compile import compile_instance
 from agent.jobspec.render.launch import attempt_environment
 from agent.migrations.blobs import load_bundle, load_job
 from agent.migrations.old_defaults import changes_of, spelled_out
-from agent.plugins import shipped
 from prime._contract import ANNOTATED, CALL, DAG_ROLE, VALUES, call_text
-from tests.migrations.jobs import parsed
+from tests.migrations.jobs import SQL, parsed, stored
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
-SQL = {"task": {"name": "sql", "config": {"URL": "sqlite://", "QUERY": "SELECT 1"}}}
 DAG = {"steps": {"load": {"task": "airflow", "config": {DAG_ROLE: "task load"}}}}
 SHELL_CHANGES = {"strict_shell", "starts_beside_files", "frees_variable_names"}
 
 
 def shell(script="true", **task):
     return {"task": {"name": "shell", "config": {"SCRIPT": script}, **task}}
-
-
-def stored(keys, *, lacking=("edition", "level"), **behavior):
-    """Return the bundle of a job whose blob lacks these tags. behavior: what the earlier release parsed."""
-    job = parsed(keys)
-    job = replace(job, behavior=replace(job.behavior, **behavior))
-    files = dict.fromkeys(job.files or (), "0" * 64) or msgspec.UNSET
-    bundle = bundles.Bundle(
-        job=job, project="p", namespace="n", plugins=bundles.used_plugins(job, shipped()), files=files
-    )
-    blob = json.loads(bundles.encode(bundle))
-    for tag in lacking:
-        del blob["job"][tag]
-    return load_bundle(json.dumps(blob).encode())
 
 
 def changed(bundle):

@@ -11,7 +11,7 @@ from agent.jobspec.files.plugin_programs import with_programs
 from agent.migrations.blobs import load_bundle
 from agent.migrations.old_plugins import load_plugin, variables_without_run
 from agent.plugins import shipped
-from tests.migrations.test_old_defaults import SQL, stored
+from tests.migrations.jobs import SQL, stored
 
 
 def copy_with(program):
