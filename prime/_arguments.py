@@ -102,15 +102,15 @@ def _key_source(hint: Any) -> Source:
     raise ValueError(f"`partition` cannot be converted to {name}; annotate it as str, int, date, UUID or an Enum")
 
 
-def converts_item(function: Callable[..., Any], values: Any, *, is_result: bool) -> bool:
+def converts_item(function: Callable[..., Any], constants: Iterable[object] | None) -> bool:
     """Return whether a task must convert `item` to its annotation. Raises ValueError for an invalid constant.
 
-    values: the constants or the template of `for_each`. is_result: a function returns them, so numbers are numbers.
+    constants: the items, or None if a template or a function gives them.
     """
     _argument, hint = _named(function).get("item", (None, None))
-    if is_result or isinstance(values, str):
-        return _typed.item_type(hint) not in ((None, int, float) if is_result else (None,))
-    converted = [value for value in values if _typed.item_as(hint, value) is not value]
+    if constants is None:
+        return _typed.item_type(hint) is not None
+    converted = [value for value in constants if _typed.item_as(hint, value) is not value]
     return bool(converted)
 
 

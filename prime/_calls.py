@@ -225,7 +225,7 @@ class Calls:
                 self.warnings.append("for_each: a set has no stable order for the results; use a list, or sorted()")
             values = [*values] if isinstance(values, Iterator) else values  # it is read twice
             text, form = constant_items(values)
-            source = _item_source(form, converts=converts_item(function, values, is_result=False))
+            source = _item_source(form, converts=converts_item(function, None if isinstance(values, str) else values))
             return {**block, "values": escaped([IDLE]) if text == "[]" else text}, source, ""
         job = values if isinstance(values, str) else self._job_named(values)
         is_step = any(values is one or values == name for name, one in [*self._functions.items()][:-1])
@@ -240,8 +240,7 @@ class Calls:
             if "step" in source:  # if the producer is skipped, there is nothing to split
                 merge(self._steps[split], self.condition((_step_keys(self._functions[producer]) or {}).get("when")))
         template = f'{{{{ toJson (index .tasks "{split}").outputs.return_value }}}}'
-        converts = converts_item(function, values, is_result=True)
-        return {**block, "values": template}, _item_source("split", converts=converts), split
+        return {**block, "values": template}, _item_source("split", converts=converts_item(function, None)), split
 
     def condition(self, when: object) -> Spec:
         """Return the keys for a `when` keyword. A step becomes a template that reads its value, and is awaited."""

@@ -37,7 +37,7 @@ def spec_of(job: prime.Job) -> tuple[Spec, Calls | None]:
     calls = Calls(job, upstreams, _job_named) if job.function is not None else None
     spec: Spec = {"version": 3, "name": job.name}
     merge(spec, _without_function(keys) if calls is None else _with_calls(keys, calls))
-    if upstreams:
+    if "after" in keys or "needs" in keys:
         spec["after"] = [*map(_name_of, listed(keys.get("after", [])))]
         spec["needs"] = [name for jobs in upstreams.values() for name in listed(jobs) if name not in spec["after"]]
     spec = {name: _as_json(name, value) for name, value in spec.items()}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 CHAIN_MAX: Final = 200  # of jobs with `after` that are resolved in one call (P12)
 _MAY_FOLLOW: Final = re.compile(r"""\bafter["']?\s*:""")
+_OF_WINDOW: Final = ("size", "shift_by", "offset", "truncate_to")
 _NEEDS_ALL: Final = {"needs_ticks": "all"}
 _CURES: Final = {
     "window": "set its own, such as `window: 1d`, or write `window: null` if it needs none",
@@ -147,16 +148,13 @@ class Followers:
             if followed.version != job.version and not followed.window.preset:
                 message = f"the window of {job.after} uses version {followed.version} rules"
                 raise _Unknown(f"{message}; {self._cure(file, 'window')}", Severity.WARNING)
-            window = {key: value for key, value in asdict(followed.window).items() if value}
+            names = ("preset",) if followed.window.preset else _OF_WINDOW  # a blank one replaces a shared default
+            window = {name: getattr(followed.window, name) for name in names}
             keys["behavior"] = {**({} if job.has_state else _NEEDS_ALL), "wait_for_window": True}
-        if "time zone" not in lacking or "preset" in window:
-            window.pop("location", None)
         zone = self._zone(followed)
-        if "time zone" in lacking and zone != job.zone:
-            if own.window.preset or "preset" in window:  # a preset replaces an inherited `location`
-                keys["schedule"] = {"location": zone}
-            else:
-                window["location"] = zone
+        if "time zone" in lacking and (zone != job.zone or followed.window.location):
+            keys["schedule"] = {"location": zone}
+            window |= {} if own.window.preset or "preset" in window else {"location": zone}
         return keys | ({"task": {"window": window}} if window else {})
 
     def _followed(self, file: JobTexts, name: str, upstream: JobTexts | None, lacking: list[str]) -> Timing | None:

@@ -149,8 +149,9 @@ class Pipelines:
         scheduled_at_ms = milliseconds(at)
         pipeline = f"{PIPELINE}{new_id()}"
         own = prepared[keys.index(requested[0])].bundle
-        others = [run.bundle for run in prepared if run.bundle is not own]
-        refuse_ambiguous(own, request.params.keys(), others)
+        others = {one: run.bundle for one, run in zip(keys, prepared, strict=True) if run.bundle is not own}
+        if not table.is_test(project):  # a test names the tasks that run for real
+            refuse_ambiguous(own, request.params.keys(), [(others[one], params.get(one, {})) for one in others])
         given = {one: run.bundle for one, run in zip(keys, prepared, strict=True) if run.bundle is own or one in params}
         for one, bundle in given.items():
             require_user(caller, bundle.project, bundle.namespace, bundle.job, requests[one])
@@ -176,7 +177,7 @@ class Pipelines:
         applied = await context.propose(command)
         notes = [*on_reuse, *(note for run in prepared for note in run.notes)]
         if not table.is_test(project):
-            notes += self._window_notes(own, others, at)
+            notes += self._window_notes(own, [*others.values()], at)
         accepted = await self._accepted(applied.run_id, caller)
         duplicate = applied.code == "duplicate" and accepted.id != pipeline
         return AcceptedPipeline(applied.index, accepted, duplicate, tuple(dict.fromkeys(notes)))

@@ -143,6 +143,8 @@ def test_state_is_kept_between_runs_but_never_silently_lost(functions: Project) 
     assert (refused.code, ".prime/state" in refused.err) == (2, True)
     runs = (("--state", '{"seen": 6}'), (), ("--state", "{}"), ())
     assert [seen(*words) for words in runs] == [f'state: {{"seen": {number}}}' for number in (7, 8, 1, 2)]
+    assert functions.run("count", "--state", "{}", "--param", "typo=1").code == 4
+    assert seen() == 'state: {"seen": 3}'
     (functions.root / ".prime/state/_/count.json").write_text("{")
     assert functions.run("count").code == 2
 

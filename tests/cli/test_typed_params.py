@@ -218,7 +218,7 @@ def test_a_pipeline_is_rejected_if_its_other_jobs_would_ignore_a_param(ask, fold
     assert [run(*params).code for params in (["absent:size=1"], ["size=1", "export:size=2"], ["extract:size=1"])] == [
         4
     ] * 3
-    for params in (["dry_run=false"], ["size=2"], ["export:dry_run=true"], ["dry_run=true", "extract:dry_run=true"]):
+    for params in (["dry_run=false"], ["size=2"], ["export:dry_run=true"], ["dry_run=true", "extract:dry_run=yes"]):
         assert run(*params).code == 0
     assert [one["params"]["dry_run"] for one in client.runs("extract")] == [True, False, False, False]
 

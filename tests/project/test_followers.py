@@ -60,6 +60,12 @@ def test_an_incremental_window_is_inherited_with_its_zone(tmp_path):
     assert report_of(folder) == ("incremental", "", "Europe/Berlin", "all")
 
 
+def test_a_default_that_the_followed_job_blanks_is_not_inherited(tmp_path):
+    shared = {"this.yaml": "task: {window: {shift_by: -1d}}"}
+    folder = project(tmp_path, "inline", "after: load", f"{LOAD}, task: {{window: {{shift_by: ''}}}}", **shared)
+    assert report_of(folder)[:2] == ("1d", "")
+
+
 def test_after_can_be_inherited_too(tmp_path):
     folder = project(tmp_path, "job.yaml", "retries: 1", **{"jobs/this.yaml": "after: load"})
     assert report_of(folder) == ("1d", "", "Europe/Berlin", "all")

@@ -20,6 +20,9 @@ import prime
 class Region(enum.Enum):
     EU = "eu"
 
+def ids():
+    return ["12"]
+
 def days():
     return ["2026-03-01"]
 """
@@ -37,6 +40,7 @@ def project(root, keys, hint):
         ("for_each=['2026-03-01']", "date | None", "datetime.date(2026, 3, 1)"),
         ("for_each='{{ \"eu\" }}'", "Region", "<Region.EU: 'eu'>"),
         ("for_each='{{ \"007\" }}'", "int", "7"),
+        ("steps=[ids], for_each=ids, needs={}", "int", "12"),
         ("steps=[days], for_each=days", "date", "datetime.date(2026, 3, 1)"),
     ],
 )

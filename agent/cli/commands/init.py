@@ -61,7 +61,7 @@ from pathlib import Path
 import prime
 
 
-@prime.job(owner="{owner}", typed_params=True, artifacts=["greeting.txt"])
+@prime.job(owner="{owner}", artifacts=["greeting.txt"])
 def hello(name: str | None = None):
     """Greet someone, and keep the greeting as a file."""
     greeting = f"Hello, {{name or 'world'}}!"

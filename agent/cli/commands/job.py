@@ -33,6 +33,7 @@ from agent.cli.commands.submission import (
     data_options,
     local_params,
     param_option,
+    pipeline_params,
     selection_of,
     submit_once,
 )
@@ -256,7 +257,7 @@ def run(
     assert name is not None
     job_url: Final = ("projects", project_name(project), "jobs", name)
     body |= data_of(since, until, asset, zones_of_job(client, job_url[1], name, "window"))
-    body["params"] = applied_params(client, job_url[1], name, param)
+    body["params"] = (pipeline_params if scope else applied_params)(client, job_url[1], name, param)
     if not is_local:
         note_difference(client, project_name(project), name)
     body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}

@@ -90,7 +90,7 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
 
         def show_results() -> None:
             if any(index.job(name).spec.api for name in running):
-                _wait_for_other_runs(client, index.project)
+                _wait_for_other_runs(client, index)
             if any(has_artifacts(index.job(name).spec) for name in applied):
                 save_local_artifacts(cast("api.Client", client), folder.root)
             states.show(client, running, spec.name)
@@ -220,9 +220,11 @@ def _apply(client: Client, index: JobIndex, names: Sequence[str], secrets: Mappi
             client.post([*place, "partitions", key_set], {"add": [{"key": key}]})
 
 
-def _wait_for_other_runs(client: Client, project: str) -> None:
+def _wait_for_other_runs(client: Client, index: JobIndex) -> None:
     """Follow the runs that tasks have started without waiting for them, and name each run that has failed."""
+    project = index.project
     while run := next((run for state in ("queued", "running") for run in _runs_in(client, project, state)), None):
+        _reject_approvals(index, [run["job"]])
         formatting.note(f"waiting for run {run['id']} of {run['job']}, which a task has started")
         follow.follow_run(cast("api.Client", client), run["id"], err=formatting.wants_document())
     if jobs := Counter(run["job"] for run in _runs_in(client, project, "failed")):

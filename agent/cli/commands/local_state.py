@@ -42,15 +42,13 @@ class LocalState:
 
     def refuse_if_lost(self, running: Sequence[str]) -> None:
         """Exit if a job would restart from its initial state unnoticed, as in CI, where each checkout is new."""
-        name = next((name for name in running if name in self._names), None)
-        if name is not None and not (self._given or self._root.is_dir() or sys.stdin.isatty()):
-            hint = (
-                f"restore that folder, pass the last state with --state JSON, or create it with `mkdir -p {FOLDER}` to "
-                "start from the initial values"
-            )
-            fail(
-                f"{name} has state, but {FOLDER} does not exist, so it would repeat its earlier work", USAGE, hint=hint
-            )
+        for name in (name for name in running if name in self._names):
+            if not (name in self._given or self._path(name).exists() or sys.stdin.isatty()):
+                path = self._path(name).relative_to(self._index.folder.root)
+                hint = (
+                    f"restore {FOLDER} or pass --state JSON; to start from the initial values, write {{}} to that file"
+                )
+                fail(f"{path} does not exist, so {name} could repeat its earlier work", USAGE, hint=hint)
 
     @contextmanager
     def kept(self, client: Client) -> Iterator[None]:
@@ -69,7 +67,8 @@ class LocalState:
                 yield
             finally:
                 for name in self._names:
-                    self._save(name, client.get(self._url(name)))
+                    if client.get(["runs"], project=self._index.project, job=name, limit=1)["runs"]:
+                        self._save(name, client.get(self._url(name)))
 
     def show(self, client: Client, names: Sequence[str], requested: str) -> None:
         """Print the state of each of these jobs, in the form that --state accepts."""
@@ -93,10 +92,12 @@ class LocalState:
         return first_state(self._index.job(name).spec, saved, None)
 
     def _save(self, name: str, state: Mapping[str, Any]) -> None:
-        if state["version"]:  # otherwise it still has the initial values, which the job's file may change
-            new = self._path(name).with_suffix(".new")
-            new.write_text(json.dumps(state["value"]) + "\n")
-            new.replace(self._path(name))
+        path = self._path(name)
+        if name not in self._given and not path.exists():
+            formatting.note(f"note: {name} started from its initial state, which is now kept in {FOLDER}")
+        changed = state["value"] if state["version"] else {}  # the job's file may still change the initial values
+        path.with_suffix(".new").write_text(json.dumps(changed) + "\n")
+        path.with_suffix(".new").replace(path)
 
     def _path(self, name: str) -> Path:
         return self._folder / f"{quote(name, safe='')}.json"

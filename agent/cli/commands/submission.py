@@ -258,6 +258,20 @@ def _spelled(kind: str, text: str, zones: Zones) -> str:
     return text
 
 
+def pipeline_params(client: api.Client, project: str, job: str, texts: tuple[str, ...]) -> dict[str, Any]:
+    """Return `applied_params` for a pipeline, in which JOB:NAME=VALUE has the type that this job declares."""
+    by_scope: dict[str, list[str]] = {}
+    for text in texts:
+        scope = text.partition("=")[0].rpartition(":")[0]
+        by_scope.setdefault(scope, []).append(text.removeprefix(f"{scope}:") if scope else text)
+    found: dict[str, Any] = {}
+    for scope, own in by_scope.items():
+        its_project, _slash, its_name = scope.rpartition("/")
+        params = applied_params(client, its_project or project, its_name or job, tuple(own))
+        found |= {f"{scope}:{name}" if scope else name: value for name, value in params.items()}
+    return found
+
+
 def applied_params(client: api.Client, project: str, job: str, texts: tuple[str, ...]) -> dict[str, Any]:
     """Return `typed_params` for an applied job."""
     if not param_texts(texts):

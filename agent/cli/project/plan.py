@@ -32,6 +32,7 @@ from agent.cli.project.apply import batches_of, missing_jobs, plan_jobs, unliste
 from agent.cli.project.captures import capture_option, compared, comparison_lines, last_steps, with_dags
 from agent.cli.project.environment import applying_options, refuse_other, show_unexpanded, switches
 from agent.cli.project.job_selection import Selection, read_jobs
+from agent.cli.project.older_agent import refuse_ignored_keywords
 from agent.cli.project.project_settings import (
     Change,
     applied_settings,
@@ -78,6 +79,7 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
         fail("--capture compares the whole project; omit PATH", USAGE)
     airflow = with_dags(capture) if capture is not None else None
     selection = read_jobs(client, folder, where, is_plan=True)
+    refuse_ignored_keywords(client, selection.jobs)
     before = applied_settings(client, folder)
     refuse_other(before, folder, selection.own, switch=switches())
     _check(client, selection)

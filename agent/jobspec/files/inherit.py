@@ -138,12 +138,15 @@ def _without_foreign_requirements(task: Node, plugin_key: str, own_file: str) ->
 
 
 def _with_window_of_version(job: MappingNode) -> MappingNode:
-    """Remove the inherited keys of a window that are meant for jobs of other versions."""
+    """Remove the inherited or implied keys of a window that are meant for jobs of other versions."""
     task = job.entries.get("task")
     window = task.value.entries.get("window") if task and isinstance(task.value, MappingNode) else None
     if task is None or window is None or not isinstance(window.value, MappingNode):
         return job
-    inherited = {key for key, entry in window.value.entries.items() if entry.position.file != job.position.file}
+    entries = window.value.entries.items()
+    inherited = {
+        key for key, one in entries if one.position.file != job.position.file or isinstance(one.value, Implied)
+    }
     foreign = inherited.intersection(_OF_OTHER_VERSIONS.get(text_at(job, "version"), ()))
     return with_value(job, "task", with_value(task.value, "window", without(window.value, foreign)))
 

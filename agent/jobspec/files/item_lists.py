@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from agent.jobspec.files.json_values import literal_of, why_ambiguous
 from agent.jobspec.task_outputs import TOO_DEEP, value_problem
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, is_null, shorten
 
@@ -16,15 +17,18 @@ _MEANT_AS_JSON: Final = re.compile(r"""\[\s*["'{]|\[[^\]]*\Z|\{[^}]*\Z""")
 """A value of a text that is a broken list or a map. Names such as `[dbo].[orders]` do not match."""
 _TYPED: Final = re.compile(r"true|false|0|-?[1-9][0-9]{0,14}|-?(0|[1-9][0-9]{0,9})\.[0-9]{0,3}[1-9]")
 """The booleans and numbers that a template prints as they are written, unlike `4.0`, `010` and `1e3`."""
-_CAPITAL_BOOLEANS: Final = ("True", "TRUE", "False", "FALSE")
 
 
 def as_values(node: Node) -> Node:
-    """Return `for_each.values` for the keyword `for_each`. A list with more than strings becomes a JSON text."""
+    """Return `for_each.values` for the keyword `for_each`. Raises ValueError.
+
+    A list with more than strings becomes a JSON text, unless it has a template, whose result could break that text.
+    """
     if not isinstance(node, Sequence) or any(map(is_null, node.items)):
         return node
     values = [_typed(item, is_nested=False) for item in node.items]
-    if all(isinstance(value, str) for value in values):
+    has_templates = any(isinstance(value, str) and "{{" in value for value in values)
+    if has_templates or all(isinstance(value, str) for value in values):
         return node
     return Scalar(json.dumps(values), False, node.position)
 
@@ -35,7 +39,11 @@ def _typed(node: Node, *, is_nested: bool) -> object:
         return {key: _typed(entry.value, is_nested=True) for key, entry in node.entries.items()}
     if isinstance(node, Sequence):
         return [_typed(item, is_nested=True) for item in node.items]
-    if node.plain and (_TYPED.fullmatch(node.text) or (is_nested and node.text in _CAPITAL_BOOLEANS)):
+    if is_nested and "{{" in node.text:
+        raise ValueError(f"{shorten(node.text)} is inside an item, where it cannot be a template; move it to `env`")
+    if is_nested and (ambiguity := why_ambiguous(node)):
+        raise ValueError(ambiguity)
+    if node.plain and (_TYPED.fullmatch(node.text) or (is_nested and literal_of(node.text) in ("true", "false"))):
         return json.loads(node.text.lower())
     return None if is_null(node) else node.text
 

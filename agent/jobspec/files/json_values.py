@@ -24,10 +24,17 @@ _AMBIGUOUS: Final = {  # booleans in YAML 1.1, and strings in YAML 1.2
 def read_json(reader: Reader, key: str, node: Node) -> str:
     """Return a key's node as JSON text, and report the words in it that could be booleans or strings."""
     for path, scalar in _scalars(node, reader.path(key)):
-        if scalar.plain and (boolean := _AMBIGUOUS.get(scalar.text)):
-            cure = f'write {boolean} for the boolean, or "{scalar.text}" for the string'
-            reader.problem_at(scalar, path, f"{scalar.text} could be a boolean or a string here; {cure}")
+        if message := why_ambiguous(scalar):
+            reader.problem_at(scalar, path, message)
     return as_json(node)
+
+
+def why_ambiguous(scalar: Scalar) -> str:
+    """Return the error for a word that could be a boolean or a string, or ""."""
+    if not (scalar.plain and (boolean := _AMBIGUOUS.get(scalar.text))):
+        return ""
+    cure = f'write {boolean} for the boolean, or "{scalar.text}" for the string'
+    return f"{scalar.text} could be a boolean or a string here; {cure}"
 
 
 def as_json(node: Node) -> str:

@@ -139,7 +139,7 @@ class _Expansion:
             instance.node = with_value(instance.node, "after", Sequence([after], after.position))
         if (for_each := entry_at(node, "for_each")) and not isinstance(for_each.value, MappingNode):
             instance.node = without(instance.node, {"for_each"})
-            instance._set("for_each", "for_each.values", for_each, as_values(for_each.value))
+            instance._for_each("for_each.values", for_each)
         return instance.node
 
     def expand(self, name: str, entry: Entry) -> None:
@@ -163,7 +163,7 @@ class _Expansion:
             case "for_each" if isinstance(entry.value, MappingNode):
                 self._set(name, "task.for_each", entry, entry.value)
             case "for_each":
-                self._set(name, JOB_KEYWORDS[name], entry, as_values(entry.value))
+                self._for_each(JOB_KEYWORDS[name], entry)
             case "memory" if _is_number(entry.value):  # it would mean bytes
                 self._reject(name, entry, f"expected a size with a unit, such as 512Mi or 4Gi, got {entry.value.text}")
             case "lookback" if _is_number(entry.value) and float(entry.value.text) < _MEANT_AS_SECONDS_MIN:
@@ -178,6 +178,14 @@ class _Expansion:
         stand_in = _implied("true", run)  # so that an error is not followed by "nothing to run"
         self._set("run", prefix + plugin_key, run, _implied(SHELL, run))
         self._set("run", f"{prefix}config.SCRIPT", run, command or stand_in)
+
+    def _for_each(self, path: str, for_each: Entry) -> None:
+        try:
+            values = as_values(for_each.value)
+        except ValueError as error:
+            self._reject("for_each", for_each, str(error))
+        else:
+            self._set("for_each", path, for_each, values)
 
     def _give_to_steps(self, name: str, entry: Entry, steps: Node) -> None:
         """Make a keyword the default of the steps that it suits."""
@@ -207,14 +215,15 @@ class _Expansion:
             self._set("window", "behavior.needs_ticks", entry, _implied("all", entry))
 
     def expand_timezone(self, entry: Entry) -> None:
-        """Set the time zone of a job's schedule and window. A job with `after` has no run times of its own."""
-        window = window_path(self.node)
-        if node_at(self.node, "schedule.after") is not None:
-            self._set("timezone", f"{window}.location", entry, entry.value)
-            return
+        """Set the time zone of a job's schedule, and of its window, where it outranks an inherited `location`."""
         self._set("timezone", JOB_KEYWORDS["timezone"], entry, entry.value)
-        takes_location = text_at(self.node, "version") not in ("1", "2") and not text_at(self.node, f"{window}.preset")
-        if takes_location and isinstance(entry.value, Scalar):  # it outranks the location of an inherited window
+        window = window_path(self.node)
+        has_schedules_zone = text_at(self.node, f"{window}.preset") and node_at(self.node, "schedule.after") is None
+        if (
+            isinstance(entry.value, Scalar)
+            and text_at(self.node, "version") not in ("1", "2")
+            and not has_schedules_zone
+        ):
             self._set("timezone", f"{window}.location", entry, Implied(entry.value.text, False, entry.value.position))
 
     def _upstreams(self, name: str, entry: Entry) -> None:

@@ -271,8 +271,8 @@ class JobApplier:
     async def _store_specs(self, project: str, namespace: str, checked: CheckedJobs) -> JobRows:
         """Make jobs and their assets durable (P1), and return their rows."""
         blobs = checked.blobs
-        if self._table.rows.level < levels.SAFE_DEFAULTS:  # 0.30.0 would backdate a tagged DAG's manual runs
-            blobs = [_without_edition(blob) if is_from_airflow(blob.job) else blob for blob in blobs]
+        if self._table.rows.level < levels.SAFE_DEFAULTS:
+            blobs = [*map(_as_of_previous_release, blobs)]
 
         def encode() -> tuple[list[bytes], set[str]]:
             specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs]
@@ -327,8 +327,10 @@ class JobApplier:
         return any(_WINDOW_BOUND.search(text) for text in texts)
 
 
-def _without_edition(blob: JobBlob) -> JobBlob:
-    return replace(blob, job=dataclasses.replace(blob.job, edition=msgspec.UNSET))
+def _as_of_previous_release(blob: JobBlob) -> JobBlob:
+    """Return a job that runs alike on both releases. With an edition, 0.30.0 would backdate a DAG's manual runs."""
+    edition = msgspec.UNSET if is_from_airflow(blob.job) else blob.job.edition
+    return replace(blob, job=dataclasses.replace(blob.job, edition=edition, level=msgspec.UNSET))
 
 
 def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:

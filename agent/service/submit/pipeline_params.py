@@ -31,14 +31,15 @@ def params_by_job(
     return found
 
 
-def refuse_ambiguous(own: Bundle, given: Collection[str], others: Sequence[Bundle]) -> None:
+def refuse_ambiguous(own: Bundle, given: Collection[str], others: Sequence[tuple[Bundle, Collection[str]]]) -> None:
     """Raise Refusal("params_invalid") if other jobs may be expected to get a param too, but would not.
 
     given: the names in the request. One with its job's name is never ambiguous.
+    others: each with the params that the request gives it.
     """
     for name in sorted(own.params.keys() & given):
         value = own.params[name]
-        differing = [one for one in others if one.params.get(name) != value and f"{one.job.name}:{name}" not in given]
+        differing = [other for other, its_own in others if other.params.get(name) != value and name not in its_own]
         is_dry_run = _DRY_RUN.fullmatch(name) and value in (True, "true", "1", "yes")
         names = [other.job.name for other in differing if is_dry_run or name in other.job.params]
         if names:

@@ -5,6 +5,7 @@ import hashlib
 from pathlib import Path
 
 import pytest
+from msgspec import UNSET
 
 from agent.jobspec.file_archive import pack
 from agent.jobspec.requirements import entry_for
@@ -55,6 +56,17 @@ async def test_an_incremental_window_with_a_zone_waits_for_the_last_upgrade(tmp_
         await agent.apply()
         sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", keys)}]}
         assert (await agent.call("POST", JOBS, sent))[0] == status
+
+
+@in_loop
+async def test_a_job_that_is_applied_during_an_upgrade_keeps_the_previous_defaults(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        for level, tag in ((levels.PREVIOUS, UNSET), (levels.NEWEST, levels.NEWEST)):
+            agent.replica.table.rows.level = level
+            await agent.ok(
+                "POST", JOBS, {"specs": [{"path": "job.yaml", "yaml": job_yaml("new")}], "accept_defaults": True}
+            )
+            assert (await agent.service.catalog.applied_spec("p", "new")).level == tag
 
 
 @in_loop

@@ -120,7 +120,8 @@ def test_a_keyword_of_a_step_or_hook_equals_its_long_form(keyword, form, plugin_
             "run: x\nschedule: {interval: ['@daily', '@hourly']}",
         ),
         ("run: x\napproval: {text: a}\ntask: {approval: {by: me}}", "run: x\napproval: {text: a, by: me}"),
-        ("run: x\nafter: load\ntimezone: Asia/Tokyo", "run: x\nafter: load\ntask: {window: {location: Asia/Tokyo}}"),
+        ("run: x\nafter: load\ntimezone: Asia/Tokyo", "run: x\nschedule: {after: load, location: Asia/Tokyo}"),
+        ("run: x\nfor_each: [1, '{{ .a }}']", "run: x\ntask: {for_each: {values: ['1', '{{ .a }}']}}"),
         (
             "run: x\ntrigger: {files: {pattern: /a/*, every: 30}}",
             "run: x\ntrigger: {files: {pattern: /a/*, every: 30s}}",
@@ -158,6 +159,8 @@ def test_a_keyword_that_a_key_replaces_gets_a_warning():
         ("run: x\ntask: {config: {SCRIPT: y}}", "run"),
         ("run: x\ntask: {config: {IMAGE: y}}", "run"),
         ("run: x\nmemory: 512", "memory"),
+        ("run: x\nfor_each: [{full: no}]", "for_each"),
+        ("run: x\nfor_each: [{dir: '{{ .a }}'}]", "for_each"),
         ("run: x\nlookback: 3", "lookback"),
         ("run: x\nneeds: [{job: load}]", "needs"),
         ("run: x\nafter: load\nschedule: {after: other}", "after"),
@@ -255,7 +258,11 @@ def test_a_window_without_a_zone_takes_its_schedules(text, parent, zone):
     assert job(f"run: x\n{text}", parent).task.window.location == zone
 
 
-def test_the_window_of_an_earlier_version_stays_in_utc():
-    text = "version: 2\nname: old\nowner: me\nrun: x\ntimezone: CET\nwindow: 24h"
-    parsed = parse_job(text, "job.yaml")
+@pytest.mark.parametrize(("own", "parent"), [("version: 2", ""), ("", "version: 2"), ("version: 2\nafter: load", "")])
+def test_the_window_of_an_earlier_version_stays_in_utc(own, parent):
+    parsed = parse_job(f"name: old\nowner: me\nrun: x\ntimezone: CET\nwindow: 24h\n{own}", "job.yaml", [("t", parent)])
     assert (parsed.problems, parsed.job.schedule.location, parsed.job.task.window.location) == ((), "CET", "")
+
+
+def test_a_job_with_its_own_cron_inherits_the_zone_beside_after():
+    assert job("run: x\ncron: '@daily'", "after: load\ntimezone: CET").schedule.location == "CET"

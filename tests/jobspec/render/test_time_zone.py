@@ -19,6 +19,7 @@ HEAD = "name: load\nowner: me\n"
         ("run: x\ntimezone: Asia/Tokyo", {}, "Asia/Tokyo"),
         ("run: x\ntimezone: UTC", {}, "UTC"),
         ("run: x\nafter: other\ntimezone: CET", {}, "CET"),
+        ("run: x\nschedule: {after: other, location: Asia/Tokyo}\ntask: {window: {location: CET}}", {}, "CET"),
         ("task: {name: python}\ntimezone: CET", {}, "CET"),
         ("task: {name: container}\ntimezone: CET", {}, "CET"),
         ("run: x\ntimezone: CET", {"TZ": "Asia/Tokyo"}, "Asia/Tokyo"),
