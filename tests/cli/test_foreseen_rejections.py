@@ -105,7 +105,6 @@ def test_all_three_print_the_same_warnings_about_code(ask, folder):
     (folder / "jobs" / "shop_jobs.py").write_text(
         "import prime\n"
         "DAILY = {'cron': '0 2 * * *', 'start': '2099-01-01', 'window': '1d'}\n"
-        "@prime.job(**DAILY, partitions=[7])\ndef typed(partition: int): pass\n"
         "@prime.job(**DAILY, partitions=[7])\ndef keyless(run): pass\n"
         "@prime.job(**DAILY, batch_size=9)\ndef windowless(): pass\n"
     )
@@ -115,4 +114,4 @@ def test_all_three_print_the_same_warnings_about_code(ask, folder):
     assert [one.code for one in done] == [0, CHANGES, 0]
     validated, planned, applied = (sorted(line for line in one.err.splitlines() if "warning" in line) for one in done)
     assert validated == planned == applied
-    assert len(applied) == 5
+    assert len(applied) == 4

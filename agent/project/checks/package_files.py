@@ -75,7 +75,7 @@ def _of_uv(declaration: str, sent: Mapping[str, Path], *, is_function: bool) -> 
     is_project = name in _PROJECT_FILES
     companions = _PROJECT_FILES if is_project else (f"{name}.lock",) if name.endswith(".py") else ()
     for path in (_beside(declaration, other) for other in (*companions, "uv.toml")):
-        if path not in sent and os.path.isfile(base / path):  # noqa: PTH113  never raises
+        if path not in sent and os.path.isfile(f"{base}/{path}"):  # noqa: PTH113  never raises
             yield f"{path} is not uploaded with {declaration}, so package versions may differ; add it to `files`"
     if is_project and _beside(declaration, "uv.lock") not in sent:
         for path in (_beside(declaration, other) for other in _OTHER_LOCKS):
