@@ -30,6 +30,8 @@ class Check(StrEnum):
     TIME_COMPARISON = "time_comparison"
     WRONG_FOLDER = "wrong_folder"
     IGNORED_FAILURE = "ignored_failure"
+    CHANGED_VALUE = "changed_value"
+    SECRET_IN_ARGS = "secret_in_args"  # noqa: S105  the name of a check
     UNSEEN_ARTIFACTS = "unseen_artifacts"
     UNORDERED_STEPS = "unordered_steps"
     MISSING_REPOSITORY = "missing_repository"
@@ -41,6 +43,7 @@ class Check(StrEnum):
     LATE_EVENTS = "late_events"
 
     # Checked during a run
+    INNER_FAILURE = "inner_failure"
     EDITED_FILES = "edited_files"
     NEW_FILES = "new_files"
     OLD_FILES = "old_files"
@@ -60,6 +63,9 @@ REJECTING: Final = frozenset(
         Check.IGNORED_EVENT,
         Check.REMOVED_VARIABLE,
         Check.WRONG_FOLDER,
+        Check.IGNORED_FAILURE,
+        Check.CHANGED_VALUE,
+        Check.SECRET_IN_ARGS,
     }
 )
 """The checks that reject a job instead of warning, unless it lists them in `allow`."""

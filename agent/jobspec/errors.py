@@ -45,6 +45,8 @@ class Code(StrEnum):
     """The kinds of problems that other code reacts to."""
 
     OTHER = ""
+    CHANGED_VALUE = "changed_value"  # a value would not arrive in a command as it is; the message never quotes it
+    CURLY_QUOTES = "curly_quotes"  # a value is enclosed in them
     NO_OUTPUT = "no_output"  # a template reads an output that an earlier instance has not written
     NOT_EXPANDED = "not_expanded"  # a value has `${NAME}`
     NO_SECRET = "no_secret"  # noqa: S105  a text reads a secret that does not exist

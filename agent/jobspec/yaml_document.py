@@ -214,7 +214,12 @@ def misleading(text: str, *, plain: bool) -> str:
         line = text.count("\n", 0, found.start()) + 1
         place = f" on line {line} of the value" if "\n" in text else ""
         return f"contains the invisible character {name}{place}; replace it with a space or remove it"
-    if plain and len(text) > 1 and text[0] in _CURLY_QUOTES and text[-1] in _CURLY_QUOTES:
+    return curly_quotes(text) if plain else ""
+
+
+def curly_quotes(text: str) -> str:
+    """Return the message for an unquoted text that is enclosed in curly quotes, or ""."""
+    if len(text) > 1 and text[0] in _CURLY_QUOTES and text[-1] in _CURLY_QUOTES:
         return f"""has the curly quotes {text[0]} and {text[-1]} as part of its text; use " or ' instead"""
     return ""
 

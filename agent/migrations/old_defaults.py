@@ -25,6 +25,7 @@ from agent.jobspec.project_files import is_inline
 from agent.jobspec.python_calls import has_argument, has_sources, is_dag
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
 from agent.jobspec.workdir import has_workspace, supports_workdir
+from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
 from agent.migrations.old_shell import with_old_shell
@@ -300,6 +301,20 @@ _OF_LEVEL_27: Final = (
         "a function's params, item and partition key are converted to their annotations, such as `list[date]` or `int`",
         "annotate the argument with the type that the function handles, such as `str`",
         _may_ignore_annotations,
+    ),
+    Change(
+        "inner_failures",
+        "a command that fails ends a `$(...)`, and a container's COMMAND runs with `sh -e`",
+        "append `|| true` to a command that may fail, or set `allow: [inner_failure]`",
+        may_have_inner_failure,
+        _allowing(Check.INNER_FAILURE),
+    ),
+    Change(
+        "values_as_written",
+        "a task fails if the shell would split or interpret a value that a template prints into its script or ARGS",
+        "print the value with `shellQuote`, or with `print` if it is meant as code, or set `allow: [changed_value]`",
+        may_change_a_value,
+        _allowing(Check.CHANGED_VALUE),
     ),
 )
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.errors import Position, Problem
 from agent.jobspec.files.nodes import entry_at, without
 from agent.jobspec.project_files import inline_path
-from agent.jobspec.yaml_document import Entry, MappingNode, Problems, Scalar, is_null, kind_of, misleading
+from agent.jobspec.yaml_document import Entry, MappingNode, Problems, Scalar, curly_quotes, is_null, kind_of
 from agent.project.jobs_files import Defined
 from agent.project.keyword_jobs import KeywordJob, entries_in
 
@@ -72,9 +72,8 @@ def _defined(name: str, entry: Entry, problems: Problems) -> Defined | None:
     keywords = KeywordJob(MappingNode(entries, entry.position))
     problems.extend(keywords.problems.listed())
     assets = _assets(job, problems)
-    if assets or "${{" in keywords.text or not keywords.text.isascii():
-        for path, position, message in _misleading_texts(job):
-            problems.add(position, path, message, Severity.WARNING)
+    if not keywords.text.isascii():
+        _reject_curly_quotes(job, problems)
     return Defined(inline_path(name), entry.position.line, keywords.text, assets, keywords=keywords)
 
 
@@ -95,13 +94,9 @@ def _assets(job: MappingNode, problems: Problems) -> dict[str, bytes]:
     return {path: text.encode() for path, text in sorted(texts.items())}
 
 
-def _misleading_texts(job: MappingNode) -> Iterator[tuple[str, Position, str]]:
-    """Yield the path, the place and a warning for each text with a GitHub Actions expression or curly quotes."""
+def _reject_curly_quotes(job: MappingNode, problems: Problems) -> None:
+    """Reject the values in curly quotes. The job's reader cannot, because it gets every text in real quotes."""
     for path, entry in entries_in(job):
-        if not isinstance(node := entry.value, Scalar):
-            continue
-        if "${{" in node.text:
-            why = "the `$` before {{ stays in the text, because prime's templates are written {{ ... }}"
-            yield path, entry.position, f"{why}; remove it"
-        elif node.plain and not misleading(node.text, plain=False) and (message := misleading(node.text, plain=True)):
-            yield path, entry.position, message  # the job's reader gets this text in quotes
+        text = entry.value.text if isinstance(entry.value, Scalar) and entry.value.plain else ""
+        if (message := curly_quotes(text)) and path.rpartition(".")[2] != "description":
+            problems.add(entry.position, path, message)

@@ -243,6 +243,8 @@ class Renderer:
             return replace(with_secrets_apart(compiled, masked_copy), secret_values=values)
         except SpecError as error:
             problems = error.problems
+        if all(problem.code is Code.CHANGED_VALUE for problem in problems):
+            raise SpecError(problems)
         raise SecretsNeeded([_without_values(problem) for problem in problems])
 
     def secrets_read_by(

@@ -109,7 +109,7 @@ def test_only_a_member_gets_a_key():
 
 def test_a_member_reads_only_its_own_partition_secrets():
     others = {"TOKEN": "shared", "TOKEN__GLOBEX": "globex", "TOKEN__X_ACME_COM": "similar"}
-    script = "{{ .partition_secret.TOKEN }} {{ len .partition_secret }} {{ toJson .partition_secret }}"
+    script = "{{ .partition_secret.TOKEN }} {{ len .partition_secret }} {{ toJson .partition_secret | print }}"
     assert rendered(script, others | {"TOKEN__ACME_COM": "own"}).secrets == {"SCRIPT": 'own 1 {"TOKEN":"own"}'}
     with pytest.raises(SecretsNeeded) as raised:
         rendered(script, others)

@@ -107,7 +107,11 @@ def test_a_job_with_an_edition_gets_failure_alerts_only_for_silenced_channels():
 
 def test_a_hook_keeps_its_retries_until_the_next_apply_gives_it_the_jobs_zero():
     def with_retry(own, **behavior):
-        return stored(SQL | {"hooks": [{"name": "shell", "retry": own}]}, lacking=("level",), **behavior)
+        return stored(
+            SQL | {"hooks": [{"name": "shell", "config": {"SCRIPT": "true"}, "retry": own}]},
+            lacking=("level",),
+            **behavior,
+        )
 
     bundle = with_retry({"delay": "1s"})
     assert spelled_out(bundle).job.retry_of(bundle.job.hooks[0]).count == 3

@@ -192,13 +192,19 @@ def test_a_habit_from_another_tool_gets_a_hint(tmp_path: Path, job: str, word: s
 @pytest.mark.parametrize(
     ("job", "key"),
     [
-        ("{run: “echo hi”}", "run"),
+        ("{run: “echo hi”, description: “Hi”}", "run"),
         ("{run: x, params: {day: {default: a}}, env: {DAY: '${{ .params.day }}'}}", "env.DAY"),
-        ("{run: x, after: other/job}", "after"),
+        ("{run: 'echo ${{ .DSTART }}'}", "run"),
+        ("{task: {name: shell}, assets: {script.sh: 'echo ${{ .DSTART }}'}}", "assets.script.sh"),
     ],
 )
-def test_a_value_that_does_not_mean_what_it_seems_gets_a_warning(tmp_path: Path, job: str, key: str) -> None:
-    assert [warning["key"] for warning in reported(tmp_path, f"  export: {job}", "warnings")] == [f"jobs.export.{key}"]
+def test_a_value_that_does_not_mean_what_it_seems_is_rejected(tmp_path: Path, job: str, key: str) -> None:
+    assert [error["key"] for error in reported(tmp_path, f"  export: {job}")] == [f"jobs.export.{key}"]
+
+
+def test_a_dependency_on_another_project_gets_a_warning(tmp_path: Path) -> None:
+    warnings = reported(tmp_path, "  export: {run: x, after: other/job}", "warnings")
+    assert [warning["key"] for warning in warnings] == ["jobs.export.after"]
 
 
 @pytest.mark.parametrize(
@@ -218,12 +224,12 @@ def test_a_value_that_does_not_mean_what_it_seems_gets_a_warning(tmp_path: Path,
     ],
 )
 @pytest.mark.parametrize("end", ["", "\n", "\n    retries: 1\n"])
-def test_commands_that_yaml_joins_get_a_warning(
+def test_commands_that_yaml_joins_are_rejected(
     tmp_path: Path, style: str, lines: list[str], is_mistake: bool, end: str
 ) -> None:
     job = "\n      ".join([f"  export:\n    run: {style}", *lines]) + end
-    keys = [warning["key"] for warning in reported(tmp_path, job, "warnings")]
-    assert keys == (["jobs.export.run"] if is_mistake else [])
+    keys = {error["key"] for error in reported(tmp_path, job)}
+    assert keys == ({"jobs.export.run"} if is_mistake else set())
 
 
 @pytest.mark.parametrize("keyword", sorted(prime_schema()["properties"]["jobs"]["additionalProperties"]["properties"]))

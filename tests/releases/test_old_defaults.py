@@ -97,6 +97,18 @@ CASES = {
         ),
         "deleted",
     ),
+    "substitution": Case(shell('a=$(false; echo continued); echo "$a"', edition=2027), "continued"),
+    "container-continues": Case(
+        {
+            "edition": 2027,
+            "task": {"name": "container", "executor": "process", "config": {"IMAGE": "-", "COMMAND": "false\necho on"}},
+        },
+        "on",
+        instance="container",
+    ),
+    "split-value": Case(
+        shell("printf '<%s>' {{ .params.options }}", params={"options": {"default": "-a -b"}}, edition=2027), "<-a><-b>"
+    ),
     "edits": Case(shell("echo 2 > in/data/a.csv; echo edited", files=["data"]), "edited"),
     "state": Case(shell("""echo '{"last": 1}' > out/outputs.json; echo moved""", state={"last": 0}), "moved"),
     "container": Case(

@@ -19,3 +19,7 @@ class StaysInCron(PrimeError):
     def __init__(self, reason: str, hint: str = "") -> None:
         super().__init__(reason)
         self.hint = hint
+
+
+class TooComplex(PrimeError):
+    """A line is invalid, is very long, or uses syntax whose exit code prime cannot follow."""

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from agent.cli.cron.errors import TooComplex
 from agent.cli.cron.shell_commands import simple_commands, without_wrappers
-from agent.cli.cron.shell_grammar import TooComplex
 from agent.cli.cron.shell_outcomes import INCIDENTAL, TESTS, State, Status, outcomes
 from agent.util.text import printable
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -16,7 +15,7 @@ from agent.cli.cron.host import Cron, LocalAgent, crontab_program
 from agent.cli.cron.jobs import Conversion, Job, looks_expandable
 from agent.cli.cron.project_file import Project
 from agent.cli.cron.secrets import has_password, is_secret
-from agent.jobspec.checks.mistakes.shell_parts import shell_code
+from agent.jobspec.shell.parser import parse
 from agent.jobspec.timing.cron import load_location
 from agent.util.text import listed
 
@@ -25,7 +24,6 @@ AFTER: Final = "after.cron"
 SECRETS: Final = "secrets.env"
 _YEAR: Final = timedelta(days=366)
 _AT_SECOND_10: Final = "sleep $(( (70 - $(date +%-S)) % 60 ))"  # both schedulers start their commands at second 0
-_REDIRECTION: Final = re.compile(r">(?!&)")
 
 
 def job_warnings(job: Job, now: datetime) -> Iterator[str]:
@@ -83,8 +81,12 @@ def general_warnings(jobs: Sequence[Job], project: Project, cron: Cron, agent: L
 
 def redirection_note(jobs: Sequence[Job]) -> str:
     """Return the note about jobs whose output prime does not see, or ""."""
-    names = [job.name for job in jobs if _REDIRECTION.search(shell_code(job.command, keep_text=False))]
+    names = [job.name for job in jobs if _writes_to_file(job.command)]
     return f"to see their output in `prime run logs`, remove the redirections from {listed(names)}" if names else ""
+
+
+def _writes_to_file(line: str) -> bool:
+    return any(redirection.writes_file for command in parse(line).commands for redirection in command.redirections)
 
 
 def secret_commands(conversion: Conversion, project: Project, folder: Path) -> list[str]:

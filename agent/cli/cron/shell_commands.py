@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator, Sequence
-from itertools import dropwhile, pairwise
+from itertools import pairwise
 from typing import Final
 
 from agent.cli.cron.errors import StaysInCron
-from agent.jobspec.checks.mistakes.shell_parts import shell_code
+from agent.jobspec.shell.parser import parse
+from agent.jobspec.shell.syntax import Background, walk
 
 WRAPPERS: Final = frozenset({
     *("env", "exec", "command", "time", "nice", "ionice", "chrt", "taskset", "stdbuf", "timeout", "xargs"),
@@ -30,7 +30,6 @@ _OPTIONS_WITH_VALUE: Final = {
     "xvfb-run": ("-e", "-n", "-s"),
 }
 _WRAPPERS_WITH_OPERAND: Final = frozenset({"timeout", "flock", "chrt", "taskset"})  # as in `timeout 60 PROGRAM`
-_KEYWORDS: Final = frozenset({"if", "then", "elif", "else", "while", "until", "do", "!", "{", "}"})
 _OTHER_USER: Final = frozenset({"sudo", "su", "doas", "runuser", "pkexec"})
 _DETACHING: Final = frozenset(
     {"nohup", "screen", "tmux", "setsid", "disown", "daemon", "daemonize", "start-stop-daemon", "pm2", "autossh"}
@@ -38,18 +37,9 @@ _DETACHING: Final = frozenset(
 _STOPPING_HOST: Final = frozenset({"reboot", "shutdown", "poweroff", "halt"})
 _FINDING_PROCESSES: Final = frozenset({"pgrep", "pkill", "killall", "pidof", "ps"})
 _MAILERS: Final = frozenset({"mail", "mailx", "s-nail", "mutt", "sendmail"})
-_TOKEN: Final = re.compile(
-    r"""(?P<comment>\#.*)
-    | (?P<redirection>[0-9]*&?[<>]+[&|]?)
-    | (?P<operator>[;&|()`])
-    | (?P<word>(?:\\.|"(?:\\.|[^"\\])*"|'[^']*'|[^\s;&|()`<>\\"'])+)""",
-    re.VERBOSE,
-)
 _ASSIGNMENT: Final = re.compile(r"\w+=")
 _PROGRAM: Final = re.compile(r"(?!-)[\w./~${}+-]+")
 _COMMAND_OPTION: Final = re.compile(r"-[a-z]*c|--command")
-_SUBSTITUTION: Final = re.compile(r"\$\(([^()]*)\)|`([^`]*)`")
-_BACKGROUND: Final = re.compile(r"(?<![&|<>])&(?![&>])")
 _DEPTH_MAX: Final = 3  # of `sh -c` within `sh -c`
 
 
@@ -69,28 +59,25 @@ def check_command(command: str, shell: str) -> None:
         raise StaysInCron("it has no command")
     for script, script_shell in _scripts(command, shell, _DEPTH_MAX):
         _check_programs(script)
-        code = shell_code(script, keep_text=False)
-        if "&>" in code and script_shell != "bash":
-            raise StaysInCron("sh reads &> as &, and runs the command in the background", "write > FILE 2>&1")
-        if ">(" in code:
-            hint = "use a pipe, or redirect the output to a file"
-            raise StaysInCron("bash does not wait for >(...), so prime could stop it before it has finished", hint)
-        if _BACKGROUND.search(code):
-            hint = "remove the &, or quote the URL or argument that contains it"
-            raise StaysInCron("prime stops background processes when the command ends", hint)
+        _check_background(script, script_shell)
+
+
+def _check_background(script: str, shell: str) -> None:
+    parsed = parse(script)
+    operators = {redirection.operator for command in parsed.commands for redirection in command.redirections}
+    if shell != "bash" and not operators.isdisjoint({"&>", "&>>"}):
+        raise StaysInCron("sh reads &> as &, and runs the command in the background", "write > FILE 2>&1")
+    if any(substitution.opener == ">(" for command in parsed.commands for substitution in command.substitutions):
+        hint = "use a pipe, or redirect the output to a file"
+        raise StaysInCron("bash does not wait for >(...), so prime could stop it before it has finished", hint)
+    if any(isinstance(node, Background) for node in walk(parsed.body)):
+        hint = "remove the &, or quote the URL or argument that contains it"
+        raise StaysInCron("prime stops background processes when the command ends", hint)
 
 
 def simple_commands(script: str) -> list[list[str]]:
-    """Return the unquoted words of each command in a line, without keywords, assignments and redirections."""
-    commands: list[list[str]] = [[]]
-    is_redirected = False
-    for token in _TOKEN.finditer(script):
-        if token["operator"]:
-            commands.append([])
-        elif token["word"] and not is_redirected:
-            commands[-1].append("".join(shlex.split(token["word"])))
-        is_redirected = bool(token["redirection"])
-    return [words for command in commands if (words := list(dropwhile(_precedes_program, command)))]
+    """Return the unquoted words of each command in a line, without assignments and redirections."""
+    return [command.values for command in parse(script).commands if command.words]
 
 
 def without_wrappers(words: Sequence[str]) -> Sequence[str]:
@@ -105,10 +92,6 @@ def without_wrappers(words: Sequence[str]) -> Sequence[str]:
             break
         words = rest
     return words
-
-
-def _precedes_program(word: str) -> bool:
-    return word in _KEYWORDS or bool(_ASSIGNMENT.match(word))
 
 
 def _programs(words: list[str]) -> list[str]:
@@ -127,8 +110,6 @@ def _scripts(script: str, shell: str, depth: int) -> Iterator[tuple[str, str]]:
         for option, word in pairwise(["", *words]):
             if shells and _COMMAND_OPTION.fullmatch(option):
                 yield from _scripts(word, shell if shells[-1] == "flock" else shells[-1], depth - 1)
-            for substitution in _SUBSTITUTION.finditer(word):
-                yield from _scripts(substitution[1] or substitution[2] or "", shell, depth - 1)
 
 
 def _check_programs(script: str) -> None:

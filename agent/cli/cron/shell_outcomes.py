@@ -4,15 +4,30 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import lru_cache
-from itertools import dropwhile, pairwise
+from itertools import pairwise
 from typing import Final
 
+from agent.cli.cron.errors import TooComplex
 from agent.cli.cron.shell_commands import WRAPPERS
-from agent.cli.cron.shell_grammar import Command, If, Loop, Node, Not, Pair, Subshell, parse_line
+from agent.jobspec.shell.parser import parse
+from agent.jobspec.shell.syntax import (
+    AndOr,
+    Block,
+    Command,
+    For,
+    If,
+    Node,
+    Not,
+    Pipeline,
+    Redirected,
+    Subshell,
+    While,
+    Word,
+)
 
 INCIDENTAL: Final = frozenset({
     *("", ":", "true", "echo", "printf", "logger", "date", "hostname", "sleep", "cd", ".", "source", "export", "unset"),
@@ -22,8 +37,9 @@ INCIDENTAL: Final = frozenset({
 TESTS: Final = frozenset({"test", "[", "[[", "read", "which", "cmp", "mountpoint", "ping", "pg_isready", "on_ac_power"})
 """Programs whose exit code answers a question."""
 _SHELLS: Final = frozenset({"sh", "dash", "bash", "zsh"})
-_ASSIGNMENT: Final = re.compile(r"\w+=")
-_SUBSTITUTION: Final = re.compile(r"\$\(([^()]*)\)|`([^`]*)`")
+_JUMPS: Final = frozenset({"eval", "trap", "break", "continue"})
+_NOTHING: Final = Command((Word(":"),))
+_COMMANDS_MAX: Final = 60
 _COMPARISON_WITH_ZERO: Final = re.compile(r"\S+ (?P<variable>\$\S+) (?P<operator>-eq|-ne|-gt|!=|==?) 0(?: \]+)?")
 _OPTION: Final = re.compile(r"-.*|[0-9]+|errexit|pipefail")  # or an option's value
 _COMMAND_OPTION: Final = re.compile(r"-[a-z]*c|--command")
@@ -66,7 +82,15 @@ class State:
 
 def outcomes(line: str, *, pipefail: bool = False) -> frozenset[State]:
     """Return each state in which a line can end. Raises TooComplex."""
-    return _run(parse_line(line), State(pipefail=pipefail))
+    return _run(_parsed(line), State(pipefail=pipefail))
+
+
+def _parsed(line: str) -> Block:
+    script = parse(line)
+    programs = [command.program for command in script.commands]
+    if not script.is_whole or len(programs) > _COMMANDS_MAX or not _JUMPS.isdisjoint(programs):
+        raise TooComplex
+    return script.body
 
 
 @lru_cache(maxsize=1 << 14)  # nested parts would otherwise take exponential time
@@ -74,23 +98,30 @@ def _run(node: Node, state: State) -> frozenset[State]:
     if state.has_exited:
         return frozenset({state})
     match node:
-        case Command(words):
-            ends = _checked(_command(words, state))
-        case Pair(left, ";", right):
-            ends = _run_all(right, _run(left, state))
-        case Pair(left, "|", right):
-            ends = _checked(_pipe(left, right, state))
-        case Pair(left, operator, right):
-            ends = {end for first in _test(left, state) for end in _and_or(first, operator, right)}
+        case Command():
+            ends = _checked(_command(node, state))
+        case Block(statements):
+            ends = {state}
+            for statement in statements:
+                ends = _run_all(statement, ends)
+        case Pipeline(parts):
+            ends = _checked(_pipe(parts, state))
+        case AndOr():
+            ends = _list(node, state)
         case Not(body):
             ends = {_negated(end) for end in _test(body, state)}
         case Subshell(body):
             ends = _checked(_child(body, state, state))
-        case If(condition, then, otherwise):
-            tested = _test(condition, state)
-            ends = {end for first in tested for end in _run(then if first.is_success else otherwise, first)}
-        case Loop(condition, body):
+        case Redirected(body):
+            ends = set(_run(body, state))
+        case If():
+            ends = _if(node, state)
+        case While(condition, body):
             ends = _loop(condition, body, state)
+        case For(body=body):
+            ends = _loop(None, body, state)
+        case _:
+            raise TooComplex
     return frozenset(ends)
 
 
@@ -115,9 +146,28 @@ def _negated(state: State) -> State:
     return state if state.has_exited else replace(state, status=Status.FALSE if state.is_success else Status.SUCCESS)
 
 
-def _and_or(state: State, operator: str, right: Node) -> Iterable[State]:
+def _if(node: If, state: State) -> set[State]:
+    ends = set()
+    undecided = {state}
+    for condition, branch in zip(node.conditions, node.branches, strict=True):
+        tested = {end for one in undecided for end in _test(condition, one)}
+        undecided = {one for one in tested if not one.is_success}
+        ends |= _run_all(branch, tested - undecided)
+    return ends | _run_all(node.otherwise if node.otherwise.statements else _NOTHING, undecided)
+
+
+def _list(node: AndOr, state: State) -> set[State]:
+    """Run `a && b || c`, in which every part but the last is a condition."""
+    first, *middle, last = node.parts
+    states = _test(first, state)
+    for operator, part in zip(node.operators, middle, strict=False):
+        states = {end for one in states for end in _and_or(one, operator, part, _test)}
+    return {end for one in states for end in _and_or(one, node.operators[-1], last, _run)}
+
+
+def _and_or(state: State, operator: str, right: Node, run: Callable[[Node, State], Iterable[State]]) -> Iterable[State]:
     if state.is_success == (operator == "&&"):
-        return _run(right, state)
+        return run(right, state)
     if state.status is Status.FALSE and not state.has_worked:
         return [replace(state, status=Status.SKIPPED)]
     return [state]
@@ -130,14 +180,18 @@ def _child(node: Node, start: State, parent: State) -> set[State]:
     }
 
 
-def _pipe(left: Node, right: Node, state: State) -> set[State]:
-    if isinstance(right, Command) and _is_search(_unquoted(right.words)):  # as in `mount | grep -q data`
-        return _child(right, state, state)
-    ends = set()
-    for first in _child(left, state, state):
-        for end in _child(right, first, state):
-            ends.add(replace(end, status=first.status) if state.pipefail and end.is_success else end)
-    return ends
+def _pipe(parts: Sequence[Node], state: State) -> set[State]:
+    states = _child(parts[0], state, state)
+    for part in parts[1:]:
+        if isinstance(part, Command) and _is_search(part.values):  # as in `mount | grep -q data`
+            states = _child(part, state, state)
+        else:
+            states = {_piped(first, end) for first in states for end in _child(part, first, state)}
+    return states
+
+
+def _piped(left: State, right: State) -> State:
+    return replace(right, status=left.status) if right.pipefail and right.is_success else right
 
 
 def _loop(condition: Node | None, body: Node, state: State) -> set[State]:
@@ -160,23 +214,24 @@ def _loop(condition: Node | None, body: Node, state: State) -> set[State]:
     return ends
 
 
-def _command(written: Sequence[str], state: State) -> set[State]:
+def _command(command: Command, state: State) -> set[State]:
     """Run a simple command, which may be one of the shell's own."""
-    words = _unquoted(written)
-    program = posixpath.basename(words[0]) if words else ""
+    words = tuple(command.values)
+    program = command.program
     succeeded = replace(state, status=Status.SUCCESS)
     if program == "exit":
         return {replace(state, status=_exit_status(words[1:], state), has_exited=True)}
     if program == "exec":
-        return {replace(end, has_exited=True) for end in _command(written[1:], state)} if words[1:] else {succeeded}
+        started = Command(command.words[1:])
+        return {replace(end, has_exited=True) for end in _command(started, state)} if words[1:] else {succeeded}
     if program == "false":
         return {replace(state, status=Status.FAILURE)}
     if program == "set":
         return {_with_options(succeeded, words)}
-    if program == "" and written[-1].endswith(("=$?", '="$?"')):
+    if program == "" and any(assignment.value.endswith("=$?") for assignment in command.assignments):
         return {replace(succeeded, saved=state.status)}
     if program in ("", "echo", "printf"):
-        ends = _substitutions(written, succeeded)
+        ends = _substitutions(command, succeeded)
         return ends if program == "" else {replace(end, status=Status.SUCCESS) for end in ends}
     return _program(words, state)
 
@@ -191,7 +246,7 @@ def _program(words: tuple[str, ...], state: State) -> set[State]:
         }
     if program in WRAPPERS | _SHELLS and (position := _script_position(words)):
         start = State(failed=state.failed, has_worked=state.has_worked)
-        return _child(parse_line(words[position]), _with_options(start, words[:position]), state)
+        return _child(_parsed(words[position]), _with_options(start, words[:position]), state)
     return _work(words, state)
 
 
@@ -199,35 +254,23 @@ def _work(words: tuple[str, ...], state: State) -> set[State]:
     is_retry = state.failed == words and not any("$" in word for word in words)
     succeeded = replace(state, status=Status.SUCCESS, failed=() if is_retry else state.failed, has_worked=True)
     ends = {succeeded, replace(succeeded, status=Status.FAILURE, failed=state.failed or words)}
-    if "-exec" in words[:-1] and "\\;" in words:  # find ignores the exit code
+    if "-exec" in words[:-1] and ";" in words:  # find ignores the exit code
         started = words[words.index("-exec") + 1 :]
         if posixpath.basename(started[0]) not in INCIDENTAL:
             ends.add(replace(succeeded, failed=state.failed or started))
     return ends
 
 
-def _substitutions(written: Sequence[str], state: State) -> set[State]:
+def _substitutions(command: Command, state: State) -> set[State]:
     states = {state}
-    for found in _SUBSTITUTION.finditer(" ".join(word for word in written if not word.startswith("'"))):
-        if script := found[1] or found[2]:
-            states = {end for one in states for end in _child(parse_line(script), one, one)}
+    for word in (*command.assignments, *command.words):
+        for substitution in word.substitutions:
+            states = {end for one in states for end in _child(substitution.body, one, one)}
     return states
 
 
-def _unquoted(written: Sequence[str]) -> tuple[str, ...]:
-    """Return a command's words without its leading assignments, and without the quotes around whole words."""
-    return tuple(map(_without_quotes, dropwhile(_ASSIGNMENT.match, written)))
-
-
-def _without_quotes(word: str) -> str:
-    if re.fullmatch(r'"(?:\\.|[^"\\])*"', word):
-        return re.sub(r'\\([$`"\\])', r"\1", word[1:-1])
-    return word[1:-1] if re.fullmatch(r"'[^']*'", word) else word
-
-
 def _is_test(words: Sequence[str]) -> bool:
-    program = words[0].partition(" ")[0]  # `[[ ... ]]` is one word
-    return posixpath.basename(program) in TESTS or _is_search(words) or _only_locks(words)
+    return posixpath.basename(words[0]) in TESTS or _is_search(words) or _only_locks(words)
 
 
 def _only_locks(words: Sequence[str]) -> bool:

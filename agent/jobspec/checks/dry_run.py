@@ -134,6 +134,7 @@ def try_bundle(
             problems += made.problems
             missing += made.missing
             warnings += made.warnings
+            warnings += (replace(problem, severity=Severity.WARNING) for problem in made.changed_values)
             warnings += _omitted_variables(bundle.job, instance.name, made.compiled, [*problems, *missing])
             left_out.append(made.left_out)
             if instance.place is Place.TASK:

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
 from collections.abc import Collection, Container, Iterator, Mapping
 from dataclasses import replace
+from functools import lru_cache
 from itertools import islice
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check
+from agent.jobspec.checks.mistakes.job_code import ACTION, STAND_IN
 from agent.jobspec.checks.sql_warnings import NO_TEXT
 from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import tasks_of, written_instances
 from agent.jobspec.jobspec import EVENT, HEADERS, JobSpec, Overlap, WebhookTriggerSpec
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
+from agent.jobspec.shell.quoting import Quoting, Span, spans
+from agent.jobspec.shell.shebang import is_shell_script
 from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.flow import Printed, printed
 from agent.jobspec.watchers import secrets_of
@@ -23,9 +28,7 @@ from agent.jobspec.watchers import secrets_of
 _WARNINGS_MAX: Final = 10
 _QUOTE: Final = "shellQuote"
 _CONFIG: Final = "config"  # the name of a template that is no asset
-_SHELL: Final = re.compile(r"#![^\n]*\b(ba|da|k|z)?sh\b|(?!#!)")  # the beginning of a shell's script
 _PROGRAMS: Final = (".py", ".js", ".rb", ".pl", ".r", ".R")
-_CLOSED: Final = re.compile(r"""\{\{.*?\}\}|\\.|'[^']*'|"[^"]*\"""")
 # Headers that probably have a credential. `files/trigger.py` refuses the names that certainly do.
 _CREDENTIAL: Final = re.compile(r"key$|api.?key|passw(or)?d|passphrase|credential|bearer|jwt", re.IGNORECASE)
 _ID_KEY: Final = re.compile(r"(idempotency|dedup\w*|event|routing|partition|message).?key$", re.IGNORECASE)
@@ -90,11 +93,11 @@ class _Scripts:
         for path, instance in written_instances(self._job):
             key = bundle.plugins[instance.name].script_key
             text = instance.config.get(key, "")
-            for _one, message in self._unsafe(self._with_assets(text), _CONFIG, shell=bool(_SHELL.match(text))):
+            for _one, message in self._unsafe(self._with_assets(text), _CONFIG, shell=is_shell_script(text)):
                 yield Problem(spec_file(self._job), 1, 1, f"{path}.config.{key}", message, Severity.WARNING)
         for path, text in sorted(self._texts.items()):
             if text.startswith("#!") or path.endswith((".sh", ".bash", *_PROGRAMS)):
-                shell = bool(_SHELL.match(text)) and not path.endswith(_PROGRAMS)
+                shell = is_shell_script(text) and not path.endswith(_PROGRAMS)
                 for one, message in self._unsafe(self._assets, path, shell=shell):
                     line, column = one.source.place(one.action.position)
                     yield Problem(one.source.name, line, column + 1, "", message, Severity.WARNING)
@@ -133,8 +136,12 @@ def _prints(one: Printed, values: Collection[tuple[str, ...]]) -> bool:
 
 
 def _is_in_quotes(one: Printed) -> bool:
-    """Return whether a quoted text of the shell has begun before an action, in its line and its `$(`."""
-    text = one.source.text
-    at = one.action.position
-    before = text[max(at - 1000, 0) : at].rpartition("\n")[2].rpartition("{{")[0].rpartition("$(")[2]
-    return any(quote in _CLOSED.sub("", before) for quote in "'\"")
+    """Return whether an action is inside a quoted text of the shell."""
+    found = _spans(one.source.text)
+    span = found[bisect_right(found, one.action.position, key=lambda span: span.start) - 1]
+    return span.context.quoting in (Quoting.SINGLE, Quoting.ESCAPES, Quoting.DOUBLE)
+
+
+@lru_cache(maxsize=4)  # a script can have many actions
+def _spans(template: str) -> list[Span]:
+    return list(spans(ACTION.sub(lambda action: STAND_IN * len(action[0]), template)))

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from agent.jobspec.bundle import find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.check_names import Check
-from agent.jobspec.checks.argument_checks import shell_operators
+from agent.jobspec.checks.argument_checks import argument_problems
 from agent.jobspec.checks.config_names import miswritten_names
 from agent.jobspec.checks.dbt_checks import dbt2_problems
 from agent.jobspec.checks.environment_checks import environment_problems
@@ -103,7 +103,7 @@ def check_job(
         report("hooks", f"found {len(job.hooks)} hooks, but a job can have at most {HOOKS_MAX}")
     for path, instance in written_instances(job):
         _check_instance(instance, path, known, assets, report)
-    unplaced = (*environment_problems(job, known), *memory_problems(job), *shell_operators(job, known))
+    unplaced = (*environment_problems(job, known), *memory_problems(job), *argument_problems(job, known))
     problems.extend(relocate(problem, file, positions or {}) for problem in unplaced)
     seen = set(tasks_of(job))
     for index, hook in enumerate(job.hooks):

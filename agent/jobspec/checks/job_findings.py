@@ -16,6 +16,7 @@ from agent.jobspec.bundle import Bundle, Planned
 from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, try_bundle, unrelated, without_reported
+from agent.jobspec.checks.foreign_syntax import kept_dollars, rejecting_curly_quotes
 from agent.jobspec.checks.job_checks import check_files, check_job, encoding_problems, relocate
 from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
@@ -102,6 +103,9 @@ def findings_of(source: JobSource, surroundings: Surroundings | None) -> Finding
     problems = [*source.parsed.problems, *_asset_problems(source), *misfit_files(source, plugins)]
     if spec is None or surroundings is None:
         return Findings(problems, Resources())
+    problems = list(rejecting_curly_quotes(spec, plugins, problems))
+    dollars = kept_dollars(spec, plugins, source.assets)
+    problems += (relocate(problem, source.path, source.parsed.positions, source.assets) for problem in dollars)
     found, resources = _in_surroundings(source, spec, surroundings, problems)
     reviewed = review(spec, [*problems, *unrelated(found, problems)], promote=surroundings.dry_run is not None)
     return Findings(in_text_order(dict.fromkeys(reviewed), source.path), resources)

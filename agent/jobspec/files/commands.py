@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.files.nodes import node_at, text_at
 from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, Sequence, kind_of, shorten
 from prime._habits import CONTAINER_HINT
@@ -42,7 +42,7 @@ def read_command(run: Entry, task: Node | None, plugin_key: str, path: str, prob
     assert isinstance(run.value, Scalar)
     if swallowed := _swallowed_command(run.value):
         message = f"YAML joins these lines, so {shorten(swallowed)} becomes arguments of the line before it"
-        problems.add(run.position, path, f"{message}; write `run: |`", Severity.WARNING)
+        problems.add(run.position, path, message, hint="write `run: |` to run each line as a command")
     return Command(run.value.text, run.value.plain, run.value.position, run.value.is_block)
 
 

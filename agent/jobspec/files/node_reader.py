@@ -21,6 +21,7 @@ from agent.jobspec.yaml_document import (
     Problems,
     Scalar,
     Sequence,
+    curly_quotes,
     is_null,
     kind_of,
     misleading,
@@ -141,7 +142,8 @@ class Reader:
     def _check_text(self, node: Node, key: str, path: str) -> None:
         """Add a warning about characters that the author cannot see. Descriptions are for people and may have them."""
         if isinstance(node, Scalar) and key not in _PROSE and (message := misleading(node.text, plain=node.plain)):
-            self._reading.problems.add(node.position, path, message, Severity.WARNING)
+            code = Code.CURLY_QUOTES if message == curly_quotes(node.text) else Code.OTHER
+            self._reading.problems.add(node.position, path, message, Severity.WARNING, code)
 
     def string(self, key: str, default: D, *, pattern: re.Pattern[str] | None = None, expected: str = "") -> str | D:
         """Return a scalar's source text. If `pattern` does not match all of it, `expected` is reported.

@@ -176,8 +176,7 @@ def script_asset(names: Iterable[str]) -> str | None:
     return scripts[0] if len(scripts) == 1 else None
 
 
-# Bundles store these scripts. `launch.launch` replaces the shell's with its own, and the container's for a text with a
-# secret, which must not be an argument, and for a script that may name its interpreter.
+# Bundles store these scripts. `launch.launch` runs its own in their place.
 _SHELL_SCRIPT = f"""\
 if [ -n "${{SCRIPT:-}}" ]; then exec /bin/sh -c "$SCRIPT"; fi
 if [ -f "$JOB_DIR/in/{SCRIPT_ASSET}" ]; then exec /bin/sh "$JOB_DIR/in/{SCRIPT_ASSET}"; fi

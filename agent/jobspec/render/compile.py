@@ -7,7 +7,7 @@ The order is that of Optimus. The task's config comes first, then that of a hook
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -18,6 +18,7 @@ import msgspec
 
 from agent.jobspec import state
 from agent.jobspec.bundle import Bundle, Place, Precedence, SensorSpec, place_of, plan, spec_of
+from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.environment import Variable, environment_of, written_config
 from agent.jobspec.errors import Code, PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.file_params import with_paths
@@ -29,6 +30,7 @@ from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
 from agent.jobspec.partitions import secret_suffix
 from agent.jobspec.python_calls import Kind, call_file, step_kind
+from agent.jobspec.render.instance_scripts import CommandText, ValueCheck, command_texts, has_plain_values
 from agent.jobspec.render.launch import (
     LABELS,
     OWN_VARIABLES,
@@ -46,7 +48,7 @@ from agent.jobspec.template.errors import PRINTS_NIL
 from agent.jobspec.template.literals import WHITE_SPACE, go_quote
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template.values import Params
-from agent.jobspec.template_lookups import SECRET_ROOTS, Secrets, TaskOutputs, Tasks, TemplateAccessLog
+from agent.jobspec.template_lookups import SECRET_ROOTS, Masked, Secrets, TaskOutputs, Tasks, TemplateAccessLog
 from agent.jobspec.timing import window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
@@ -162,6 +164,8 @@ def compile_instance(
         raise SpecError([*made.problems, *made.missing, *made.param_problems])
     if made.missing:
         raise SecretsNeeded(made.missing)
+    if made.changed_values:
+        raise SpecError([replace(one, message=f"{one.message} [allow: {one.check}]") for one in made.changed_values])
     return made.compiled
 
 
@@ -178,6 +182,7 @@ class Rendering:
         left_out: {asset: problem} for assets that cannot be rendered for this instance, but perhaps for a later one.
         warnings: actions that are only a constant, and defaults of plugins that cannot be rendered. The config does not
             contain such defaults.
+        changed_values: values that the instance's script or ARGS would not get as they are.
     """
 
     compiled: Compiled
@@ -187,6 +192,7 @@ class Rendering:
     output_problems: tuple[Problem, ...]
     left_out: dict[str, Problem]
     warnings: tuple[Problem, ...]
+    changed_values: tuple[Problem, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +251,7 @@ class Siblings:
         assets: of such a job, the rendered assets that are the same for all steps, by path and text. They cost once.
         values: the same for config values, by key, text and dialect, each with the steps that it costs.
         system: the system variables, before a plugin adds its destination.
+        commands: the scripts and ARGS whose values have been checked, each with its item.
     """
 
     common: _Common | None = None
@@ -254,6 +261,7 @@ class Siblings:
     assets: dict[tuple[str, str], str] = field(default_factory=dict)
     values: dict[tuple[str, str, Dialect], tuple[str, int]] = field(default_factory=dict)
     system: dict[str, str] = field(default_factory=dict)
+    commands: set[tuple[CommandText, str | None]] = field(default_factory=set)
 
 
 def render_instance(
@@ -293,6 +301,7 @@ def render_instance(
         tuple(compiler.output_problems),
         {} if compiler.borrows_assets else compiler.left_out,
         tuple(compiler.warnings),
+        tuple(compiler.changed_values(spec_of(bundle.job, name), item, has_run=outputs is not None)),
     )
 
 
@@ -363,6 +372,7 @@ class _Compiler:
         self.problems: list[Problem] = []
         self.missing: list[Problem] = []
         self.secrets = Secrets(secrets)
+        self.has_real_secrets = not isinstance(secrets, Masked)
         self.open_params = bundle.open_params
         self.param_problems: list[Problem] = []
         self.output_problems: list[Problem] = []
@@ -450,6 +460,30 @@ class _Compiler:
             beside_files=starts_beside_files(self.bundle, spec),
             script=script_file(self.bundle.plugins[spec.name], given),
         )
+
+    def changed_values(self, spec: TaskSpec | HookSpec, item: str | None, *, has_run: bool) -> Iterator[Problem]:
+        """Yield a problem for each command of the instance that would change a value. Call it after `compile`."""
+        if is_allowed(self.job, Check.CHANGED_VALUE):
+            return
+        roots: list[str] = [ITEM] if item is not None else []
+        roots += ["tasks"] if has_run else []
+        roots += SECRET_ROOTS if self.has_real_secrets else ()
+        if not roots and has_plain_values(self.job, params_context(self.bundle).values()):
+            return  # as most dry runs do, which saves rendering each script twice
+        roots += ["params", "state"]
+        partials = self.partials.values()
+        check = ValueCheck(
+            job=self.job, context=self.context, partials=partials, roots=roots, tries_choices=not has_run
+        )
+        assets = self.siblings.sources[self.task.name].texts
+        for command in command_texts(self.bundle.plugins[spec.name], raw_config(self.bundle, spec), assets):
+            if "{{" not in command.text or (command, item) in self.siblings.commands:
+                continue
+            self.siblings.commands.add((command, item))
+            if problem := check.problem(command, Budget(STEPS_MAX)):
+                variable = environment_of(self.job, spec).get(command.key)
+                key = _config_path(spec_path(self.job, spec), command.key, variable)
+                yield problem if command.asset else replace(problem, file=spec_file(self.job), key=key)
 
     def _call(self, text: str, path: str) -> bytes:
         """Return the call of a Python function for this run and item."""

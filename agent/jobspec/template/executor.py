@@ -8,6 +8,7 @@ of template calls, the number of steps, and the length of the text.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from agent.jobspec.template import nodes
 from agent.jobspec.template.budget import Budget
@@ -73,6 +74,25 @@ def execute(
     return printable("".join(run.output))
 
 
+class Piece(NamedTuple):
+    """A part of a rendered text. action: the one that printed it, if any. arguments: those of its last function."""
+
+    text: str
+    source: nodes.Source
+    action: nodes.Action | None = None
+    arguments: Sequence[Value] = ()
+
+
+def pieces(
+    trees: nodes.Trees, name: str, context: Mapping[str, object], budget: Budget, dialect: Dialect
+) -> list[Piece]:
+    """Return the same text as `execute`, divided by what printed it. Raises TemplateError."""
+    run = _Run(trees, budget, dialect)
+    run.printed = {}
+    _drive(_Frame(run, trees[name], context, depth=0).whole(context))
+    return [run.printed.get(index) or Piece(text, trees[name].source) for index, text in enumerate(run.output)]
+
+
 def evaluate_action(
     trees: nodes.Trees, name: str, action: nodes.Action, context: Mapping[str, object], budget: Budget, dialect: Dialect
 ) -> Value:
@@ -112,6 +132,8 @@ class _Run:
         self.as_json = as_json
         self.spend = budget.spend
         self.output: list[str] = []
+        self.printed: dict[int, Piece] | None = None  # by position in `output`, if the caller wants them
+        self.last_arguments: Sequence[Value] = ()
         self._written = 0
 
     def write(self, text: str) -> None:
@@ -194,6 +216,9 @@ class _Frame:
                 value = to_json(self._run.spend, value)
             value = self._run.dialect.printed(value)
             self._run.write(value if isinstance(value, str) else sprint([value], self._run.spend))
+            if self._run.printed is not None:
+                piece = Piece(self._run.output[-1], self._tree.source, node, self._run.last_arguments)
+                self._run.printed[len(self._run.output) - 1] = piece
 
     def _branch(self, node: nodes.Branch, dot: Value) -> _Walk:
         mark = len(self._variables)
@@ -449,6 +474,7 @@ class _Frame:
         except ValueRefused as refused:
             self._node = place
             raise self._error(f"error calling {name}: {refused.message}", refused.key or name) from refused
+        self._run.last_arguments = values
         self._run.spend(_size(result) if isinstance(result, str) else 0)
         return result
 

@@ -6,6 +6,7 @@ A script that opens a missing file fails, but one that loops over `data/*.csv` s
 from __future__ import annotations
 
 import glob
+import os
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -28,7 +29,7 @@ from agent.util.text import listed
 def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
     """Return a warning if a job's scripts use paths that exist in the project's folder, but that a run will lack."""
     spec = parsed.job
-    if spec is None or WHOLE_PROJECT in (spec.files or ()):
+    if spec is None or WHOLE_PROJECT in (spec.files or ()) or _has_only_project_file(folder):
         return []
     packed, errors = folder.packer.pack(job.file.path, spec.files or ())
     if errors or (code := code_of(folder, job, spec, packed)) is None:
@@ -44,6 +45,12 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
     message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
     hint = "add its inputs to `files` unless they hold secrets, or use absolute paths"
     return [relocate(warning_of(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
+
+
+def _has_only_project_file(folder: Folder) -> bool:
+    """Return whether a project has no files that a run could lack, so that its scripts need no parsing."""
+    with os.scandir(folder.root) as entries:
+        return all(entry.name in (folder.project_file, ".git") for entry in entries)
 
 
 def names_other_files(spec: JobSpec, assets: Mapping[str, bytes]) -> bool:

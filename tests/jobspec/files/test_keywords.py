@@ -183,14 +183,17 @@ def test_run_conflicts_with_a_task_that_is_no_mapping():
     [
         ("run: x\nnotify: [{on: failure}]", "notify"),
         ("run: x\nwindow: {size: 1d}", "window"),
-        ("run: >\n  python3 fetch.py\n  python3 load.py", "run"),
     ],
 )
 def test_a_doubtful_form_gets_a_warning(text, key):
     assert ("warning", "job.yaml", key) in problems(text)
 
 
-def test_lines_that_continue_one_command_get_no_warning():
+def test_commands_that_yaml_joins_are_rejected():
+    assert ("error", "job.yaml", "run") in problems("run: >\n  python3 fetch.py\n  python3 load.py")
+
+
+def test_lines_that_continue_one_command_are_accepted():
     assert problems("run: >\n  python3 fetch.py\n  --full") == []
 
 

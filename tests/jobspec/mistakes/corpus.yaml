@@ -281,15 +281,17 @@ a variable that Python passes on:
 a failure in the middle: {run: "curl -fo a.csv https://example.com\nwc -l a.csv"}
 a failure in a container:
   job: {task: {name: container, config: {IMAGE: python, COMMAND: "python load.py \\\n  --full 2>&1\necho done"}}}
-  warnings: [ignored_failure]
+a chain in a container:
+  job: {task: {name: container, config: {IMAGE: python, COMMAND: "python a.py && python b.py\necho done"}}}
+  errors: [ignored_failure]
 a script that stops: {run: "set -eu\npsql -f a.sql\necho done"}
 a script that reads the exit code: {run: "psql -f a.sql\nstatus=$?\nexit $status"}
 a script that chains its commands:
   run: "psql -f a.sql &&\npsql -f b.sql\ncurl example.com || true\necho done"
-  warnings: [ignored_failure]
-a chain in the middle: {run: "cd /srv && python a.py && python b.py\necho done", warnings: [ignored_failure]}
-a chain that unpacks: {run: "tar -xf a.tar && python a.py\necho done", warnings: [ignored_failure]}
-a chain that pulls: {run: "git -C \"$REPO\" pull && python a.py\necho done", warnings: [ignored_failure]}
+  errors: [ignored_failure]
+a chain in the middle: {run: "cd /srv && python a.py && python b.py\necho done", errors: [ignored_failure]}
+a chain that unpacks: {run: "tar -xf a.tar && python a.py\necho done", errors: [ignored_failure]}
+a chain that pulls: {run: "git -C \"$REPO\" pull && python a.py\necho done", errors: [ignored_failure]}
 a chain that pushes only if it commits: {run: "git -C /srv commit -m pull && git -C /srv push\necho done"}
 a chain at the end: {run: "echo starting\npython a.py && python b.py"}
 a chain that ends with the work: {run: "cd /srv && python a.py\necho done"}
@@ -298,6 +300,81 @@ a chain as a condition: {run: "curl -f example.com && exit 0\nif true && curl ex
 a chain whose exit code is read: {run: "python a.py && python b.py\nexit $?"}
 a script with its own interpreter: {run: "#!/bin/bash\npsql -f a.sql\necho done"}
 work only in the last command: {run: "echo starting\nmkdir -p out\npsql -c 'select 1;\npsql'\n# done"}
+a chain with a redirection: {run: "psql -f a.sql > a.csv && gzip a.csv 2>&1\necho done", errors: [ignored_failure]}
+a chain before a bare exit: {run: "python a.py && python b.py\nexit"}
+a chain at the end of a template's branch: {run: "{{ if true }}\npython a.py && python b.py\n{{ else }}\ntrue\n{{ end }}"}
+a chain before a condition: {run: "python a.py && python b.py\nif true; then echo a; fi", errors: [ignored_failure]}
+a chain in a script that goes on after failures: {run: "set +e\npython a.py && python b.py\necho done"}
+a chain in a script with a syntax error: {run: "python a.py && python b.py\necho done\nfi )"}
+a chain in a here-document: {run: "ssh db <<END\npython a.py && python b.py\necho done\nEND\necho done"}
+an exported substitution: {run: "export DAY=$(./day.sh)\n./load.sh", errors: [ignored_failure]}
+an exported substitution in backticks: {run: "export DAY=`./day.sh`", errors: [ignored_failure]}
+an exported date and folder: {run: "export STAMP=$(date +%s) HERE=\"$(cd \"$(dirname \"$0\")\" && pwd)\""}
+an exported substitution with a fallback: {run: "export DAY=$(./day.sh || echo today)"}
+a substitution that is exported later: {run: "DAY=$(./day.sh)\nexport DAY"}
+a loop over a program's output: {run: "while read -r a; do echo $a; done < <(./list.sh)", errors: [ignored_failure]}
+a loop over sorted words: {run: "while read -r a; do echo $a; done < <(printf '%s\\n' b a | sort)"}
+a loop over matching lines: {run: "while read -r a; do echo $a; done < <(grep a log)"}
+a loop that waits for its input: {run: "while read -r a; do echo $a; done < <(./list.sh)\nwait $!"}
+a comparison of two outputs: {run: "diff <(./a.sh; ./b.sh) <(./c.sh)"}
+several commands in an argument: {run: "echo \"$(grep -c a log; grep -c b log)\"", errors: [ignored_failure]}
+a function with several commands in an argument:
+  run: "summary() {\n  grep -c a log\n  grep -c b log\n}\nreport() { summary; }\necho \"$(report)\""
+  errors: [ignored_failure]
+a loop in an argument: {run: "echo \"$(for a in b c; do grep -c $a log; done)\"", errors: [ignored_failure]}
+several commands in an assignment: {run: "counts=$(grep -c a log; grep -c b log)\necho \"$counts\""}
+a pipeline and a cd in an argument: {run: "echo \"$(cd /srv; ls | wc -l)\" \"$(grep -c a log || true; echo b)\""}
+several commands in a condition: {run: "if [ \"$(./a.sh; ./b.sh)\" ]; then echo a; fi\nwhile ! [ \"$(./a.sh; :)\" ]; do :; done"}
+a negation that nothing reads: {run: "! grep -q ERROR log\n./publish.sh", errors: [ignored_failure]}
+a negation at the end of a branch: {run: "if true; then ! grep -q a log; fi\n./publish.sh", errors: [ignored_failure]}
+a negation at the end of a loop: {run: "for a in b; do ! grep -q a log; done > log\necho", errors: [ignored_failure]}
+a negation at the end of a case: {run: "case $A in a) ! grep -q a log ;; esac\necho", errors: [ignored_failure]}
+a negation at the end: {run: "echo checking\n! grep -q ERROR log"}
+a negation that ends a function: {run: "is_clean() { ! grep -q ERROR log; }\nis_clean\necho done"}
+a negation as a condition: {run: "if ! grep -q a log; then echo a; fi\n! grep -q b log || exit 1\necho done"}
+a bare wait: {run: "./a.sh &\n./b.sh &\nwait", errors: [ignored_failure]}
+a sleep that a signal can end: {run: "sleep 600 & wait"}
+a wait for each job: {run: "./a.sh & pid=$!\nwait \"$pid\"\nwait"}
+a wait for a killed helper: {run: "./proxy.sh &\n./load.sh\nkill $!\nwait"}
+
+# changed_value, secret_in_args
+a default that would be split:
+  job: {params: {customer: {default: Acme Corp}}}
+  run: ./export.sh {{ .params.customer }}
+  errors: [changed_value]
+a choice that would be split:
+  job:
+    params: {school: {choices: [Bridge, North Academy]}}
+    task: {name: python, config: {ARGS: "--schools {{ .params.school }}"}}
+  assets: {main.py: ""}
+  errors: [changed_value]
+a choice of a list that would be split:
+  job: {params: {schools: {choices: [Bridge, North Academy], multiple: true}}}
+  run: ./sync.sh {{ join "," .params.schools }}
+  errors: [changed_value]
+a choice in quotes:
+  job: {params: {school: {choices: [Bridge, North Academy]}}}
+  run: ./sync.sh "{{ .params.school }}"
+a choice that is only compared:
+  job: {params: {school: {choices: [Bridge, North Academy]}}}
+  run: ./sync.sh {{ if eq .params.school "North Academy" }}--all --north{{ end }}
+an item that would be split: {job: {for_each: [a b]}, run: "echo {{ .item }}", errors: [changed_value]}
+values that only a run has: {job: {params: {customer: {}}}, run: "./export.sh {{ .params.customer }} {{ .secret.TOKEN }}"}
+a secret as an argument:
+  job: {task: {name: python, config: {ARGS: "--token {{ shellQuote .secret.TOKEN }}"}}}
+  assets: {main.py: ""}
+  errors: [secret_in_args]
+an argument that depends on a secret:
+  job: {task: {name: python, config: {ARGS: "{{ if .secret.TOKEN }}--log-in{{ end }}"}}}
+  assets: {main.py: ""}
+
+# a dollar sign before an action
+a dollar sign in a script: {run: "echo ${{ .DSTART }}", errors: [unnamed]}
+a dollar sign in a script asset: {job: {task: {name: shell}}, assets: {script.sh: "echo ${{ .DSTART }}"}, errors: [unnamed]}
+a dollar sign in an item: {job: {for_each: "${{ .DSTART }}"}, errors: [unnamed]}
+deliberate dollar signs: {run: "echo \\${{ .DSTART }} '$${{ .DSTART }}$$' '{{ \"$\" }}{{ .DSTART }} {{ \"${{\" }}'"}
+an amount in a report: {assets: {report.txt: "Total: ${{ .DSTART }}"}}
+a dollar sign for a project's own plugin: {job: {task: {name: own, config: {TABLE: "orders${{ .DSTART }}"}}}}
 
 # unordered_steps
 steps that share a folder without an order:

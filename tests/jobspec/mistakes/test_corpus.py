@@ -60,3 +60,12 @@ def test_a_job_gets_its_errors_and_warnings(tmp_path, case):
 def test_each_serious_check_rejects_a_job_unless_it_is_allowed(tmp_path, check):
     case = next(case for case in CORPUS.values() if case.get("errors") == [check])
     assert not any(problem.check for problem in problems_of(tmp_path, case, allow=[check]))
+
+
+@pytest.mark.parametrize(("plugin", "severity"), [("shell", Severity.ERROR), ("own", Severity.WARNING)])
+@pytest.mark.parametrize("value", ["“true”", "echo ${{ .DSTART }}"])
+def test_pasted_syntax_only_warns_for_a_projects_own_plugin(tmp_path, plugin, severity, value):
+    job = f"version: 3\nname: job\nowner: me\ntask:\n  name: {plugin}\n  config:\n    SCRIPT: {value}\n"
+    write(tmp_path, {"optimus.yaml": PROJECT, "plugins/optimus-plugin-own.yaml": PLUGIN, "jobs/job/job.yaml": job})
+    problems = validate(load_folder(tmp_path)).problems
+    assert [problem.severity for problem in problems if problem.key == "task.config.SCRIPT"] == [severity]

@@ -652,7 +652,7 @@ EVERYTHING = "{{ range $name, $value := . }}{{ $name }}={{ toJson $value }} {{ e
 
 @pytest.mark.parametrize(
     "value",
-    ["login {{ .secret.KEY }}", "echo '{{ toJson . }}'", EVERYTHING, "{{ with $ }}{{ toJson .secret }}{{ end }}"],
+    ["login {{ .secret.KEY }}", "echo '{{ toJson . }}'", EVERYTHING, "{{ with $ }}'{{ toJson .secret }}'{{ end }}"],
 )
 @pytest.mark.parametrize(
     ("name", "key", "executor"),
@@ -688,7 +688,7 @@ def test_a_script_that_asks_for_a_secret_and_does_not_hold_it_runs_as_ever() -> 
     found = apart(of, "container")
     assert found.secrets == {}
     made = launch(of, "container", found.environment, "docker", found.secrets)
-    assert made.entrypoint == ("/bin/sh", "-c", 'exec /bin/sh -c "$COMMAND"')
+    assert made.entrypoint == ("/bin/sh", "-ec", 'exec /bin/sh -ec "$COMMAND"')
 
 
 @pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}"])
@@ -699,9 +699,9 @@ def test_a_script_without_a_secret_is_an_argument_of_its_shell(value: str) -> No
 
 
 @pytest.mark.parametrize("value", ["echo .secret.KEY", "echo {{ .DSTART }}", "{{/* .secret.KEY */}} "])
-def test_a_container_command_without_a_secret_runs_the_entrypoint_of_the_plugin(value: str) -> None:
+def test_a_container_command_without_a_secret_runs_in_a_shell_that_stops_at_failures(value: str) -> None:
     of = script("container", "COMMAND", value)
-    entrypoint = ("/bin/sh", "-c", 'exec /bin/sh -c "$COMMAND"')
+    entrypoint = ("/bin/sh", "-ec", 'exec /bin/sh -ec "$COMMAND"')
     made = launch(of, "container", compiled(of, "container").environment, "docker")
     assert made.entrypoint == (entrypoint if "*/" not in value else None)
 

@@ -7,14 +7,11 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.mistakes.events import ignored_event
+from agent.jobspec.checks.mistakes.ignored_failures import ignored_failures
 from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.checks.mistakes.param_uses import misleading_comparisons, misprinted_params
 from agent.jobspec.checks.mistakes.repository import missing_repository
-from agent.jobspec.checks.mistakes.shell_scripts import (
-    ignored_failures,
-    ignored_failures_in_lists,
-    unseen_artifacts,
-)
+from agent.jobspec.checks.mistakes.shell_scripts import unseen_artifacts
 from agent.jobspec.checks.mistakes.shell_syntax import literal_shell_syntax
 from agent.jobspec.checks.mistakes.step_order import unordered_steps
 from agent.jobspec.checks.mistakes.variables import removed_variables
@@ -30,7 +27,6 @@ _CHECKS: Final = (
     removed_variables,
     ignored_event,
     ignored_failures,
-    ignored_failures_in_lists,
     wrong_folder,
     missing_repository,
     unseen_artifacts,

@@ -24,6 +24,8 @@ from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.known_values import Use, uses
 
 ACTION: Final = re.compile(r"\{\{(?:(?!\{\{).)*?\}\}", re.DOTALL)
+STAND_IN: Final = "0"
+"""What the checks read in place of a template's action. It is valid in a shell and in Python."""
 _VALUE: Final = "config"  # the name of a template that is not an asset
 
 
@@ -119,8 +121,8 @@ class JobCode:
 
 
 def without_actions(text: str) -> str:
-    """Return a template with a number in place of each action, which is valid in a shell and in Python."""
-    return ACTION.sub("0", text) if "{{" in text else text
+    """Return a template with STAND_IN in place of each action."""
+    return ACTION.sub(STAND_IN, text) if "{{" in text else text
 
 
 def at_use(problem: Problem, use: Use) -> Problem:

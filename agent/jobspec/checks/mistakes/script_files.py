@@ -10,8 +10,9 @@ from typing import Final
 
 from agent.jobspec.checks.mistakes.python_parts import python_parts
 from agent.jobspec.checks.mistakes.script_parts import Part
-from agent.jobspec.checks.mistakes.shell_parts import is_shell_script, makefile_part, other_part, shell_parts
+from agent.jobspec.checks.mistakes.shell_parts import makefile_part, other_part, shell_parts
 from agent.jobspec.checks.script_reads import parsed_python
+from agent.jobspec.shell.shebang import is_shell_script
 
 # What `reached` parses for one instance (P12). Without a bound, each job that imports a large library takes seconds.
 FILES_MAX: Final = 100

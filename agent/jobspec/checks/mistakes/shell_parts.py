@@ -4,31 +4,22 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from agent.jobspec.checks.mistakes.script_parts import VARIABLES, Access, Part, module_paths, paths_in, words_in
+from agent.jobspec.shell.parser import parse
+from agent.jobspec.shell.quoting import Quoting, spans
+from agent.jobspec.shell.syntax import Command, Function, commands_in
 
-_SHELL_SHEBANG: Final = re.compile(r"#![^\n]*\b(ba|da|k|z|a)?sh\b")
-_SHELL_TOKEN: Final = re.compile(
-    r"""
-    (?<!<)<<-?[ \t]*(?P<quote>['"\\]?)(?P<end>[A-Za-z_]\w*)['"]?(?P<rest>[^\n]*)
-        (?P<document>.*?)(?:^[ \t]*(?P=end)$|\Z)
-    | (?P<string>"(?:\\.|[^"\\])*+"?)
-    | (?P<literal>'[^']*'?)
-    | \\.
-    | (?<![^\s;])\#[^\n]*
-    """,
-    re.VERBOSE | re.DOTALL | re.MULTILINE,
-)
-_FUNCTION: Final = re.compile(  # only the usual layout, with both braces at the start or end of a line
-    r"^(?=function |[\w-]+ *\(\))(?:function )?(?P<name>[\w-]+) *(?:\(\))?\s{0,3}\{ *\n(?P<body>.*?)(?:^\}|\Z)",
-    re.DOTALL | re.MULTILINE,
-)
-_SUBSTITUTION: Final = re.compile(r"\$\([^()]*\)")
-_SEPARATOR: Final = re.compile(r"[\s;&|()`<>]")
+_ESCAPE: Final = re.compile(r"\\.", re.DOTALL)
+_NEVER_EXPANDED: Final = {
+    Quoting.SINGLE: "''",
+    Quoting.ESCAPES: "''",
+    Quoting.LITERAL_DOCUMENT: "",
+    Quoting.COMMENT: "",
+}
 _MODULE_OPTION: Final = re.compile(r"\s-m\s+([\w.]+)")
-_SOURCED: Final = re.compile(r"(?:^|[;&|({]|\b(?:then|else|do|if)\b)[ \t]*(?:\.|source)[ \t]+([^;&|\n]+)", re.MULTILINE)
 _SETS_ANYTHING: Final = re.compile(
     r"""\beval\b|\b(?:export|declare|env)[ \t]+(?:-\w+[ \t]+)?"?[$`]"""
     r"|--env-file\b|\b(?:dotenvx?|direnv|envdir|doppler)[ \t]"  # programs that start another with more variables
@@ -59,55 +50,35 @@ _IN_OTHER_LANGUAGES: Final = {
 }
 
 
-def is_shell_script(text: str) -> bool:
-    """Return whether a script that is started by a shell also runs in one."""
-    return not text.startswith("#!") or bool(_SHELL_SHEBANG.match(text))
-
-
-def shell_code(text: str, *, keep_text: bool = True) -> str:
-    """Return a shell script without what is never expanded: comments, escapes, and text in single quotes.
-
-    keep_text: whether to keep double-quoted strings and here-documents.
-    """
-
-    def kept(token: re.Match[str]) -> str:
-        if token["end"]:
-            has_text = keep_text and not token["quote"]
-            return token["rest"] + (re.sub(r"\\.", "", token["document"]) if has_text else "")
-        if token["string"] and keep_text:
-            return re.sub(r"\\.", "", token["string"])
-        return "''" if token["string"] or token["literal"] else ""
-
-    return _SHELL_TOKEN.sub(kept, text)
-
-
-def shell_commands(text: str) -> list[list[str]]:
-    """Return the unquoted words of each command in a script, with `>` and `<` as words. Prose becomes the word TEXT."""
-
-    def unquoted(token: re.Match[str]) -> str:
-        if token["end"]:
-            return token["rest"]
-        quoted = (token["string"] or token["literal"] or "")[1:-1]
-        if token["string"] and (substitutions := _SUBSTITUTION.findall(quoted)):
-            return "".join(substitutions)
-        return "TEXT" if _SEPARATOR.search(quoted) else quoted
-
-    code = _SHELL_TOKEN.sub(unquoted, text)
-    commands = (re.findall(r"[<>]+|[^\s<>]+", command) for command in re.split(r"[;&|()`\n]", code))
-    return list(filter(None, commands))
+def shell_code(text: str) -> str:
+    """Return a shell script without what is never expanded: comments, escapes, and text in single quotes."""
+    pieces = ((text[start:end], context.quoting) for start, end, context in spans(text))
+    return "".join(_NEVER_EXPANDED.get(quoting, _ESCAPE.sub("", piece)) for piece, quoting in pieces)
 
 
 def shell_parts(file: str, text: str) -> tuple[Part, ...]:
     """Split a shell script, because a caller uses only some functions of a library that it sources."""
-    functions = (_shell_part(file, match["name"], match["body"]) for match in _FUNCTION.finditer(text))
-    return (_shell_part(file, "", _FUNCTION.sub("", text)), *functions)
+    functions = []
+    other_texts = []
+    other_commands = []
+    position = 0
+    for statement in parse(text).body.statements:
+        if isinstance(statement, Function):
+            functions.append(_shell_part(file, statement.name, text[statement.span], commands_in(statement)))
+            other_texts.append(text[position : statement.span.start])
+            position = statement.span.stop
+        else:
+            other_commands += commands_in(statement)
+    return (_shell_part(file, "", ":".join([*other_texts, text[position:]]), other_commands), *functions)
 
 
-def _shell_part(file: str, definition: str, text: str) -> Part:
+def _shell_part(file: str, definition: str, text: str, commands: Sequence[Command]) -> Part:
     code = shell_code(text)
-    sourced = {"".join(words_in(line)[-1:]) for line in _SOURCED.findall(code) if "activate" not in line}
-    uncommented = re.sub(r"(?<!\S)#.*", "", text)
-    makefile = {"Makefile"} if re.search(r"\bmake\b", shell_code(text, keep_text=False)) else set()
+    operands = ("".join(command.values[1:2]) for command in commands if command.values[:1] in (["."], ["source"]))
+    sourced = {"".join(words_in(operand)[-1:]) for operand in operands if "activate" not in operand}
+    uncommented = "".join(text[start:end] for start, end, context in spans(text) if context.quoting != Quoting.COMMENT)
+    runs_make = any(posixpath.basename(word) == "make" for command in commands for word in command.values)
+    makefile = {"Makefile"} if runs_make else set()
     return Part(
         file,
         definition,

@@ -12,12 +12,12 @@ from typing import Final
 from agent.jobspec.checks.mistakes.job_code import ACTION, JobCode
 from agent.jobspec.checks.mistakes.script_files import parts_of
 from agent.jobspec.checks.mistakes.script_parts import Part
-from agent.jobspec.checks.mistakes.shell_parts import is_shell_script
 from agent.jobspec.checks.script_reads import parsed_python
 from agent.jobspec.environment import env_of
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
+from agent.jobspec.shell.shebang import is_shell_script
 from agent.project.checks.script_paths.python import add_python_paths
 from agent.project.checks.script_paths.settings import settings_read_by
 from agent.project.checks.script_paths.shell import add_shell_paths

@@ -7,25 +7,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import dropwhile
 from typing import Final
 
+from agent.jobspec.shell.parser import parse
+from agent.jobspec.shell.syntax import Command, Node, Substitution, Word, children
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses, Use, is_relative, looks_like_path
 
-_IGNORED: Final = re.compile(r"""(?ms)<<-?[ \t]*['"]?(\w+)['"]?([^\n]*)\n.*?^[ \t]*\1$|(?<!\S)#[^\n]*|\\\n""")
-_OWN_FOLDER: Final = re.compile(
-    r"\$\((?:dirname|cd|pwd|realpath|readlink)\b(?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)"
-    r"|`(?:dirname|cd|pwd)\b[^`]*`|\$\{(?:0|BASH_SOURCE[^%}]*)%/\*\}|\$\{?PWD\b\}?|\$\{?JOB_DIR\}?/in\b"
-)
-_SUBSTITUTION: Final = re.compile(r"\$\(([^()]*)\)|`([^`]*)`")
-_TOKEN: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^\s"';&|<>()])+|>+|<|[;&|()\n]""")
-_ENDS_COMMAND: Final = frozenset(";&|()\n")
+_OWN_FOLDER: Final = re.compile(r"\$\{(?:0|BASH_SOURCE[^%}]*)%/\*\}|\$\{?PWD\b\}?|\$\{?JOB_DIR\}?/in\b")
 _VARIABLE: Final = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?[-=]([^}]*)|[^}]*)\})")
 _ASSIGNMENT: Final = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _OUTPUT_OPTION: Final = re.compile(r"-[oO]|--(?:out|dest|target|to\b|log)[\w-]*")
-_NESTING_MAX: Final = 3
 _WORD_MAX: Final = 1024
 
-_KEYWORDS: Final = frozenset({"if", "then", "elif", "else", "while", "until", "do", "!", "{", "exec", "time"})
-_DECLARES: Final = frozenset({"export", "local", "readonly", "declare", "env"})
-_BEFORE_PROGRAM: Final = _KEYWORDS | _DECLARES
+_PRINTS_OWN_FOLDER: Final = frozenset({"dirname", "cd", "pwd", "realpath", "readlink"})
+_BEFORE_PROGRAM: Final = frozenset({"exec", "time", "export", "local", "readonly", "declare", "env"})
 _IGNORES_PATHS: Final = frozenset({"echo", "printf", "rm", "git", "case"})
 _WRITES_ALL: Final = frozenset({"touch", "tee"})
 _WRITES_LAST: Final = frozenset({"cp", "mv", "ln", "rsync", "scp"})
@@ -37,32 +30,43 @@ _UNPACKS: Final = re.compile(r"unzip |git (?:clone|init) |tar (?:-?\w*x|--extrac
 def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str]) -> dict[str, str]:
     """Record the paths in a script, and return its variables."""
     variables = dict(environment)
-    for command in _commands(script):
-        words = [_expanded(word, variables) for word in command]
+    for command in _commands(parse(script).body):
+        for redirection in command.redirections:
+            if redirection.reads_file or redirection.writes_file:
+                uses.add([_value(redirection.target, variables)], Use.READS if redirection.reads_file else Use.WRITES)
+        words = [_value(word, variables) for word in (*command.assignments, *command.words)]
         while words and (words[0] in _BEFORE_PROGRAM or "=" in words[0]):
             if assignment := _ASSIGNMENT.fullmatch(words.pop(0)):
                 variables[assignment[1]] = assignment[2]
-        if words := _without_redirections(uses, words):
+        if words := _without_output_options(uses, words):
             _add_command(uses, words[0], words[1:])
     return variables
 
 
-def _commands(script: str) -> Iterator[list[str]]:
-    """Yield the words of each command, and then those of the commands in `$(...)`."""
-    code = _OWN_FOLDER.sub(".", _IGNORED.sub(lambda ignored: ignored[2] or " ", script))
-    nested: list[str] = []
-    for _level in range(_NESTING_MAX):
-        if not (substitutions := _SUBSTITUTION.findall(code)):
-            break
-        nested += map("".join, substitutions)
-        code = _SUBSTITUTION.sub(UNKNOWN, code)
-    words: list[str] = []
-    for word in _TOKEN.findall("\n".join([code, *nested, ""])):
-        if word in _ENDS_COMMAND:
-            yield words
-            words = []
-        else:
-            words.append(word)
+def _commands(node: Node) -> Iterator[Command]:
+    """Yield the commands in the order in which they run, except for those that only find the script's folder."""
+    if not isinstance(node, Command):
+        for child in children(node):
+            yield from _commands(child)
+        return
+    for substitution in node.substitutions:
+        if not _prints_own_folder(substitution):
+            yield from _commands(substitution.body)
+    yield node
+
+
+def _prints_own_folder(substitution: Substitution) -> bool:
+    first: Node = substitution.body
+    while not isinstance(first, Command) and children(first):
+        first = children(first)[0]
+    return isinstance(first, Command) and first.program in _PRINTS_OWN_FOLDER
+
+
+def _value(word: Word, variables: Mapping[str, str]) -> str:
+    text = word.value
+    for substitution in word.substitutions:
+        text = text[:_WORD_MAX].replace(substitution.text, "." if _prints_own_folder(substitution) else UNKNOWN)
+    return _expanded(_OWN_FOLDER.sub(".", text), variables)
 
 
 def _expanded(word: str, variables: Mapping[str, str]) -> str:
@@ -73,13 +77,13 @@ def _expanded(word: str, variables: Mapping[str, str]) -> str:
     return _VARIABLE.sub(value, word[:_WORD_MAX])[:_WORD_MAX].replace('"', "").replace("'", "")
 
 
-def _without_redirections(uses: PathUses, words: Sequence[str]) -> list[str]:
-    """Record the targets of a command's redirections and output options, and return its other words."""
+def _without_output_options(uses: PathUses, words: Sequence[str]) -> list[str]:
+    """Record the targets of a command's output options, and return its other words."""
     split = (part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word]))
     others = []
     for word in split:
-        if word.startswith(">") or word == "<" or _OUTPUT_OPTION.fullmatch(word):
-            uses.add([next(split, "")], Use.READS if word == "<" else Use.WRITES)
+        if _OUTPUT_OPTION.fullmatch(word):
+            uses.add([next(split, "")], Use.WRITES)
         else:
             others.append(word)
     return others
