@@ -17,7 +17,7 @@ from tests.cli.terminal import UNUSED_URL, prime
 def test_jobs_read_the_values_of_an_env_file(ask: Prime, folder: Path) -> None:
     (folder / ".env").write_text("# of the bank\nexport TOKEN=open\nPASSWORD=\"se $sam\"\n\nLINES='a\nb'\n")
     (folder / "jobs/greet/job.yaml").unlink()
-    shell_job(folder, "check", 'echo "$WORDS"')
+    shell_job(folder, "check", 'echo "$WORDS" | tr a-z A-Z')
     file = folder / "jobs/check/job.yaml"
     words = "{{ .secret.TOKEN }} {{ .secret.PASSWORD }} {{ .secret.LINES }}"
     file.write_text(file.read_text().replace("{SCRIPT", f'{{WORDS: "{words}", SCRIPT'))
@@ -25,14 +25,14 @@ def test_jobs_read_the_values_of_an_env_file(ask: Prime, folder: Path) -> None:
     assert (done.code, done.out.endswith(": TOKEN, PASSWORD, LINES\n")) == (0, True), done.err
     assert ask("job", "apply").code == 0
     assert ask("job", "run", "check", "--wait").code == 0
-    assert ask("run", "logs", "check").out == "open se $sam a\nb\n"
+    assert ask("run", "logs", "check").out == "OPEN SE $SAM A\nB\n"
     assert ask("secret", "import", "-", "--namespace", "sales", stdin="KEY=x\n").code == 0
     assert {"KEY", "TOKEN"} <= {row["name"] for row in ask("secret", "list", "-o", "json").json()["secrets"]}
 
 
 @pytest.mark.parametrize(
     ("text", "line"),
-    [("A=1\n\nsesame\n", 3), ("two words\n", 1), ("9A=sesame\n", 1), ("A=\n", 1), ('A=1\nB="sesame\n', 2)],
+    [("A=1\n\nsesame\n", 3), ("two words\n", 1), ("9A=sesame\n", 1), ("A=${B}\n", 1), ('A=1\nB="sesame\n', 2)],
 )
 def test_a_wrong_line_is_named_without_its_value_and_nothing_is_set(text: str, line: int) -> None:
     done = prime("secret", "import", "-", "--project", "shop", "--host", UNUSED_URL, stdin=text)
@@ -46,36 +46,25 @@ def test_a_value_in_the_name_is_neither_sent_nor_shown(more: tuple[str, ...], co
 
 
 @pytest.mark.slow
-def test_values_that_a_shell_would_expand_get_a_warning(ask: Prime) -> None:
-    expanded = {
-        "BUCKET": "sesame-$STAGE",
-        "LOGS": '"$HOME/sesame"',
-        "DAY": "$(sesame)",
-        "HOST": "`sesame`",
-        "OUT": "~/a",
-    }
-    literal = {"STAGE": "sesame # not $HOME", "QUOTED": "'$STAGE'", "PASSWORD": "pa$word", "TILDE": '"~/a"'}
-    text = "".join(f"export {name}={value}\r\n" for name, value in (expanded | literal).items())
-    done = ask("secret", "import", "-", stdin=text)
-    warnings = [line for line in done.err.splitlines() if line.startswith("warning")]
-    assert (done.code, "sesame" in done.err) == (0, False)
-    assert [line.partition(";")[0].split()[-1] for line in warnings] == list(expanded)
+def test_a_task_gets_empty_values_and_a_failed_pipe_erases_nothing(ask: Prime, folder: Path) -> None:
+    (folder / "jobs/greet/job.yaml").unlink()
+    shell_job(folder, "check", 'echo "[$IMPORTED] [$NEW] [$CLEARED] [$KEPT]"')
+    with (folder / "jobs/check/job.yaml").open("a") as file:
+        file.write("\nsecrets: [IMPORTED, NEW, CLEARED, KEPT]\n")
+    assert ask("secret", "import", "-", stdin="IMPORTED=\nCLEARED=a\nKEPT=b\n").code == 0
+    assert ask("secret", "import", "-", "--skip-empty", stdin="KEPT=\n").code == 0
+    assert [ask("secret", "set", name, stdin="").code for name in ("NEW", "KEPT")] == [0, 2]
+    assert ask("secret", "set", "CLEARED", "--file", "/dev/null").code == 0
+    assert ask("job", "apply").code == 0
+    assert ask("job", "run", "check", "--wait").code == 0
+    assert ask("run", "logs", "check").out == "[] [] [] [b]\n"
 
 
-@pytest.mark.slow
-def test_empty_values_are_skipped_on_request_and_references_get_a_warning(ask: Prime) -> None:
-    text = "GONE=x\nGONE=\nLATER=''\nLATER=sesame\nURL=db://${DB_HOST}/sesame\nPRICE=$5\n"
-    refused = ask("secret", "import", "-", stdin=text)
-    assert (refused.code, "--skip-empty" in refused.err) == (2, True)
-    done = ask("secret", "import", "-", "--skip-empty", stdin=text)
-    assert (done.code, done.out.endswith(": LATER, URL, PRICE\n")) == (0, True), done.err
-    (warning,) = [line for line in done.err.splitlines() if line.startswith("warning")]
-    assert ("URL" in warning, "PRICE" in warning, "GONE" in done.err, "sesame" in done.err) == (
-        True,
-        False,
-        True,
-        False,
-    )
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_a_file_in_another_encoding_is_named(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "shop.env").write_text("A=größe\n", encoding=encoding)
+    done = prime("secret", "import", str(tmp_path / "shop.env"), "--project", "shop", "--host", UNUSED_URL)
+    assert (done.code, "shop.env" in done.err, "base64" in done.err) == (2, True, False)
 
 
 @pytest.mark.slow

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Collection
 from pathlib import Path
@@ -198,15 +197,19 @@ def set_secret(
         cure = f"give only the name, and enter the value when asked or pipe it in: `{command} < FILE`"
         refused(Refused(422, "invalid_name", f"invalid secret name: expected {NAME_RULE}; {cure}"))
     if file is None and sys.stdin.isatty():
-        value = click.prompt("value", hide_input=True, confirmation_prompt=True)
+        value = click.prompt("value", default="", show_default=False, hide_input=True, confirmation_prompt=True)
+        got_nothing = False
     else:
-        value = _text(file.read() if file is not None else sys.stdin.buffer.read())
-    if not value:
-        fail(f"the value of {name} is empty; pipe it in, or name a file with --file", USAGE)
+        data = file.read() if file is not None else sys.stdin.buffer.read()
+        value = _text(data)
+        got_nothing = file is None and not data  # as from a command that has failed
     project = project_name(project)
     _create_if_missing(client, project, namespace)
+    if got_nothing and _is_stored(client, project, namespace, name):
+        hint = f"to replace it with an empty value, run `{command} --file /dev/null`"
+        fail(f"stdin is empty, so {name} keeps its value", USAGE, hint=hint)
     client.put(("projects", project, "secrets", name), {"value": value, "namespace": namespace})
-    click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}")
+    click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}{'' if value else ' to an empty value'}")
     _note_short_secret(name, value.strip())
     secrets = client.get(("projects", project, "secrets"))
     if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets["external"]):
@@ -217,6 +220,11 @@ def set_secret(
                 f"note: {row['name']} is a separate secret, which `.secret.{row['name']}` reads; "
                 f"remove the one that you no longer need: prime secret delete {row['name']}"
             )
+
+
+def _is_stored(client: api.Client, project: str, namespace: str, name: str) -> bool:
+    secrets = client.get(("projects", project, "secrets"))["secrets"]
+    return any((row["name"], row["namespace"]) == (name, namespace) for row in secrets)
 
 
 def _note_short_secret(name: str, value: str) -> None:
@@ -244,7 +252,7 @@ def _create_if_missing(client: api.Client, project: str, namespace: str) -> None
 
 @secret.command("import")
 @click.argument("file", required=False, default=".env", type=click.File("rb"))
-@click.option("--skip-empty", is_flag=True, help="Skip empty values in a .env file instead of rejecting it.")
+@click.option("--skip-empty", is_flag=True, help="Skip the empty values in a .env file.")
 @click.option("--namespace", default="", help="Restrict to this namespace.")
 @project_option
 @online
@@ -253,10 +261,10 @@ def import_secrets(
 ) -> None:
     """Import secrets from a .env file, or an Airflow capture or export. Use - for stdin.
 
-    A .env file contains NAME=VALUE lines. Values can be quoted, and $ is not expanded. Connection and Variable exports
-    can be JSON or YAML, including Astronomer's airflow_settings.yaml. Importing a capture or Airflow's compose file
-    also sets the secrets named by `prime init`. Nothing is imported from an invalid file, except that a capture's
-    unusable values are skipped individually, with exit code 1.
+    A .env file contains NAME=VALUE lines. ${NAME} expands to an earlier line's value, except in single quotes.
+    Connection and Variable exports can be JSON or YAML, including Astronomer's airflow_settings.yaml. Importing a
+    capture or Airflow's compose file also sets the secrets named by `prime init`. Nothing is imported from an invalid
+    file, except that a capture's unusable values are skipped individually, with exit code 1.
     """
     values, keys, left_out = _read_file(file, skip_empty=skip_empty)
     project = project_name(project)
@@ -357,62 +365,19 @@ def _read_export(text: str, file: str) -> tuple[dict[str, str], dict[str, str]]:
 
 def _read_env(text: str, file: str, *, skip_empty: bool) -> dict[str, str]:
     """Return the variables of a .env file. Exits with code 2 if an agent would refuse one. Values are never shown."""
-    from io import StringIO
+    from agent.cli.project.env_file import read_env
 
-    from dotenv.parser import parse_stream
-
-    from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX, SECRET_NAME
-
-    values: dict[str, str] = {}
-    problems: list[str] = []
-    empty: list[str] = []
-    written: dict[str, str] = {}  # the values as the file has them, with their quotes
-    for binding in parse_stream(StringIO(text)):
-        name = binding.key
-        value = binding.value
-        if binding.error or (name is not None and value is None):
-            problem = "expected NAME=VALUE, with matching quotes"
-        elif name is None:
-            continue  # a comment or an empty line
-        elif not SECRET_NAME.fullmatch(name):
-            problem = f"invalid name: expected {NAME_RULE}"
-        elif not value and skip_empty:
-            values.pop(name, None)  # the last line for a name counts
-            empty.append(name)
-            continue
-        elif not value:
-            problem = f"{name} has no value; `prime secret import --skip-empty` skips such lines"
-        elif "\0" in value or len(value.encode()) > SECRET_BYTES_MAX:
-            problem = f"{name}: expected at most {SECRET_BYTES_MAX} bytes, without a NUL character"
-        else:
-            values[name] = value
-            written[name] = binding.original.string.partition("=")[2].strip()
-            continue
-        line = binding.original.line + len(binding.original.string) - len(binding.original.string.lstrip("\r\n"))
-        problems.append(f"{file}:{line}: {problem}")
+    values, problems = read_env(text)
+    for line, problem in problems:
+        formatting.note(f"{file}:{line}: {problem}")
     if problems:
-        for problem in problems:
-            formatting.note(problem)
         fail(f"nothing was set: {count(len(problems), 'error')}", USAGE)
-    if skipped := [name for name in dict.fromkeys(empty) if name not in values]:
-        formatting.note(f"skipped {count(len(skipped), 'empty value')}: {listed(skipped)}")
-    elif not values:
+    if not values:
         fail(f"{file} has no secrets: expected lines such as NAME=VALUE", USAGE)
-    if literal := [name for name, value in values.items() if re.search(r"\$\{[A-Za-z_][^}]*\}", value)]:
-        formatting.note(f"warning: {file}: ${{NAME}} is not expanded in {listed(literal)}; write out the full value")
-    _warn_of_shell_syntax(file, {name: written[name] for name in values if name not in literal}, {*values, *empty})
-    return values
-
-
-def _warn_of_shell_syntax(file: str, written: dict[str, str], defined: Collection[str]) -> None:
-    """Warn about the values that a shell would expand when it sources the file, which a crontab line often does."""
-    from agent.jobspec.checks.mistakes.shell_parts import shell_code
-    from agent.jobspec.files.unexpanded import shell_syntax
-
-    for name, text in written.items():
-        expanded = shell_code(f"={text}").removeprefix("=")
-        if found := shell_syntax(expanded, defined) or ("`...`" if re.search(r"`.+`", expanded) else ""):
-            formatting.note(f"warning: {file}: {found} is not expanded in {name}; write out the full value")
+    skipped = [name for name, value in values.items() if skip_empty and not value]
+    if skipped:
+        formatting.note(f"skipped {count(len(skipped), 'empty value')}: {listed(skipped)}")
+    return {name: value for name, value in values.items() if name not in skipped}
 
 
 def _text(data: bytes) -> str:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from io import StringIO
 from typing import Final
 
-from dotenv import dotenv_values
-
+from agent.cli.project.env_file import read_env
 from agent.project.passwords import find_passwords
 
 _SECRET_NAME: Final = re.compile(r"(?i)PASS|SECRET|TOKEN|CREDENTIAL|WEBHOOK|._PWD|(?:KEY|AUTH|DSN|_PW|_PAT)(?:_|$)")
@@ -38,11 +36,11 @@ def has_password(text: str) -> bool:
 
 def quoted_secret(value: str) -> str | None:
     """Return a value as a .env file must spell it, or None if there is no such spelling."""
-    escaped = value.replace("\\", "\\\\").replace("'", "\\'")
-    if not value.endswith("\\"):  # which would escape the closing quote, even if it is doubled
-        return f"'{escaped}'"
-    is_plain = not value.startswith(("'", '"'))
-    return value if is_plain and dotenv_values(stream=StringIO(f"A={value}"), interpolate=False)["A"] == value else None
+    escaped = value.replace("\\", "\\\\").replace('"', '\\"')
+    for spelling in (f"'{value}'", f'"{escaped}"'):
+        if read_env(f"A={spelling}\nB='\"'\n") == ({"A": value, "B": '"'}, []):  # it must not run into the next line
+            return spelling
+    return None
 
 
 def secrets_file(secrets: Mapping[str, str]) -> str:

@@ -23,12 +23,13 @@ _NAMED: Final = re.compile(r"\.(partition_)?secret\.(\w+)")
 
 
 def secret_values(index: JobIndex, jobs: Iterable[str], environment: Environment) -> dict[str, str]:
-    """Return the secrets that these jobs read, omitting those without a value. No other variable becomes a secret."""
+    """Return the secrets that these jobs read, omitting those that are unset. No other variable becomes a secret."""
     names = {name for job in jobs for name in _names_read(index.folder, index.job(job))}
     values = {}
     for name in sorted(names):
         source = _source(name, environment)
-        if value := source if isinstance(source, str) else os.environ.get(source.name, ""):
+        value = source if isinstance(source, str) else os.environ.get(source.name)
+        if value is not None:
             values[name] = value
     return values
 
@@ -43,11 +44,12 @@ def _advised(problem: Mapping[str, Any], environment: Environment) -> Mapping[st
     if problem.get("code") != Code.NO_SECRET:
         return problem
     source = _source(problem["name"], environment)
-    if isinstance(source, str):
-        hint = f"give it a value in {environment.name}.secrets in environments.yaml"
-    else:
-        hint = f"set the {source.name} environment variable"
-    return {**problem, "message": f"secret {problem['name']} is missing or empty", "hint": hint}
+    variable = source.name if isinstance(source, EnvironmentVariable) else problem["name"]
+    return {
+        **problem,
+        "message": f"secret {problem['name']} is missing",
+        "hint": f"set the {variable} environment variable",
+    }
 
 
 def _source(name: str, environment: Environment) -> Secret:
