@@ -330,13 +330,15 @@ async def test_what_cannot_be_sent_warns_at_apply_and_says_why_p11(
     async with receiver() as server, prime(tmp_path) as agent, delivering(agent, pagerduty_url=server.url):
         behavior = (
             "  notify:\n    - {on: success, channels: ['slack://#x', 'pagerduty://y']}\n"
-            + hook_to(f"{server.url}/{{{{.secret.NONE}}}}")
+            + hook_to(f"{server.url}/{{{{.proj.NONE}}}}")
             + f"    - on: job_success\n      endpoints: [{{url: '{server.url}/latest'}}]\n"
         )
         warnings = await apply(agent, job("job", behavior))
         assert len(warnings) == 3
         await run(agent, "job")
-        await agent.until(lambda: agent.replica.table.rows.events_given_up == 4)
+        await agent.until(lambda: agent.replica.table.rows.events_given_up == 2)
+        await agent.until(lambda: all(event.tries for event in agent.replica.table.rows.events.values()))
+        assert waiting(agent) == 2  # for their secrets
         errors = [event["error"] for event in await listed(agent)]
         values = ("NOTIFY_PAGERDUTY_Y", "NOTIFY_SLACK_X", " NONE", "address")
         assert [sum(value in error for error in errors) for value in values] == [1, 1, 1, 1]
@@ -523,3 +525,13 @@ def test_what_an_answer_says_of_the_next_try(asked: dict[str, str], wait_ms: int
             assert "503" in result.error
 
     body()
+
+
+@in_loop
+async def test_an_alert_waits_for_its_missing_secret(tmp_path: Path) -> None:
+    async with receiver() as server, prime(tmp_path) as agent, delivering(agent):
+        await apply(agent, job("job", WEBHOOK.format(url=f"{server.url}/taken")))
+        await run(agent, "job")
+        await agent.until(lambda: any(event.tries for event in agent.replica.table.rows.events.values()))
+        await secret(agent, "TOKEN", "s3cret")
+        await server.until(lambda: server.got["/taken"])

@@ -42,7 +42,11 @@ _NOT_OURS: Final = frozenset({"host", "content-length", "transfer-encoding", "co
 
 
 class NotificationError(Exception):
-    """A notification cannot be sent to an endpoint, and another try would not help. The message contains no secret."""
+    """A notification cannot be sent to an endpoint. The message contains no secret."""
+
+
+class MissingSecret(NotificationError):
+    """A notification needs a secret that does not exist. Another try helps once someone has set it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -338,7 +342,7 @@ def own_body(
     try:
         return webhook_body.rendered(target.webhook.body, address.context, event, budget or Budget())
     except webhook_body.BodyError as error:
-        raise NotificationError(str(error)) from None
+        raise (MissingSecret if error.lacks_secret else NotificationError)(str(error)) from None
 
 
 def secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> tuple[str, str]:
@@ -359,7 +363,7 @@ def secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> tuple[s
         if target.scheme == SLACK and not (is_token or _HTTP_URL.match(value) or isinstance(secrets, Masked)):
             raise unusable(target, name, "expected a bot token (xoxb-...) or the URL of an incoming webhook")
         return name, value
-    raise NotificationError(
+    raise MissingSecret(
         f"{target.channel} cannot be notified: there is no secret {general} (nor {' or '.join(own)}); "
         "set it with `prime secret set`"
     )
@@ -382,4 +386,5 @@ def _rendered(text: str, context: Mapping[str, object], what: str, budget: Budge
             raise NotificationError(f"{what} cannot be rendered: the webhooks' templates take too many steps") from None
         # A key that is not in the text itself may be derived from a secret.
         named = f": there is no {error.key}" if error.key is not None and error.key in text else ""
-        raise NotificationError(f"{what} cannot be rendered{named}") from None
+        kind = MissingSecret if webhook_body.lacks_secret(error, text) else NotificationError
+        raise kind(f"{what} cannot be rendered{named}") from None

@@ -13,6 +13,7 @@ from agent.jobspec.template import Budget, TemplateError, evaluate, parse
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template.quoting import to_json
 from agent.jobspec.template.values import from_context
+from agent.jobspec.template_lookups import SECRET_ROOTS
 
 BYTES_MAX: Final = 256 * 1024  # of a rendered body (P12)
 _TIME: Final = "2026-01-02T00:00:00Z"
@@ -45,7 +46,16 @@ _OWN_OBJECT: Final = {"problem": "problem", "doubtful": "problem", "stale": "pro
 
 
 class BodyError(Exception):
-    """A body cannot be rendered. The message contains no secret."""
+    """A body cannot be rendered. The message contains no secret. lacks_secret: it reads one that does not exist."""
+
+    def __init__(self, message: str, *, lacks_secret: bool = False) -> None:
+        super().__init__(message)
+        self.lacks_secret = lacks_secret
+
+
+def lacks_secret(error: Exception, text: str) -> bool:
+    """Return whether a template has failed at a secret that does not exist."""
+    return isinstance(error, TemplateError) and any(f".{root}.{error.key}" in text for root in SECRET_ROOTS)
 
 
 def rendered(body: object, context: Mapping[str, object], event: Mapping[str, object], budget: Budget) -> bytes:
@@ -90,7 +100,8 @@ def _evaluated(text: str, context: Mapping[str, object], path: str, budget: Budg
         value = from_context(evaluate(text, context, name=path, budget=budget))
         return value if isinstance(value, str) else json.loads(to_json(budget.spend, value))
     except (TemplateError, ValueRefused) as error:
-        raise BodyError(f"{path} cannot be rendered: {_cause(error.key, text, budget)}") from None
+        message = f"{path} cannot be rendered: {_cause(error.key, text, budget)}"
+        raise BodyError(message, lacks_secret=lacks_secret(error, text)) from None
 
 
 def _cause(key: str | None, text: str, budget: Budget) -> str:

@@ -126,7 +126,7 @@ class Notifier:
         try:
             return await transmit(await self._request(event))
         except NotificationError as error:
-            return DeliveryResult(str(error), final=True)
+            return DeliveryResult(str(error), final=not isinstance(error, notifications.MissingSecret))
         except msgspec.ValidationError:
             return DeliveryResult("this release cannot read the run's bundle")
         except (StoreError, SecretError) as error:

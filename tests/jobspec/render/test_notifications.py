@@ -323,3 +323,17 @@ def test_a_deadline_that_is_none_is_an_error(config: str) -> None:
     text = notify(f"{{on: sla_miss, config: {{{config}}}, channels: ['slack://#a']}}")
     (found,) = parse_job(HEAD % "" + DAILY + text, "job.yaml").problems
     assert found.key == f"behavior.notify[0].config.{config.partition(':')[0]}"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_missing"),
+    [
+        (notify("{on: failure, channels: ['slack://#a']}"), True),
+        (webhook("http://{{.secret.NONE}}"), True),
+        (webhook("http://{{.proj.NONE}}"), False),
+    ],
+)
+def test_a_missing_secret_is_told_from_errors_that_last(text: str, *, is_missing: bool) -> None:
+    with pytest.raises(NotificationError) as found:
+        resolved(text)
+    assert isinstance(found.value, notifications.MissingSecret) == is_missing
