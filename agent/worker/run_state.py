@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
+from itertools import combinations
 from typing import Final
 
 import msgspec
@@ -61,8 +62,11 @@ class RunStates:
             return msgspec.json.encode(await self._load(run))
         loaded = await self._loaded(run)
         before = frozenset(_plan(run, attempt).after)
-        digests = [one.outputs for one in run.instances if one.plan.name in before and one.outputs is not None]
+        writers = {one.plan.name: one.outputs for one in run.instances if one.plan.name in before and one.outputs}
+        digests = [*writers.values()]
         value, conflicts = await asyncio.to_thread(self._merged, loaded.value, digests)
+        if conflicts:
+            await asyncio.to_thread(self._refuse_unordered, run, loaded.value, writers)
         unsaved = await asyncio.to_thread(self._check_unsaved, run.bundle, loaded, digests)
         outputs = msgspec.json.encode(await self._save(attempt, run, loaded, value))
         if unsaved:
@@ -168,11 +172,39 @@ class RunStates:
             f"`allow: [{Check.UNSAVED_STATE}]` if these are ordinary outputs"
         )
 
+    def _refuse_unordered(self, run: Run, loaded: state.State, outputs: Mapping[str, str]) -> None:
+        """Raise ValueError if two steps disagree on a key, and neither follows the other. outputs: hashes, by step."""
+        if is_from_airflow(self._job(run.bundle)):
+            return
+        found = {name: state.changes_in(self._renderer.blobs.get(digest)) for name, digest in outputs.items()}
+        changes = {name: state.as_changes(one) for name, one in found.items() if one}
+        upstreams = {name: _upstreams(run, name) for name in changes}
+        for first, second in combinations(changes, 2):
+            if first in upstreams[second] or second in upstreams[first]:
+                continue
+            if conflicts := state_merge.merged(loaded, (changes[first], changes[second])).conflicts:
+                raise ValueError(
+                    f"the state was not saved, because the steps {first} and {second} both changed "
+                    f"{listed([shorten(key) for key in conflicts])}, and neither runs after the other; give each "
+                    f"its own key, or add `after: [{first}]` to {second} if its value should win"
+                )
+
     def _merged(self, loaded: state.State, outputs: Iterable[str]) -> tuple[state.State, list[str]]:
         """Return the state after the changes in some outputs, and the keys on which they disagree."""
         found = (state.changes_in(self._renderer.blobs.get(digest)) for digest in outputs)
         merged = state_merge.merged(loaded, map(state.as_changes, found))
         return state.changed(loaded, merged.changes), merged.conflicts
+
+
+def _upstreams(run: Run, name: str) -> set[str]:
+    """Return the instances that end before this one starts."""
+    found = set[str]()
+    pending = [name]
+    while pending:
+        if (instance := run.instance(pending.pop())) is not None:
+            pending += {*instance.plan.after} - found
+            found.update(instance.plan.after)
+    return found
 
 
 def _plan(run: Run, attempt: LocalAttempt) -> InstancePlan:

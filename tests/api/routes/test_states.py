@@ -302,6 +302,16 @@ async def test_two_steps_move_their_own_bookmarks_and_a_lost_change_is_a_warning
         assert "other" in save["attempts"][0]["message"]
 
 
+@pytest.mark.parametrize(("other", "state"), [("a", "success"), ("b", "failed")])
+@in_loop
+async def test_unordered_steps_that_disagree_on_a_key_fail_the_run(tmp_path: Path, other: str, state: str) -> None:
+    async with with_outputs(tmp_path) as house:
+        first, second = (json.dumps({"_state": {"other": value}}) for value in ("a", other))
+        await house.apply(poll(outputs="{}", hooks=[hook("first", "post", first), hook("second", "post", second)]))
+        assert (await run(house.agent))["state"] == state
+        assert (await house.agent.ok("GET", STATE))["value"]["other"] == ("a" if state == "success" else 0)
+
+
 @in_loop
 async def test_plan_and_apply_name_stored_state_that_goes_out_of_use(tmp_path: Path) -> None:
     def keys(response: Any) -> list[list[str]]:
