@@ -108,7 +108,7 @@ def about_passwords(findings: Sequence[Finding], project_file: str) -> str:
 
 def _patterns_for(file: str) -> list[re.Pattern[str]]:
     patterns = list(_ANYWHERE)
-    if file.endswith(_SETTINGS):
+    if file.endswith(_SETTINGS) or posixpath.basename(file).startswith(".env."):
         patterns.append(_IN_SETTINGS)
     if file.endswith(".sql"):
         patterns.append(_IN_SQL)

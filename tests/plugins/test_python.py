@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.worker.start.attempt_folder import AttemptFolder
 from prime._contract import NOT_INSTALLED, WRONG_CONFIG
 from tests.plugins.attempts import Files, Host, finish, wheel, write
 
@@ -102,27 +101,6 @@ def test_a_project_imports_its_own_package(host: Host, folder: str, config: dict
 def test_what_a_run_does_not_follow_is_a_warning(host: Host, files: Files, config: dict[str, str], named: str) -> None:
     _code, output = host.run("python", {"main.py": "", **files}, **config)
     assert any(line.startswith("warning: ") and named in line for line in output.splitlines()), output
-
-
-@pytest.mark.parametrize("cache", [True, False])
-def test_the_dotenv_files_stay_in_their_place_and_no_reader_of_such_files_finds_them(
-    host: Host, *, cache: bool
-) -> None:
-    script = """import lib.config, pathlib
-found = (file for folder in pathlib.Path(__file__).resolve().parents for file in folder.glob('.env*'))
-assert open('.secret').read().startswith('B=')
-open('../out/a', 'w').write(repr(next(found).read_text()))
-"""
-    module = "import os\nfor name in 'env', 'secret': print(open(f\"{os.environ['JOB_DIR']}/in/.{name}\").read())"
-    files = {".env": "A='1'", ".secret": "B='2'", ".python-version": RUNNING, "main.py": script}
-    of_image = {"PRIME_CACHE": "", "INSTALL": "false", "PYTHON": sys.executable, "TMPDIR": str(host.root)}
-    config = {"PACKAGES": "decouple", "UV_FIND_LINKS": "wheels"} if cache else of_image  # prime has python-dotenv
-    code, output = host.run("python", {**files, **wheel(name="decouple"), "lib/config.py": module}, **config)
-    assert (code, "/.prime-job" in output, output.splitlines()[-2:]) == (0, False, ["A='1'", "B='2'"])
-    assert len([*host.attempts[0].glob("in/**/main.py")]) == 1
-    assert (host.attempts[0] / "out/a").read_text() == "''"
-    AttemptFolder(host.attempts[0]).scrub()
-    assert [path.name for path in host.attempts[0].iterdir()] == ["out"]
 
 
 def test_the_files_that_a_script_leaves_are_named_and_it_keeps_its_own_sitecustomize(host: Host) -> None:

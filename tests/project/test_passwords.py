@@ -35,6 +35,7 @@ def password_places(file, content):
         ("a.json", '{"aws_secret_access_key": "sesame"}'),
         ("a.sh", "PGPASSWORD=sesame psql"),
         ("a.sh", "airflow connections add a --conn-password sesame --conn-host db"),
+        ("etc/.env.production", "DB_PASSWORD=sesame"),
         ("a.ini", "password = sesame\r"),
         ("a.sql", "CREATE USER etl WITH PASSWORD 'sesame';"),
         ("dbt/profiles.yml", "  pass: 1234  # of production"),

@@ -6,7 +6,6 @@ import hashlib
 import os
 import re
 import shutil
-import sys
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -191,7 +190,9 @@ def test_a_copy_without_hard_links_changes_no_file(tmp_path, monkeypatch):
     monkeypatch.chdir(attempt.folder)
     monkeypatch.setenv(CACHE, str(tmp_path))
     monkeypatch.setattr(os, "link", refuse)
-    copy = python_folder.enter(attempt.folder, Path(sys.executable), for_server=False)  # prime has python-dotenv
+    with monkeypatch.context() as read_only:
+        read_only.setattr(os, "access", lambda path, _mode: path != attempt.folder)
+        copy = python_folder.enter(attempt.folder, for_server=False)
     assert (copy != attempt.folder, reported(check)) == (True, [])
 
 

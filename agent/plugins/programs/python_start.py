@@ -33,7 +33,6 @@ def warm_up() -> list[str]:
 
     sys.path[:2] = [str(Path.cwd())]  # in place of these programs and their library
     _logs.set_default(f"{Path.cwd()}{os.sep}")
-    python_folder.warm_up()
     return ["prime._encoding", "prime._tables", "prime._transfer"]
 
 
@@ -51,7 +50,7 @@ def command(*, for_server: bool = False) -> tuple[Path, Sequence[str]]:
     arguments = environment.words("ARGS")
     python = environment.prepare(environment.words("PACKAGES"), script=script, may_build=not for_server)
     sources = [os.path.relpath(one, inputs) for one in _sources(inputs, script)]
-    inputs = python_folder.enter(inputs, python, for_server=for_server)
+    inputs = python_folder.enter(inputs, for_server=for_server)
     if workdir is not None:
         os.chdir(workdir)
     home = Path.cwd()  # it has the job's `files`. With `workdir`, the assets are only in `inputs`
