@@ -2,6 +2,8 @@
 
 Each byte of an occurrence of a sought text is *covered*, also where occurrences overlap. Each run of covered bytes
 becomes `***`. Line ends stay, so a value of three lines becomes three lines of stars.
+
+Callers choose the values with `maskable`. A short one is covered only where it is a whole word.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from executors.secret_forms import credentials_in, encodings_of
 
 MASK: Final = b"***"
 CHARACTERS_MIN: Final = 8  # shorter values would occur by chance, and their masks would give them away
+CREDENTIAL_CHARACTERS_MIN: Final = 4  # of a value whose name says that it is a password
 CUT_BYTES_MIN: Final = 4  # of the beginning of a value, if the output ends with it
 LINES_MAX: Final = 1000  # lines of values that are also sought alone: each costs a search of all output (P12)
 PARTS_MAX: Final = 100  # the same for credentials inside values
@@ -25,13 +28,41 @@ _STRIDE_BYTES: Final = 20  # from one sampled word to the next
 _SAMPLED_MIN: Final = 12  # so many searches cost as much as the samples
 _LINE_ENDS: Final = b"\r\n"
 _IN_LINE: Final = re.compile(rb"[^\r\n]+")
+_CREDENTIAL: Final = re.compile(r"(?:^|_)(?:PASS|PWD|PW|PIN)$|(?:PASSWORD|PASSWD|SECRET|TOKEN|API_KEY)$")
+_WORD_START: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 
 Span = tuple[int, int]
 
 
-def maskable(values: Iterable[str]) -> tuple[str, ...]:
-    """Return the values that are long enough to be masked, sorted."""
-    return tuple(sorted({value for value in values if len(value) >= CHARACTERS_MIN and value.strip()}))
+def maskable(secrets: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+    """Return the values to mask among (name, value) pairs, sorted: the long ones, and the short credentials."""
+    values = {value for name, value in secrets if _is_long(value) or (_is_short(value) and is_credential(name))}
+    return tuple(sorted(values))
+
+
+def is_credential(name: str) -> bool:
+    """Return whether the last word of a secret's name says that it is a password, as in DB_PASS or dbPass."""
+    return _CREDENTIAL.search(_WORD_START.sub("_", name).upper()) is not None
+
+
+def _is_long(value: str) -> bool:
+    return len(value) >= CHARACTERS_MIN and bool(value.strip())
+
+
+def _is_short(value: str) -> bool:
+    return len(value.strip()) >= CREDENTIAL_CHARACTERS_MIN and len(value) < CHARACTERS_MIN
+
+
+def long_values(values: Iterable[str]) -> tuple[str, ...]:
+    """Return the values that are masked even inside a word, sorted."""
+    return tuple(sorted(set(filter(_is_long, values))))
+
+
+def sought_words(values: Iterable[str]) -> frozenset[bytes]:
+    """Return the texts that stand for the short ones among these values, unless they are part of a longer word."""
+    short = {value.strip() for value in values if _is_short(value.strip())}
+    forms = {form for text in short for form in (text, *encodings_of(text))}
+    return frozenset(form.encode(errors="replace") for form in forms if len(form) >= CREDENTIAL_CHARACTERS_MIN)
 
 
 def sought_texts(values: Iterable[str]) -> frozenset[bytes]:
@@ -39,16 +70,16 @@ def sought_texts(values: Iterable[str]) -> frozenset[bytes]:
 
     Lines count alone because a logger may put a prefix before each, and a pod's other stream may come between them.
     """
-    wholes = maskable(values)
-    parts = maskable(part for value in wholes for part in credentials_in(value))[:PARTS_MAX]
+    wholes = long_values(values)
+    parts = long_values(part for value in wholes for part in credentials_in(value))[:PARTS_MAX]
     texts: set[str] = set()
     lines: list[str] = []
-    for value in sorted(maskable([*wholes, *parts]), key=len):  # a key comes before a bundle of certificates
+    for value in sorted(long_values([*wholes, *parts]), key=len):  # a key comes before a bundle of certificates
         text = value.strip() if len(value.strip()) >= CHARACTERS_MIN else value
         unix = text.replace("\r\n", "\n")
         texts |= {text, unix, unix.replace("\n", "\r\n"), text.replace("\n", "\r\n"), *encodings_of(text)}
         if "\n" in unix and len(lines) < LINES_MAX:
-            lines += maskable(line.strip() for line in unix.split("\n"))
+            lines += long_values(line.strip() for line in unix.split("\n"))
     return frozenset(text.encode(errors="replace") for text in (*texts, *lines[:LINES_MAX]))
 
 
@@ -88,9 +119,13 @@ class Masker:
     """
 
     def __init__(self, values: Iterable[str]) -> None:
+        values = tuple(values)
         self._texts = sought_texts(values)
         self._sieve = _Sieve(self._texts)
-        self._multiline = [text for text in self._texts if b"\n" in text]
+        self._words = sought_words(values)
+        self._awaited = self._texts | {word + b"\0" for word in self._words}  # a word's next byte decides about it
+        self._multiline = [text for text in self._awaited if b"\n" in text]
+        self._before = b""  # the byte before the tail
         self._tail = b""  # the longest end of the input that is the beginning of a text
         self._returned = 0  # bytes of the tail that are dealt with
         self._in_mask = False  # the last result ended with a mask, which may continue
@@ -98,7 +133,7 @@ class Masker:
     def feed(self, data: bytes) -> bytes:
         """Take the next bytes. Return all masked output that is certain by now."""
         data = self._tail + data
-        begun = _begun_at(data, self._multiline if data.endswith(b"\n") else self._texts)
+        begun = _begun_at(data, self._multiline if data.endswith(b"\n") else self._awaited)
         return self._advance(data, self._occurrences(data, self._sieve.candidates(data)), begun)
 
     def feed_in_steps(self, data: bytes) -> Iterator[bytes]:
@@ -110,7 +145,7 @@ class Masker:
         found = list[Span]()
         begun = len(data)
         candidates = self._sieve.candidates(data)
-        for text in self._texts:
+        for text in self._awaited:
             if text in candidates:
                 found += self._occurrences(data, [text])
             begun = min(begun, _begun_at(data, [text]))
@@ -119,9 +154,10 @@ class Masker:
 
     def _advance(self, data: bytes, found: list[Span], begun: int) -> bytes:
         """Return the output that is certain, and keep the data from `begun` on."""
-        spans = _merged(found)
+        spans = _merged([*found, *self._whole_words(data)])
         end = _certain_until(data, spans, max(begun, self._returned))
         result = self._masked(data, spans, end)
+        self._before = data[begun - 1 : begun] if begun else self._before
         self._tail = data[begun:]
         self._returned = end - begun
         return result
@@ -130,7 +166,7 @@ class Masker:
         """Return the rest at the end of the stream. The beginning of a value is masked: its writer was interrupted."""
         data = self._tail
         result = self._masked(data, [(0, len(data))] if len(data) >= CUT_BYTES_MIN else [], len(data))
-        self._tail = b""
+        self._tail = self._before = b""
         self._returned = 0
         self._in_mask = False
         return result
@@ -147,6 +183,18 @@ class Masker:
                 found.append((start, last + size))
                 start = data.find(text, last + 1)
         return found
+
+    def _whole_words(self, data: bytes) -> Iterator[Span]:
+        """Yield the places of the short values that are not part of a longer word or number."""
+        for word in self._words:
+            start = data.find(word)
+            while 0 <= start < len(data) - len(word):
+                end = start + len(word)
+                before = data[start - 1 : start] if start else self._before
+                continues_left = bool(before) and (before + word[:1]).isalnum()
+                if not (continues_left or data[end - 1 : end + 1].isalnum()):
+                    yield start, end
+                start = data.find(word, start + 1)
 
     def _masked(self, data: bytes, spans: list[Span], end: int) -> bytes:
         """Return the output for the data from the first byte that is not returned yet up to `end`."""

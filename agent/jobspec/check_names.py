@@ -44,6 +44,8 @@ class Check(StrEnum):
 
     # Checked during a run
     INNER_FAILURE = "inner_failure"
+    BACKGROUND_PROCESSES = "background_processes"
+    MASKED_ARTIFACTS = "masked_artifacts"
     EDITED_FILES = "edited_files"
     NEW_FILES = "new_files"
     OLD_FILES = "old_files"
@@ -66,6 +68,7 @@ REJECTING: Final = frozenset(
         Check.IGNORED_FAILURE,
         Check.CHANGED_VALUE,
         Check.SECRET_IN_ARGS,
+        Check.UNORDERED_STEPS,
     }
 )
 """The checks that reject a job instead of warning, unless it lists them in `allow`."""

@@ -25,6 +25,7 @@ from agent.jobspec.project_files import is_inline
 from agent.jobspec.python_calls import has_argument, has_sources, is_dag
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
 from agent.jobspec.workdir import has_workspace, supports_workdir
+from agent.migrations.old_attempts import may_leave_processes, may_mask_artifacts
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
@@ -288,6 +289,20 @@ _OF_LEVEL_27: Final = (
         "a `for_each` list in YAML renders its templates, keeps numbers such as 4.0, and reads `False` as a boolean",
         "write each item as the task should receive it",
         _has_converted_items,
+    ),
+    Change(
+        "background_work_fails",
+        "a task fails if a background process fails after it has exited, or still runs five seconds later",
+        "wait for the process or stop it, or set `allow: [background_processes]`",
+        may_leave_processes,
+        _allowing(Check.BACKGROUND_PROCESSES),
+    ),
+    Change(
+        "artifacts_stay_intact",
+        "a task fails if an artifact other than `*.log` contains a secret, instead of storing a masked copy",
+        "move plain settings from secrets to `variables`, or set `allow: [masked_artifacts]`",
+        may_mask_artifacts,
+        _allowing(Check.MASKED_ARTIFACTS),
     ),
     Change(
         "timezone_sets_tz",

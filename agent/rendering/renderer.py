@@ -249,12 +249,12 @@ class Renderer:
 
     def secrets_read_by(
         self, run: Run, name: str, sealed: SealedSecrets, outputs: Mapping[str, InstanceOutputs]
-    ) -> frozenset[str]:
-        """Return the values of the secrets that an instance's texts read. Otherwise as `secrets_visible_to`."""
+    ) -> Mapping[str, str]:
+        """Return the secrets that an instance's texts read, by name. Otherwise as `secrets_visible_to`."""
         try:
-            return frozenset(self.compile(run, name, sealed, outputs=outputs).secret_values.values())
+            return self.compile(run, name, sealed, outputs=outputs).secret_values
         except SpecError:
-            return frozenset(self.opened(sealed).values())
+            return dict(self.opened(sealed))
 
     def secrets_visible_to(
         self, run: Run, name: str, sealed: SealedSecrets, outputs: Mapping[str, InstanceOutputs]

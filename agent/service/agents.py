@@ -127,6 +127,9 @@ class Agents:
     async def set_limits(self, changes: Mapping[str, int], caller: Caller) -> Accepted:
         """Change limits of the run table. changes: new values by the field names of `Limits`."""
         context = self._context
+        if changes.get("mask_secrets") is False:
+            hint = "to see a value in logs, move it from the secrets to `variables` in the project file"
+            raise Refusal("invalid", "mask_secrets cannot be turned off", 422, hint=hint)
         limits = replace(Limits(), **changes)
         names = tuple(changes)
         command = c.SetLimits(context.now_ms(), limits, names, caller.by(context.agent))

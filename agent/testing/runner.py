@@ -97,8 +97,6 @@ class Runner:
             def ready() -> Engine:
                 nonlocal engine
                 engine = Engine(Client([agent.url]), keep=self.keep)
-                # Tests compare what a task has printed. Only this user reads these logs, and reports hide real secrets.
-                engine.client.put("/api/v1/cluster/limits", {"mask_secrets": False})
                 return engine
 
             yield ready

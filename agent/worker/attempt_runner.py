@@ -35,6 +35,7 @@ from agent.util.clock import loop_time
 from agent.worker.artifacts.collector import ArtifactCollector
 from agent.worker.attempt import MESSAGE_MAX, EndNote, Intent, LocalAttempt, StartNote
 from agent.worker.attempt_records import AttemptRecords
+from agent.worker.background_work import unfinished_work, with_advice
 from agent.worker.capabilities import new_capability
 from agent.worker.conditions import Conditions
 from agent.worker.data_hashes import DataHashes
@@ -147,7 +148,8 @@ class AttemptRunner:
             note = failed or await self._follow(attempt)
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
-        note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
+        note = await self._with_background_work(attempt, await self._with_fencing(attempt, note))
+        note = await self._with_workspace(attempt, note)
         note, artifacts = await self._with_artifacts(attempt, note)
         if entry is not None and note.reason is None:
             await self._resume_file_check(attempt, entry)
@@ -413,7 +415,6 @@ class AttemptRunner:
             _refuse_twin("namespaces", f"{run.project}/{run.namespace}", table.rows.kept)
         attempt.capability = attempt.capability or new_capability(attempt, self._keyring)
         attempt.sealed = self._preparer.secrets(table, run)
-        attempt.masks = table.rows.limits.mask_secrets
         attempt.policy = policy_of(table.rows, run.project, run.namespace)
         executor = self._executors.get(attempt.executor)
         access = table.rows.access
@@ -543,8 +544,23 @@ class AttemptRunner:
             return msgspec.structs.replace(note, reason=Reason.WORKSPACE_LOST, message=str(error))
         return note
 
+    async def _with_background_work(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
+        """Return the end of an attempt, which has failed if its background processes did not finish their work."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        if run is None or not (cause := unfinished_work(note.facts)):
+            return note
+        try:
+            fails = await self._prepare_once(attempt, partial(self._preparer.must_finish_its_work, run=run))
+        except UNPREPARED as error:
+            log.warning("cannot read a job's `allow`", extra={**attempt.fields(), "error": str(error)})
+            fails = True
+        if fails and note.reason is None:
+            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR)
+            cause = with_advice(cause)
+        return note.with_message(joined(message_of(note), cause))
+
     async def _with_artifacts(self, attempt: LocalAttempt, note: EndNote) -> tuple[EndNote, Collection[str]]:
-        """Return the end with a reference to the attempt's artifacts, and their paths. The result never changes."""
+        """Return the end with a reference to the attempt's artifacts, and their paths."""
         run = self.replica.table.rows.runs.get(attempt.run_id)
         if run is None or note.started_at_ms is None or note.reason == Reason.FENCED:
             return note, ()
@@ -596,6 +612,9 @@ class AttemptRunner:
             facts = {**note.facts, "result": "unknown", EDITED_FACT: "true"}
             note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=facts)
             note = note.with_message(joined(attempt.lost_files, message_of(note)))
+        if attempt.withheld and note.reason is None:  # its work is done, so nothing may repeat it automatically
+            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=note.facts | {"result": "unknown"})
+        note = note.with_message(joined(message_of(note), attempt.withheld))
         if collected.elsewhere:  # the function can return it again
             note = msgspec.structs.replace(note, reason=note.reason or Reason.AGENT_LOST)
         elif collected.large is not None:

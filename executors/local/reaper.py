@@ -49,6 +49,7 @@ class Reaper:
         self._attempts: dict[str, Attempt] = {}
         self._owners: dict[int, str] = {}  # the names of orphans' attempts, by pid; "" = no mark
         self._adopted: dict[int, tuple[int, struct_rusage] | None] = {}  # orphans that became tasks, and their ends
+        self._watched: dict[int, int | None] = {}  # orphans that outlive their task, and their wait statuses
 
     def add(self, attempt: Attempt) -> None:
         """Add an attempt before its task begins."""
@@ -63,8 +64,7 @@ class Reaper:
     def is_orphan_of(self, name: str, pid: int) -> bool:
         """Return whether a process is a running child of the supervisor, with a mark of the attempt."""
         with self._lock:
-            process = read_process(pid)
-            return process is not None and process.parent == os.getpid() and self._owner(pid) == name
+            return self._is_child(name, pid)
 
     def adopt(self, pid: int) -> bool:
         """Keep the status of an orphan that becomes a task, for `status_of`. Returns False if it has ended."""
@@ -72,6 +72,23 @@ class Reaper:
             if pid in self._owners:
                 self._adopted[pid] = None
             return pid in self._adopted
+
+    def watch(self, name: str, pid: int) -> bool:
+        """Keep the status of an attempt's orphan, for `watched_status`. Returns False if it is no such orphan."""
+        with self._lock:
+            if pid not in self._watched and self._is_child(name, pid):
+                self._watched[pid] = None
+            return pid in self._watched and self._owners.get(pid) == name
+
+    def watched_status(self, pid: int) -> int | None:
+        """Return the wait status of a watched orphan, once; None while it runs."""
+        with self._lock:
+            return None if self._watched[pid] is None else self._watched.pop(pid)
+
+    def is_unmarked(self, pid: int) -> bool:
+        """Return whether an orphan has no mark of any attempt."""
+        with self._lock:
+            return self._owners.get(pid) == ""
 
     def status_of(self, task: int, on_end: Callable[[struct_rusage], None]) -> int | None:
         """Return the wait status of a task, once; None while it runs. Call this in the thread of its attempt."""
@@ -94,6 +111,8 @@ class Reaper:
                     pid, status, used = found
                     if pid in self._adopted:
                         self._adopted[pid] = (status, used)
+                    if pid in self._watched:
+                        self._watched[pid] = status
                     ended.append(self._owners.pop(pid, None))
             if ended:
                 for attempt in self._attempts.values():
@@ -106,6 +125,10 @@ class Reaper:
                 return marked(self._attempts[name].marks) if name in self._attempts else []
             pids = map(int, read_file(os.getpid(), self._children).split())
             return [pid for pid in pids if pid not in self._adopted and self._owner(pid) in (name, "")]
+
+    def _is_child(self, name: str, pid: int) -> bool:
+        process = read_process(pid)
+        return process is not None and process.parent == os.getpid() and self._owner(pid) == name
 
     def _owner(self, pid: int) -> str | None:
         """Return the name of an orphan's attempt; "" = it has no mark, None = it has ended."""

@@ -23,7 +23,6 @@ import select
 import signal
 import socket
 import time
-from collections.abc import Collection
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Final
@@ -33,6 +32,7 @@ from executors.local.attempt_socket import AttemptSocket
 from executors.local.awaited_copy import AwaitedCopy
 from executors.local.cgroups import Cgroup
 from executors.local.fork_servers import Cold, ForkServers
+from executors.local.leftovers import Leftover, Leftovers, Role
 from executors.local.memory_limit import CgroupLimit, MemoryLimit, WatchedLimit
 from executors.local.priority import SESSION_WAIT_S, lower_session, lower_thread
 from executors.local.reaper import Reaper
@@ -45,7 +45,7 @@ from executors.log_writer import SegmentWriter
 from executors.masking import mask_text
 from executors.pidfd import open_pidfd
 from executors.process_state import EXIT, NO_SPACE, RECORD, STOP, note_task, sync_files, write_json
-from executors.procfs import Marks, program_of, start_ticks, start_ticks_of_child, trees
+from executors.procfs import Marks, program_of, read_file, start_ticks, start_ticks_of_child, trees
 
 _KILLED_S: Final = 0.01  # after a failure: the time until killed processes are looked for again
 _LONG_MS: Final = 1000  # the end of work that took this long is synced; for shorter work that would be a main cost
@@ -56,9 +56,6 @@ _REACTION_CHECK_S: Final = 1.5  # a stuck function's own thread ends it after a 
 _RECORD_RETRY_S: Final = 1.0  # on a full disk: interval between tries to write exit.json
 _LEFT_BYTES_MAX: Final = 1024 * 1024  # of a file that an ended task may leave on a full disk; outputs are smaller
 _EXHAUSTED: Final = NO_SPACE | {errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE}  # no fault of the command
-_KILLED_FACT: Final = "killed_processes"  # see `prime/_contract.py`
-_PYTHON_HELPERS: Final = (b".resource_tracker import main", b"multiprocessing.forkserver import main")
-_NAMES_MAX: Final = 3  # programs that a message names
 
 
 def _kill(pid: int, number: signal.Signals) -> None:
@@ -92,8 +89,8 @@ class SupervisedAttempt:
         self._stopped = False  # the agent's stop came while the task was running
         self._interrupted = False  # the supervisor's SIGTERM came first, while the task was running
         self._started_at_ms = 0
-        self._left: dict[int, str] = {}  # processes that outlived the task: pid, program
-        self._killed_work: set[str] = set()  # the programs among them that may have had work to finish
+        self._leftovers = Leftovers()
+        self._left: dict[int, Leftover] = {}  # the orphans that outlived the task, until their status is taken
         self._limit: MemoryLimit | None = None
         self._limit_check_s = 0.0  # CLOCK_MONOTONIC time
         self._lower_at_s: float | None = None  # CLOCK_MONOTONIC time at which its session gets its priority
@@ -307,7 +304,7 @@ class SupervisedAttempt:
             _kill(pid, signal.SIGKILL)
 
     def run(self) -> None:
-        """Copy output and stop on request until the task has ended. Then kill its descendants and record the end."""
+        """Copy output and stop on request until the task has ended. Then end its descendants and record the end."""
         assert self._output is not None
         assert self._socket is not None
         while self._is_running():
@@ -372,7 +369,13 @@ class SupervisedAttempt:
 
     def _is_running(self) -> bool:
         """Return whether any process of the attempt is running."""
-        return self._task_runs() or bool(self._reaper.orphans_of(self.name))
+        if self._task_runs():
+            return True
+        has_orphans = bool(self._reaper.orphans_of(self.name))
+        for pid in [*self._left]:
+            if (status := self._reaper.watched_status(pid)) is not None:
+                self._leftovers.ended(self._left.pop(pid), os.waitstatus_to_exitcode(status))
+        return has_orphans or bool(self._left)
 
     def _task_runs(self) -> bool:
         if self._task and self._status is None:
@@ -403,30 +406,47 @@ class SupervisedAttempt:
     def _enforce(self) -> float | None:
         """Kill processes that must not live any longer. Returns the seconds until the next check; None = never."""
         if self._stop_at is None:
-            if self._status is None:
-                return None
-        else:
-            left_s = self._stop_at - time.monotonic()
-            if left_s > 0:
-                return left_s  # also for processes that outlive the task: the grace of a stop is for all
+            return None if self._status is None else self._await_leftovers()
+        left_s = self._stop_at - time.monotonic()
+        if left_s > 0:
+            return left_s  # also for processes that outlive the task: the grace of a stop is for all
         for pid in trees(self._roots()):
-            if self._stop_at is None and pid not in self._left:
-                self._left[pid] = program_of(pid)
-                if _may_have_work(pid):
-                    self._killed_work.add(self._left[pid])
             _kill(pid, signal.SIGKILL)
         return _RESCAN_S
 
+    def _await_leftovers(self) -> float:
+        """Kill the processes that have outlived the task for too long. Returns the seconds until the next check."""
+        own = self._look_at_leftovers()
+        due = self._leftovers.due(own, time.monotonic())
+        if not self._leftovers.has_work:  # those without a mark may be another attempt's, so they never fail this one
+            due += [pid for pid in self._roots() if self._reaper.is_unmarked(pid)]
+        for pid in trees(due) if due else ():
+            _kill(pid, signal.SIGKILL)
+        return _RESCAN_S
+
+    def _look_at_leftovers(self) -> dict[int, Leftover]:
+        """Return the orphans of a task that has ended, and have their statuses kept. An `exec` can change a role."""
+        found = {}
+        for pid in self._reaper.orphans_of(self.name):
+            command = read_file(pid, "cmdline").decode(errors="replace").split("\0")
+            leftover = Leftover.of(program_of(pid), command)
+            if self._reaper.watch(self.name, pid):
+                is_exiting = not any(command)
+                found[pid] = self._left[pid] = self._left.get(pid, leftover) if is_exiting else leftover
+        return found
+
     def _begin_stop(self, grace_s: float) -> None:
         """Send SIGTERM to all processes, and SIGKILL after the grace. Of several stops the earliest deadline counts."""
-        runs = self._task_runs()  # a task that has ended by now was not stopped
+        runs = self._task_runs()  # a task that has ended by now was not stopped, unless its work goes on
         stop_at = time.monotonic() + grace_s
         if self._stop_at is not None:
             self._stop_at = min(self._stop_at, stop_at)
             return
         self._stop_at = stop_at
         self._react_by = time.monotonic() + _REACTION_CHECK_S
-        self._stopped = runs and not self._termination.has_arrived
+        cuts_off_work = not runs and any(one.role is Role.WORK for one in self._look_at_leftovers().values())
+        self._interrupted = self._interrupted or (cuts_off_work and self._termination.has_arrived)
+        self._stopped = (runs or cuts_off_work) and not self._termination.has_arrived
         group = 0
         if runs:  # after the task is reaped, its pid may belong to another process
             group = self._task
@@ -447,12 +467,9 @@ class SupervisedAttempt:
         out_of_memory = code != 0 and self._memory_used is not None
         if out_of_memory:
             notes.append(f"out of memory: {self._memory_used} bytes used, limit {self._order.memory_bytes} bytes")
-        if self._left:
-            notes.append(_describe_left(self._left.values()))
         notes.append(self._output.loss)
         facts = self._facts | self._output.facts
-        if self._killed_work:
-            facts[_KILLED_FACT] = mask_text(_names_of(self._killed_work), self._order.masked)
+        facts |= {fact: mask_text(names, self._order.masked) for fact, names in self._leftovers.facts.items()}
         reason = "oom" if out_of_memory else "exit_code" if code else None
         self._write_exit(
             code, reason, "; ".join(filter(None, notes)), facts=facts, stopped=stopped or self._interrupted
@@ -537,24 +554,3 @@ def _is_stop_unhandled(directory: str) -> bool:
         with contextlib.suppress(OSError):  # it is another task, or has reacted
             return Path(directory, name).lstat().st_size > 0
     return False
-
-
-def _may_have_work(pid: int) -> bool:
-    """Return False for a process that is already exiting, or that `multiprocessing` starts to outlive its parent."""
-    try:
-        command = Path(f"/proc/{pid}/cmdline").read_bytes()
-    except OSError:
-        return False
-    return bool(command) and not any(helper in command for helper in _PYTHON_HELPERS)
-
-
-def _names_of(programs: Collection[str]) -> str:
-    return ", ".join(sorted(set(filter(None, programs)))[:_NAMES_MAX])
-
-
-def _describe_left(programs: Collection[str]) -> str:
-    """Describe processes that were ended because they outlived their task."""
-    names = _names_of(programs)
-    if len(programs) == 1:
-        return f"1 process that it left behind was ended: {names}"
-    return f"{len(programs)} processes that it left behind were ended: {names}"

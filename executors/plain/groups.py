@@ -7,25 +7,51 @@ import signal
 import subprocess
 import time
 from collections import defaultdict
-from typing import Final
+from typing import Final, NamedTuple
+
+from executors.local.leftovers import Leftover, Role
 
 LOOK_S: Final = 0.01
 _KILLED_S: Final = 1.0  # what a group still has this long after SIGKILL are zombies that no process reaps
-_PS: Final = ("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=")
+_PS: Final = ("/bin/ps", "-A", "-ww", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "stat=", "-o", "args=")
 _PS_S: Final = 1.0
+
+
+class _Process(NamedTuple):
+    pid: int
+    parent: int
+    group: int
+    command: list[str]
+
+
+def _processes() -> list[_Process] | None:
+    """Return the running processes, or None if they cannot be listed."""
+    try:
+        table = subprocess.run(_PS, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_S, check=True).stdout
+    except (OSError, subprocess.SubprocessError):  # small images have no ps
+        return None
+    rows = (line.decode(errors="replace").split() for line in table.splitlines())
+    return [_Process(int(row[0]), int(row[1]), int(row[2]), row[4:]) for row in rows if not row[3].startswith("Z")]
+
+
+def leftovers_in(group: int) -> dict[int, Leftover]:
+    """Return the members of a group whose parents have ended. Without `ps`, the group counts as one process."""
+    if not signal_groups({group}, 0):
+        return {}
+    if (processes := _processes()) is None:
+        return {-group: Leftover("unknown", Role.WORK)}
+    members = {one.pid: one for one in processes if one.group == group}
+    orphans = (one for one in members.values() if one.parent not in members)
+    return {one.pid: Leftover.of("".join(one.command[:1]), one.command) for one in orphans}
 
 
 def groups_below(group: int) -> set[int]:
     """Return a group, and the groups of all descendants of its members. `timeout` and Airflow's Bash make such."""
-    try:
-        table = subprocess.run(_PS, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_S, check=True).stdout
-    except (OSError, subprocess.SubprocessError):  # small images have no ps
-        return {group}
     children = defaultdict[int, list[int]](list)
     group_of = {}
-    for pid, parent, its_group in (map(int, line.split()) for line in table.splitlines()):
-        children[parent].append(pid)
-        group_of[pid] = its_group
+    for process in _processes() or ():
+        children[process.parent].append(process.pid)
+        group_of[process.pid] = process.group
     found = {group}
     pids = [pid for pid in group_of if group_of[pid] == group]
     while pids:

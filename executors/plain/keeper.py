@@ -20,16 +20,19 @@ from typing import Final
 
 from executors.base import Stream
 from executors.host import boot_id, boottime_s
+from executors.local.leftovers import Leftovers, Role
 from executors.local.supervisor_order import Order, receive_order
 from executors.local.task_log import TaskLog
 from executors.local.task_start import exit_of, why_not_run
 from executors.log_writer import SegmentWriter
-from executors.plain.groups import LOOK_S, groups_below, kill_groups, signal_groups
+from executors.masking import mask_text
+from executors.plain.groups import LOOK_S, groups_below, kill_groups, leftovers_in, signal_groups
 from executors.process_state import EXIT, NO_SPACE, RECORD, STOP, write_json
 
 MESSAGE: Final = struct.Struct("!?dd")  # whether it is a stop, else the end of the lease; the grace in seconds
 DISK_FULL: Final = b"the disk is full\n"
 _CHECK_S: Final = 0.25  # a wait does not count the time asleep, and a lease does
+_LEFTOVERS_S: Final = 0.1
 _READ_BYTES: Final = 64 * 1024
 _LAST_READS: Final = 64  # after the task's end; a process that has escaped may write for ever
 _SENTINEL: Final = ("/bin/sh", "-c", 'read group && { read never; kill -s KILL -- "-$group" 2>/dev/null; }')
@@ -55,6 +58,8 @@ class Keeper:
         self._watched = {agent.fileno(), self._signals}
         self._groups: set[int] = set()  # of a task that is being stopped
         self._kill_at_s = math.inf
+        self._leftovers = Leftovers()
+        self._look_at_s = 0.0  # for leftovers, which takes a `ps`
         self._cause: tuple[str, str] | None = None  # reason and message of a stop that the agent did not request
         self._started_at_ms = time.time_ns() // 10**6
         self._log = TaskLog(SegmentWriter(Path(order.log_directory), limit_bytes=order.log_limit_bytes), order.masked)
@@ -101,9 +106,13 @@ class Keeper:
             os.nice(self._order.nice)
 
     def follow(self, task: subprocess.Popen[bytes]) -> None:
-        """Copy output and obey the agent until the task has ended. Then kill what it has left."""
+        """Copy output and obey the agent until the task and its background work have ended. Kill the rest."""
         while self._is_running(task) and boottime_s() < self._kill_at_s:
-            wait_s = LOOK_S if self._groups else max(0, min(_CHECK_S, self._until_s - boottime_s()))
+            wait_s = (
+                LOOK_S
+                if self._groups or self._leftovers.has_work
+                else max(0, min(_CHECK_S, self._until_s - boottime_s()))
+            )
             for fd in select.select([*self._streams, *self._watched], [], [], wait_s)[0]:
                 if fd in self._streams:
                     self._copy(fd)
@@ -121,7 +130,23 @@ class Keeper:
         """Return whether the task runs. The grace of a stop is for its other processes too."""
         runs = task.poll() is None
         self._groups = signal_groups(self._groups, 0)
-        return runs or bool(self._groups)
+        if runs or self._kill_at_s < math.inf:
+            return runs or bool(self._groups)
+        return self._awaits_leftovers(task.pid)
+
+    def _awaits_leftovers(self, group: int) -> bool:
+        """Return whether work that has outlived the task may go on. Its exit codes go to the system, not to here."""
+        if boottime_s() < self._look_at_s:
+            return True
+        running = leftovers_in(group)
+        due = self._leftovers.due(running, boottime_s())
+        if len(due) == len(running):
+            return False
+        for pid in due:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, signal.SIGKILL)
+        self._look_at_s = boottime_s() + _LEFTOVERS_S
+        return True
 
     def _copy(self, fd: int) -> None:
         self._log.add(self._streams[fd], os.read(fd, _READ_BYTES))
@@ -148,7 +173,7 @@ class Keeper:
         kill_at_s = min(self._kill_at_s, boottime_s() + grace_s)
         if self._kill_at_s == math.inf:
             groups = groups_below(task.pid)
-            if task.poll() is not None:  # it keeps its result
+            if task.poll() is not None and not _has_work(task.pid):  # it keeps its result
                 return
             self._groups = signal_groups(groups, signal.SIGTERM)
             self._cause = cause
@@ -164,6 +189,7 @@ class Keeper:
 
     def _write_end(self, code: int | None, reason: str | None, message: str, *, refused: bool = False) -> None:
         self._log.close()
+        left = {fact: mask_text(names, self._order.masked) for fact, names in self._leftovers.facts.items()}
         end = {
             "name": self._order.name,
             "exit_code": code,
@@ -172,7 +198,7 @@ class Keeper:
             "refused": refused,
             "started_at_ms": self._started_at_ms,
             "finished_at_ms": max(self._started_at_ms, time.time_ns() // 10**6),
-            "facts": self._log.facts | (_COLD if self._order.warm else {}),
+            "facts": self._log.facts | left | (_COLD if self._order.warm else {}),
             "stopped": self._kill_at_s < math.inf,
         }
         while True:
@@ -184,6 +210,10 @@ class Keeper:
                 if error.errno not in NO_SPACE:
                     raise
             time.sleep(_CHECK_S)
+
+
+def _has_work(group: int) -> bool:
+    return any(one.role is Role.WORK for one in leftovers_in(group).values())
 
 
 def _signal_pipe() -> int:

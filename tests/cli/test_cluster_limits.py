@@ -10,7 +10,7 @@ def test_limits_are_shown_beside_what_is_used_and_changed_by_name(ask: Prime) ->
     limits, storage, *_namespaces = ask("cluster", "limits").out.split("\n\n")
     assert "VALUES-MAX" in storage  # although stdout is no terminal
     rows = limits.splitlines()[1:]
-    assert {row.split()[0] for row in rows} >= before["limits"].keys()
+    assert {row.split()[0] for row in rows} >= before["limits"].keys() - {"mask_secrets"}
     assert before["used"]["agents_max"] == 1
     changed = ask("cluster", "limits", "replay_percent=30", "bytes_max=512Mi", "finished_keep=720h").out
     assert ["bytes_max", "512Mi"] in [row.split()[:2] for row in changed.splitlines()]
@@ -28,11 +28,9 @@ def test_limits_are_shown_beside_what_is_used_and_changed_by_name(ask: Prime) ->
     assert ask("cluster", "limits", *back, "finished_keep=8760h").code == 0
 
 
-def test_masking_is_on_in_a_new_cluster_and_can_be_switched(ask: Prime) -> None:
+def test_masking_cannot_be_turned_off(ask: Prime) -> None:
+    assert [ask("cluster", "limits", f"mask_secrets={word}").code for word in ("on", "off")] == [0, 4]
     assert ask("cluster", "limits", "-o", "json").json()["limits"]["mask_secrets"] is True
-    for word in ("off", "on"):
-        rows = ask("cluster", "limits", f"mask_secrets={word}").out.splitlines()
-        assert ["mask_secrets", word] in [row.split()[:2] for row in rows]
 
 
 def test_what_is_no_limit_or_no_value_of_one_is_told_and_changes_nothing(ask: Prime) -> None:
@@ -41,7 +39,7 @@ def test_what_is_no_limit_or_no_value_of_one_is_told_and_changes_nothing(ask: Pr
         "held_max": "NAME=VALUE",
         "held_max=many": "a whole number",
         "bytes_max=1e999": "a size such as 512Mi",
-        "mask_secrets=8": "on or off",
+        "mask_secrets=8": "expected on",
         "request_keep=24": "a duration such as 720h",
     }.items():
         done = ask("cluster", "limits", text)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from datetime import date
 from pathlib import Path
 
@@ -13,7 +12,6 @@ from tests.cli.project import Prime
 
 pytestmark = pytest.mark.system
 DAYS = ("--from", "2026-03-01", "--to", "2026-03-03")
-SPAWNS = "from multiprocessing import resource_tracker; resource_tracker.ensure_running()"
 
 
 def shell(script: str, **keys: object) -> dict[str, object]:
@@ -39,26 +37,6 @@ def warnings(ask: Prime, *words: str) -> list[str]:
     done = ask(*words)
     assert done.code == 0, done.err
     return [line for line in (done.out + done.err).splitlines() if "warning: " in line]
-
-
-def test_a_backfill_warns_once_per_job_about_killed_processes(ask: Prime, folder: Path) -> None:
-    leaves = "tail -f /dev/null & until [ $(cat /proc/$!/comm) = tail ] && grep -q tail /proc/$!/cmdline; do :; done"
-    apply(
-        ask,
-        folder,
-        export=daily(leaves),
-        upload=daily(leaves),
-        waits=daily("true & wait"),
-        spawns=daily(f"exec {sys.executable} -c '{SPAWNS}'"),
-    )
-    (warning,) = warnings(ask, "backfill", "export", "upload", "waits", "spawns", *DAYS, "--yes", "--wait")
-    assert warning.startswith("warning: export, upload: ")
-    (instance,) = ask("run", "show", "export", "-o", "json").json()["run"]["instances"]
-    assert instance["attempts"][0]["facts"]["killed_processes"] == "tail"
-    assert len(warnings(ask, "run", "show", "export")) == 1
-    for options in (["--wait"], ["--follow"], ["--follow", "--downstream"]):
-        (warning,) = warnings(ask, "job", "run", "export", *options)
-        assert "(tail)" in warning
 
 
 def test_a_window_that_cuts_through_a_day_is_printed_with_a_warning(ask: Prime, folder: Path) -> None:

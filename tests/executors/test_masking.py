@@ -11,7 +11,17 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-from executors.masking import CUT_BYTES_MIN, LINES_MAX, PARTS_MAX, STEP_BYTES, Masker, mask_text, sought_texts
+from executors.masking import (
+    CUT_BYTES_MIN,
+    LINES_MAX,
+    PARTS_MAX,
+    STEP_BYTES,
+    Masker,
+    mask_text,
+    maskable,
+    sought_texts,
+    sought_words,
+)
 from tests.framework.effort import effort
 from tests.framework.masks import PEM, TOKEN, random_case
 
@@ -22,6 +32,13 @@ def masked_whole(text: bytes, values: list[str]) -> bytes:
     for sought, start in itertools.product(sought_texts(values), range(len(text))):
         found = text[start : start + len(sought)]
         if sought.startswith(found) and len(found) >= CUT_BYTES_MIN:  # shorter than `sought` only at the end
+            covered[start : start + len(found)] = [True] * len(found)
+    for word, start in itertools.product(sought_words(values), range(len(text))):
+        found, end = text[start : start + len(word)], start + len(word)
+        joins_left = start > 0 and text[start - 1 : start + 1].isalnum()
+        is_word = found == word and not (joins_left or text[end - 1 : end + 1].isalnum())
+        is_cut = end >= len(text) and word.startswith(found) and len(found) >= CUT_BYTES_MIN
+        if is_word or is_cut:
             covered[start : start + len(found)] = [True] * len(found)
     marked = bytes(0 if hide and byte not in b"\r\n" else byte for byte, hide in zip(text, covered, strict=True))
     return re.sub(rb"\0+", b"***", marked)
@@ -57,8 +74,8 @@ def test_each_form_of_many_secrets_is_masked_at_any_offset() -> None:
     ("values", "text", "expected"),
     [
         ([TOKEN], f"a {TOKEN}, b {TOKEN}{TOKEN}\n", "a ***, b ***\n"),
-        (["1234567", "12345678"], "1234567 12345678\n", "1234567 ***\n"),
-        (["größe12", "größe123"], "größe12 größe123\n", "größe12 ***\n"),
+        (["1234567", "12345678"], "x1234567 x12345678\n", "x1234567 x***\n"),
+        (["größe12", "größe123"], "xgröße12 xgröße123\n", "xgröße12 x***\n"),
         (["abcdefgh", "efghijkl"], "-abcdefghijkl-", "-***-"),
         (["password", "my password 1"], "my password 1; my password 2", "***; my *** 2"),
         ([f" {TOKEN}\n"], f"<{TOKEN}>", "<***>"),
@@ -74,6 +91,24 @@ def test_each_form_of_many_secrets_is_masked_at_any_offset() -> None:
 )
 def test_what_is_masked(values: list[str], text: str, expected: str) -> None:
     assert mask_text(text, values) == expected
+
+
+@pytest.mark.parametrize("size", [1, 2, 3, 100])
+def test_a_short_value_is_masked_only_as_a_whole_word(size: int) -> None:
+    text = b"1234 etl:1234@db 51234 12345 1234\n"
+    masker = Masker(["1234"])
+    output = b"".join(masker.feed(text[at : at + size]) for at in range(0, len(text), size))
+    assert output + masker.finish() == b"*** etl:***@db 51234 12345 ***\n"
+
+
+@pytest.mark.parametrize("name", ["DB_PASSWORD", "PGPASSWORD", "db_pass", "dbPass", "PIN", "MYSQL_PWD", "X_API_KEY"])
+def test_a_credential_is_masked_from_four_characters(name: str) -> None:
+    assert maskable([(name, "abcd"), (name, "abc"), (name, "")]) == ("abcd",)
+
+
+@pytest.mark.parametrize("name", ["SHIPPING", "AUTHOR", "TOKEN_TTL", "USE_AUTH", "SORT_KEY", "BYPASS", "SPIN"])
+def test_another_secret_is_masked_from_eight(name: str) -> None:
+    assert maskable([(name, "abcdefg"), (name, "abcdefgh")]) == ("abcdefgh",)
 
 
 ODD = 'it\'s+a/"schlüssel"\\ ='

@@ -109,6 +109,12 @@ def test_a_job_with_steps_is_stored_and_written_back_in_its_order() -> None:
     assert parse_job(dump_job(made.job), "job.yaml").job == made.job == load_bundle(bundles.encode(made)).job
 
 
+def test_steps_that_share_a_folder_concurrently_are_written_back_with_an_empty_after() -> None:
+    made = bundle(text({"workdir": "shared"}, a=step(), b=step(), c=step(), d=step("c")))
+    written = parse_job(dump_job(made.job), "job.yaml")
+    assert (written.job, [name for name in "abc" if f"steps.{name}.after" in written.positions]) == (made.job, ["b"])
+
+
 @pytest.mark.parametrize(("own", "size"), [({}, "1d"), ({"window": {"size": "2d"}}, "2d")])
 def test_a_job_with_steps_inherits_only_the_window_of_a_task(own: dict[str, Any], size: str) -> None:
     above = [("this.yaml", "task: {name: sql, config: {A: b}, window: {size: 1d, location: Europe/Berlin}}")]

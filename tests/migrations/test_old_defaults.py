@@ -22,6 +22,7 @@ from tests.migrations.jobs import SQL, parsed, stored
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 DAG = {"steps": {"load": {"task": "airflow", "config": {DAG_ROLE: "task load"}}}}
 SHELL_CHANGES = {"strict_shell", "starts_beside_files", "frees_variable_names"}
+OF_ANY_CODE = {"background_work_fails"}  # see test_old_attempts.py
 
 
 def shell(script="true", **task):
@@ -29,7 +30,7 @@ def shell(script="true", **task):
 
 
 def changed(bundle):
-    return {change.name for change in changes_of(bundle)}
+    return {change.name for change in changes_of(bundle)} - OF_ANY_CODE
 
 
 def environment(bundle, instance, secrets=None):
@@ -66,11 +67,15 @@ def test_only_the_defaults_that_matter_to_a_job_are_listed(keys, names):
     assert changed(stored(keys)) == names
 
 
-@pytest.mark.parametrize("lacking", [(), ("level",), ("edition",)], ids=["new", "with edition", "DAG during upgrade"])
+@pytest.mark.parametrize("lacking", [(), ("edition",)], ids=["new", "DAG during upgrade"])
 def test_a_job_that_has_the_new_defaults_is_left_alone(lacking):
     bundle = stored(shell() | {"secrets": ["A"]}, lacking=lacking)
     assert spelled_out(bundle) is bundle
     assert changed(bundle) == set()
+
+
+def test_a_job_with_an_edition_has_that_editions_defaults():
+    assert changed(stored(shell() | {"secrets": ["A"]}, lacking=("level",))) == set()
 
 
 def test_defaults_that_parsing_has_stored_change_only_at_the_next_apply():
@@ -93,7 +98,7 @@ def test_a_stored_window_stays_in_utc_until_the_next_apply(preset, names):
 
 
 def changed_by_apply(bundle, **blob):
-    return {change.name for change in changes_of(bundle) if change.concerns(JobBlob(bundle.job, **blob))}
+    return {change.name for change in changes_of(bundle) if change.concerns(JobBlob(bundle.job, **blob))} - OF_ANY_CODE
 
 
 def test_a_job_with_an_edition_gets_failure_alerts_only_for_silenced_channels():

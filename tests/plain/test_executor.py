@@ -60,6 +60,24 @@ async def begin(executor: Executor, spec: AttemptSpec) -> int:
     return int(started.facts["pid"])
 
 
+@pytest.mark.parametrize("kind", [PlainExecutor, ProcessExecutor])
+@in_loop
+async def test_background_work_gets_time_to_finish_and_a_stop_interrupts_it(under_test: Plain, kind: type) -> None:
+    need("ps", "procps")
+    async with kind(under_test.root / "attempts") as executor:
+        spec = under_test.spec(Work("sleep 1000 & (sleep 0.5; echo done) &"))
+        outcome = await run(executor, spec)
+        assert (outcome.succeeded, "killed_processes" in outcome.facts) == (True, False)
+        assert content(await lines_of(executor, spec), Stream.STDOUT) == b"done\n"
+
+        endless = "(while kill -0 $$ 2> /dev/null; do sleep 0.02; done; echo ready; while :; do sleep 0.02; done) &"
+        spec = under_test.spec(Work(endless))
+        await begin(executor, spec)
+        await executor.stop(spec.name, spec.directory, 1)
+        outcome = await executor.wait(spec.name, spec.directory)
+        assert (outcome.stopped, "killed_processes" in outcome.facts) == (True, False)
+
+
 class TestContract(contract.ExecutorContract, contract.ShellContract, contract.CapturedLogContract):
     """Without the stated limits: the survival of tasks, daemons and memory. The tests below take their place."""
 

@@ -109,6 +109,11 @@ CASES = {
     "split-value": Case(
         shell("printf '<%s>' {{ .params.options }}", params={"options": {"default": "-a -b"}}, edition=2027), "<-a><-b>"
     ),
+    "strict": Case(shell(f'echo "${{PROJECT:-unset}}"; {FOLDER}', edition=2027), "unset\n/in/"),
+    "background": Case(shell("(sleep 1; exit 3) & echo started", edition=2027), "started"),
+    "artifact": Case(
+        shell("echo $TOKEN > a.csv; echo kept", secrets=["TOKEN"], artifacts=["a.csv"], edition=2027), "kept"
+    ),
     "edits": Case(shell("echo 2 > in/data/a.csv; echo edited", files=["data"]), "edited"),
     "state": Case(shell("""echo '{"last": 1}' > out/outputs.json; echo moved""", state={"last": 0}), "moved"),
     "container": Case(
@@ -126,13 +131,12 @@ CASES = {
     ),
 }
 UNAFFECTED = {
-    "strict": Case(shell(f'echo "${{PROJECT:-unset}}"; {FOLDER}', edition=2027), "unset\n/in/"),
     "optimus": Case({"task": {"name": "loader"}}, "p n optimus", instance="loader"),
 }
 OTHERS = {"function": Case({}, "p function True", instance="python")}
 DAILY = shell("true", schedule={"start_date": "2026-03-01", "end_date": "2026-03-03", "interval": "0 2 * * *"})
 DAILY["task"]["window"] = {"size": "1d"}
-AFFECTED = sorted([*CASES, *OTHERS, "daily", "family", "staged"])
+AFFECTED = sorted([*CASES, *OTHERS, "daily", "family", "staged", "versions"])
 
 
 def versioned(code):
@@ -305,7 +309,7 @@ def test_a_repair_under_new_code_keeps_the_folder_and_the_steps(site):
 
 def test_a_revert_gives_a_job_with_an_edition_its_code_version_back(site):
     site.write_job("versions", versioned("first"))
-    assert site.prime("job", "apply", "jobs/versions").code == 0
+    assert site.prime("job", "apply", "jobs/versions", "--accept-defaults").code == 0
     assert site.agent.client().get(path("projects", "p", "old-code"))["jobs"] == []
 
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import base64
 import io
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from agent.worker.artifacts import packer as packers
+from agent.worker.artifacts.originals import ATTEMPTS_MAX, Originals
 from agent.worker.artifacts.packer import Packer, packed
 from agent.worker.artifacts.search import UNREADABLE, Match, Root, Search, SearchCutShort
 from executors.privileges import User
@@ -33,9 +34,10 @@ class Pack:
         user: User | None = None,
         places: Sequence[str] = ("",),
         room_bytes: int = 2**30,
+        keep: Callable[[str, Iterator[bytes]], None] | None = None,
     ) -> None:
         data = io.BytesIO()
-        self.packer = Packer(data, secrets, user, room_bytes, lambda: None)
+        self.packer = Packer(data, secrets, user, room_bytes, lambda: None, keep=keep)
         roots = [Root(folder, (place,) if place else (), place) for place in places]
         for match in Search(PathPatterns.of(patterns or ["**"]), user, lambda: None).matches(roots):
             self.packer.add(match)
@@ -89,6 +91,23 @@ def test_text_is_masked_and_other_files_with_a_secret_are_omitted(tmp_path: Path
     )
     assert (pack.files["across.txt"], pack.files["resembles.bin"]) == (filler + b"***\n", contents["resembles.bin"])
     assert b"***" in pack.files["encoded.txt"]
+
+
+def test_unless_that_is_allowed_only_logs_are_masked_and_other_text_is_withheld(tmp_path: Path) -> None:
+    write(tmp_path / "task", {"a.log": SECRET, "b/c.csv": "pin,1234", "d.csv": "id,12345", "e.bin": "\0 1234 "})
+    originals = Originals(tmp_path / "withheld")
+    pack = Pack(tmp_path / "task", secrets=[SECRET, "1234"], keep=partial(originals.keep, "first"))
+    assert pack.files == {"a.log": b"***", "d.csv": b"id,12345", "e.bin": b"\0 1234 "}
+    assert ([*pack.omitted], pack.packer.withheld) == (["b/c.csv"], ("b/c.csv", "1234"))
+    assert (originals.folder_of("first") / "b/c.csv").read_text() == "pin,1234"
+
+
+def test_only_the_originals_of_the_latest_attempts_are_kept(tmp_path: Path) -> None:
+    originals = Originals(tmp_path)
+    for number in range(ATTEMPTS_MAX + 2):
+        originals.keep(str(number), "a.csv", [b"a"])
+        os.utime(originals.folder_of(str(number)), (number, number))
+    assert sorted(int(folder.name) for folder in tmp_path.iterdir()) == [*range(2, ATTEMPTS_MAX + 2)]
 
 
 def test_the_secret_of_a_step_that_starts_during_the_packing_is_masked(tmp_path: Path) -> None:

@@ -45,10 +45,10 @@ async def local_agent(root: Path) -> AsyncIterator[Prime]:
         yield agent
 
 
-async def submit(agent: Prime, script: str, **config: str) -> Any:
+async def submit(agent: Prime, script: str, keys: dict[str, Any] | None = None, **config: str) -> Any:
     """Apply a job that runs a script, and start a run of it."""
     task = {"name": "shell", "executor": "process", "config": {"SCRIPT": script, **config}}
-    spec = {"version": 2, "name": "hello", "owner": "someone", "task": task}
+    spec = {"version": 2, "name": "hello", "owner": "someone", "task": task, **(keys or {})}
     sent = {"specs": [{"path": "job.yaml", "yaml": json.dumps(spec)}]}
     await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
     return await agent.submit()
@@ -182,16 +182,55 @@ async def test_a_program_that_is_missing_without_its_image_is_explained(tmp_path
             assert ("without its image example/load:7" in message) == explained, message
 
 
-SLEEPS = 'until [ "$(cat /proc/$!/comm)" = sleep ]; do :; done'  # a child has the name of its shell at first
+SPAWNS = "from multiprocessing import resource_tracker; resource_tracker.ensure_running()"
+ENDLESS = "while :; do sleep 0.1; done &"
 
 
+@pytest.mark.parametrize(
+    ("script", "allow", "state", "facts"),
+    [
+        (f"setsid sleep 4711 & tail -f /dev/null | cat & {sys.executable} -c '{SPAWNS}'", [], "success", set()),
+        ("(trap 'sleep 0.3; exit 143' TERM; while :; do sleep 0.1; done) & sleep 0.3; kill $!", [], "success", set()),
+        ("(sleep 3; exit 3) &", [], "failed", {"failed_processes"}),
+        ("(sleep 3; exit 3) &", ["background_processes"], "success", {"failed_processes"}),
+        (ENDLESS, [], "failed", {"killed_processes"}),
+    ],
+)
 @in_loop
-async def test_an_attempt_names_the_processes_that_it_left_behind(tmp_path: Path) -> None:
+async def test_background_work_must_finish(
+    tmp_path: Path, script: str, allow: list[str], state: str, facts: set[str]
+) -> None:
     async with local_agent(tmp_path) as agent:
-        run = await submit(agent, f"setsid sleep 4711 > /dev/null 2>&1 &\n{SLEEPS}")
-        ended = await agent.ended(run["id"])
-        assert shown(ended) == [(1, "success", None)]
-        assert "sleep" in message_of(ended)
+        ended = await agent.ended((await submit(agent, script, {"allow": allow}))["id"])
+        (attempt,) = ended["instances"][0]["attempts"]
+        assert (ended["state"], {fact for fact in attempt["facts"] if fact.endswith("_processes")}) == (state, facts)
+
+
+@pytest.mark.parametrize("code", [0, 3])
+@in_loop
+async def test_output_that_goes_through_tee_is_complete(tmp_path: Path, code: int) -> None:
+    async with local_agent(tmp_path) as agent:
+        script = f"exec > >(sleep 0.5; tee {tmp_path}/copy); sleep 4711 & echo last words; exit {code}"
+        ended = await agent.ended((await submit(agent, script))["id"])
+        assert (ended["state"] == "success", (tmp_path / "copy").read_text()) == (code == 0, "last words\n")
+        lines = log_segments.read(agent.logs.directory(ended["id"], "shell", 1))
+        assert b"last words" in [line.data for line in lines if isinstance(line, LogLine)]
+
+
+@pytest.mark.parametrize(("allow", "state"), [([], "failed"), (["masked_artifacts"], "success")])
+@in_loop
+async def test_an_artifact_with_a_secret_is_rewritten_only_on_request(
+    tmp_path: Path, allow: list[str], state: str
+) -> None:
+    async with local_agent(tmp_path) as agent:
+        await agent.ok("PUT", "/api/v1/projects/p", {})
+        await agent.ok("PUT", "/api/v1/projects/p/secrets/REGION", {"value": "us-east-1"})
+        keys = {"secrets": ["REGION"], "artifacts": ["costs.*"], "allow": allow, "retries": 1}
+        ended = await agent.ended((await submit(agent, 'echo "$REGION,120" | tee costs.csv costs.log', keys))["id"])
+        assert (ended["state"], len(ended["instances"][0]["attempts"])) == (state, 1)
+        assert ("REGION" in message_of(ended), "us-east-1" in json.dumps(ended)) == (not allow, False)
+        originals = [file.read_text() for file in tmp_path.glob("withheld/*/*")]
+        assert originals == ([] if allow else ["us-east-1,120\n"])
 
 
 EXACT = """
@@ -277,3 +316,18 @@ async def test_p3_a_task_whose_files_a_power_cut_has_taken_may_have_run(tmp_path
         expected = (1, "success", None) if lost == "nothing" else (1, "failed", "agent_lost")
         assert shown(await agent.ended(run["id"])) == [expected]
         assert (tmp_path / "ran").read_text() == "\n"
+
+
+@in_loop
+async def test_a_python_task_has_no_file_with_its_variables_and_finds_no_other_dotenv(tmp_path: Path) -> None:
+    code = """import dotenv, os
+assert not {".env", ".secret"} & {*os.listdir()}
+assert not dotenv.dotenv_values(dotenv.find_dotenv(usecwd=True))
+"""
+    (tmp_path / "main.py").write_text(code)
+    config = {"INSTALL": "false", "PYTHON": sys.executable, "FILE": str(tmp_path / "main.py")}
+    task = {"name": "python", "executor": "process", "config": config}
+    (tmp_path / ".env").write_text("OF_THE_HOST=1\n")
+    async with local_agent(tmp_path) as agent:
+        ended = await agent.ended((await submit(agent, "", {"task": task}))["id"])
+        assert ended["state"] == "success", message_of(ended)

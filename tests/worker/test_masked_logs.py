@@ -12,6 +12,7 @@ import pytest
 from msgspec import structs
 
 from agent.runtable import commands as c
+from agent.runtable.rows.model import Limits
 from agent.security.keyring import Keyring
 from agent.worker.attempt_runner import NOT_COPIED
 from agent.worker.log_copier import copy_logs, with_masks
@@ -70,19 +71,24 @@ async def test_a_restarted_agent_masks_the_values_of_the_start_and_has_stored_no
         files = [one for one in tmp_path.rglob("*") if one.is_file()]
         assert [one.name for one in files if TOKEN.encode() in readable(one)] == [".secret"]
         await set_secret(agent, "another value")
-        await agent.ok("PUT", "/api/v1/cluster/limits", {"mask_secrets": False})
         start(agent)
         assert await released(agent, run) == ["before ***", "after ***"]
 
 
 @in_loop
-async def test_the_setting_at_the_start_of_an_attempt_counts(tmp_path: Path) -> None:
+async def test_a_short_password_is_masked_and_a_short_setting_is_not(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await set_secret(agent, "k7Qm")
+        await set_secret(agent, "true", "USE_AUTH")
+        run, _name = await run_task(agent, MOCK_OUTPUT=f"etl:{USED}@db {{{{ .secret.USE_AUTH }}}}\n")
+        assert await released(agent, run) == ["etl:***@db true"]
+
+
+@in_loop
+async def test_a_limit_that_an_earlier_release_stored_cannot_turn_masking_off(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await set_secret(agent, TOKEN)
-        await agent.ok("PUT", "/api/v1/cluster/limits", {"mask_secrets": False})
-        run, _name = await run_task(agent, **PRINTS)
-        await agent.ok("PUT", "/api/v1/cluster/limits", {"mask_secrets": True})
-        assert await released(agent, run) == [f"before {TOKEN}", f"after {TOKEN}"]
+        await agent.replica.propose(c.SetLimits(agent.replica.clock_ms(), Limits(), ("mask_secrets",), ""))
         run, _name = await run_task(agent, **PRINTS)
         assert await released(agent, run) == ["before ***", "after ***"]
 

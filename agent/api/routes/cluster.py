@@ -264,7 +264,7 @@ async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAns
     values = msgspec.structs.asdict(table.rows.limits)
     limits = {name.removesuffix("_ms"): n // 1000 if name.endswith("_ms") else n for name, n in values.items()}
     return c.LimitsAnswer(
-        limits=c.LimitsView(**limits),
+        limits=c.LimitsView(**limits | {"mask_secrets": True}),
         used=statistics.used(table),
         audit=[views.audit(change) for change in table.rows.changes if change.parse().action == Action.LIMITS],
         meta=views.meta(context_of(request)),

@@ -150,7 +150,7 @@ class LimitsView(View, frozen=True):
     - `agents_max`: agents.
     - `removed_max`: ids of removed agents, which cannot join again.
     - `replay_percent`: the share of all slots that replays may use.
-    - `mask_secrets`: whether attempts that begin have their secrets masked in their logs. It is on in a new cluster.
+    - `mask_secrets`: always true, because masking cannot be turned off.
     """
 
     runs_max: int

@@ -235,8 +235,9 @@ class AttemptView(View, frozen=True):
     - `stop_wanted`: why the attempt was asked to stop, null if it was not.
     - `facts`: details from the executor, such as the image's digest. `deleted_files` is the task's warning about
       files that were deleted with the attempt's folder or the run's `workdir`. `killed_processes` names the programs
-      that were killed because they were still running when the task exited. `missed_window` warns that a batched
-      function did not read its whole window. `warnings` has the warnings that are not in its log, one per line.
+      that were killed because they outlived the task for too long, and `failed_processes` those that failed after its
+      end. `missed_window` warns that a batched function did not read its whole window. `warnings` has the warnings
+      that are not in its log, one per line.
     - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
     - `waited`: whether a failed attempt has only reported that something is not ready yet.
     - `lends_slot`: whether a running attempt only waits, and holds no slot. `lends_pool`: nor one of its pool.

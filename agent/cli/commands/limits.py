@@ -26,7 +26,6 @@ OF: Final = {
     "agents_max": "agents",
     "removed_max": "IDs of removed agents",
     "replay_percent": "share of all slots that replays may take",
-    "mask_secrets": "secrets in new logs are shown as ***",
 }
 KINDS: Final = ("result", "upload", "artifact", "workspace")
 BUDGETS: Final = ("disk", "values_max", "artifacts", "uploads")
@@ -40,7 +39,7 @@ def limits(client: api.Client, changes: tuple[str, ...]) -> None:
     """Show or change cluster limits. Omitted limits keep their values.
 
     Requests that exceed a limit are rejected with HTTP 429. Give sizes in bytes or with a unit (512Mi), and durations
-    with a unit (30d). mask_secrets is on or off.
+    with a unit (30d).
 
     On a terminal and in JSON, the output also shows each agent's disk budget, and what each namespace stores.
     """
@@ -54,6 +53,7 @@ def _show_limits(response: api.LimitsAnswer) -> None:
     rows = [
         (name, _shown(name, value), _shown(name, response["used"].get(name)), OF[name])
         for name, value in response["limits"].items()
+        if name in OF
     ]
     formatting.table(["LIMIT", "IS", "USED", "OF"], rows)
     if response["storage"]:
@@ -89,13 +89,13 @@ def _change(text: str) -> tuple[str, int]:
     name, equals, value = text.partition("=")
     if not equals:
         fail(f"{text!r}: expected NAME=VALUE, such as replay_percent=30", USAGE)
-    if name not in OF:
-        fail(f"unknown limit {name!r}{nearest(name, OF)}", USAGE)
-    if name == "mask_secrets":
+    if name == "mask_secrets":  # the agent accepts only "on"
         try:
             return name, booleans.parse(value)
         except ValueError:
-            fail(f"{text!r}: expected on or off", USAGE)
+            fail(f"{text!r}: expected on", USAGE)
+    if name not in OF:
+        fail(f"unknown limit {name!r}{nearest(name, OF)}", USAGE)
     is_time = name.endswith("_keep")
     is_size = name == "bytes_max"
     expected = "a duration such as 720h" if is_time else "a size such as 512Mi" if is_size else "a whole number"
@@ -109,8 +109,6 @@ def _change(text: str) -> tuple[str, int]:
 
 def _shown(name: str, value: Any) -> str | None:
     """Return a limit in the form in which it can be set."""
-    if isinstance(value, bool):
-        return "on" if value else "off"
     if value is None or not name.endswith(("_keep", "bytes_max")):
         return None if value is None else str(value)
     if name == "bytes_max":

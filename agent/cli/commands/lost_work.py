@@ -1,4 +1,4 @@
-"""Warnings about lost files, processes, steps and days in a run, or in the runs of a backfill, repair or replay."""
+"""Warnings about lost files, steps and days in a run, or in the runs of a backfill, repair or replay."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agent.cli.terminal import formatting
 from agent.client.errors import ClientError
 from agent.util.skip_notes import conditional_skips
 from agent.util.text import listed
-from prime._contract import KILLED_FACT, WARNINGS_FACT
+from prime._contract import WARNINGS_FACT
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -44,17 +44,11 @@ def warn_of_lost_work(client: api.Client, ended: api.ReplayView | api.RepairView
         formatting.note(f"note: {text}")
 
 
-def show_unlogged_warnings(run: api.RunView, *, was_followed: bool = False) -> None:
-    """Print the warnings about a run's attempts that their logs do not contain. Items often have the same one.
-
-    was_followed: only the logs were printed, and not the run's summary, which warns about killed processes.
-    """
+def show_unlogged_warnings(run: api.RunView) -> None:
+    """Print the warnings about a run's attempts that their logs do not contain. Items often have the same one."""
     first_instances: dict[str, str] = {}
     for instance in run["instances"]:
-        warnings = _unlogged_warnings(instance)
-        if was_followed and (killed := formatting.lost_work(instance).get(KILLED_FACT)):
-            warnings.append(killed)
-        for warning in warnings:
+        for warning in _unlogged_warnings(instance):
             first_instances.setdefault(warning, instance["name"])
     for warning, name in first_instances.items():
         formatting.note(f"{run['job']}/{name}: warning: {warning}")

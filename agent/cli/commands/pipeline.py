@@ -55,7 +55,7 @@ def end(final: api.PipelineView, *, shown: bool = False) -> None:
     formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else lambda _: _show(final))
     for run in final["runs"]:
         warn_if_dropped(run)
-        show_unlogged_warnings(run, was_followed=shown)
+        show_unlogged_warnings(run)
         if shown:
             warn_if_function_skipped(run)
         for instance in () if shown else run["instances"]:

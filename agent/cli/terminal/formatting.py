@@ -18,7 +18,7 @@ from agent.cli.terminal.hints import hinted
 from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
 from agent.util.wording import hides_window, is_plain
-from prime._contract import ARTIFACTS_FACT, DELETED_FILES_FACT, KILLED_FACT, MISSED_WINDOW_FACT
+from prime._contract import ARTIFACTS_FACT, DELETED_FILES_FACT, MISSED_WINDOW_FACT
 
 if TYPE_CHECKING:
     from typing import TypedDict
@@ -508,13 +508,11 @@ def _remarks(instance: api.InstanceView) -> list[str]:
 
 
 def lost_work(instance: api.InstanceView) -> dict[str, str]:
-    """Return the warnings about an instance's skip, or the files, processes and days that it lost, by their kind."""
+    """Return the warnings about an instance's skip, or the files and days that it lost, by their kind."""
     if warning := instance["skip_warning"]:
         return {"skip": cell(warning)}
-    killed = "background processes were killed when the task exited ({}); if they must finish, wait for them"
     facts = instance["attempts"][-1]["facts"] if instance["attempts"] else {}
-    texts = {DELETED_FILES_FACT: "{}", KILLED_FACT: killed, MISSED_WINDOW_FACT: "{}"}
-    return {fact: text.format(cell(facts[fact])) for fact, text in texts.items() if facts.get(fact)}
+    return {fact: cell(facts[fact]) for fact in (DELETED_FILES_FACT, MISSED_WINDOW_FACT) if facts.get(fact)}
 
 
 def in_executions(executions: int | None, runs: int) -> str:

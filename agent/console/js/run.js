@@ -392,15 +392,13 @@ function facts({ run, outlook }, detail, job) {
   );
 }
 
-/** The warnings about deleted files, killed processes and a skipped function. @param {Schemas["RunView"]} run */
+/** The warnings about deleted files and a skipped function. @param {Schemas["RunView"]} run */
 function lostWork(run) {
   const facts = run.instances.map((one) => one.attempts.at(-1)?.facts ?? {});
-  const programs = facts.flatMap((one) => one.killed_processes ?? []);
-  const killed = programs.map((names) => `background processes were killed when the task exited (${names})`);
   const skips = run.instances.flatMap((one) => one.skip_warning ?? []);
   const logged = facts.flatMap((one) => [one.deleted_files ?? [], one.missed_window ?? []].flat());
   const unlogged = facts.flatMap((one) => one.warnings?.split("\n") ?? []);
-  const warnings = new Set([...skips, ...logged, ...unlogged, ...killed]);
+  const warnings = new Set([...skips, ...logged, ...unlogged]);
   const lines = [...warnings].slice(0, NAMED).map((text) => el("p", {}, el("b", {}, "Warning: "), `${text}.`));
   return lines.length > 0 && el("div", { class: "why reason" }, lines);
 }

@@ -172,7 +172,7 @@ def _rendered(source: JobSource, spec: JobSpec, dry_run: DryRun, *, is_whole: bo
         *code_problems(bundle, assets, path, archives),
     ]
     if is_whole and not trial.problems:
-        found += likely_mistakes(bundle, assets, archives)
+        found += likely_mistakes(bundle, assets, archives, parsed.positions)
     if dry_run.check_cluster is not None:
         found += dry_run.check_cluster(bundle, trial.planned, resources)
     return Findings([relocate(problem, path, parsed.positions, assets) for problem in found], resources)

@@ -47,6 +47,10 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
         plain["schedule"] |= {"times": [at.astimezone(zone).isoformat() for at in listed.times], "final": listed.final}
     if job.steps:
         steps = {step.pop("instance"): {"task": step.pop("name"), **step} for step in plain.pop("steps")}
+        awaited = {name for step in job.steps for name in step.after}
+        for step in job.steps[1:] if job.workdir else ():
+            if step.instance not in awaited:  # without the key, `unordered_steps` would reject the file
+                steps[step.instance].setdefault("after", [])
         window = {key: value for key, value in plain["task"].items() if key == "window"}
         forms = ({**window, "steps": steps} if key == "task" else {key: value} for key, value in plain.items())
         return {key: value for form in forms for key, value in form.items()}

@@ -24,6 +24,7 @@ from agent.cluster.value_replication import AGAIN_S, Values
 from agent.errors import Refusal
 from agent.jobspec.artifacts import patterns_of
 from agent.jobspec.bundle import Bundle, spec_of
+from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.file_archive import OWN_PREFIX
 from agent.jobspec.render.launch import starts_beside_files
@@ -37,6 +38,7 @@ from agent.security.keyring import SecretError
 from agent.store.errors import StoreError
 from agent.util.files import open_if
 from agent.util.value_file import Held, Kind
+from agent.worker.artifacts.originals import Originals
 from agent.worker.artifacts.packer import BYTES_MAX, FILES_MAX, Packer, packed
 from agent.worker.artifacts.search import Match, Root, Search, SearchCutShort, State
 from agent.worker.attempt import LocalAttempt
@@ -44,6 +46,7 @@ from agent.worker.start.preparation import Settings
 from agent.worker.start.workspace_secrets import recorded_secrets
 from agent.worker.workspaces import Workspaces
 from executors.errors import NoUser
+from executors.masking import maskable
 from executors.privileges import User, look_up, user_of_namespace
 from prime._contract import COPY_FOLDER
 from prime._path_patterns import PathPatterns
@@ -90,6 +93,7 @@ class ArtifactCollector:
         self._values = values
         self._workspaces = workspaces
         self._settings = settings
+        self._originals = Originals(settings.attempts.with_name("withheld"))
         self._packing = asyncio.Semaphore(PACKING_MAX)
 
     async def note_files(self, attempt: LocalAttempt, run: Run, bundle: Bundle) -> None:
@@ -109,7 +113,7 @@ class ArtifactCollector:
             attempt.files_before = await asyncio.to_thread(note)
 
     async def collect(self, attempt: LocalAttempt, run: Run, bundle: Bundle, *, failed: bool) -> Collected:
-        """Store the artifacts of an attempt that has ended. A failure becomes a warning."""
+        """Store the artifacts of an attempt that has ended. A failure is a warning; a secret sets `withheld`."""
         value_id = hashlib.sha256(f"artifacts/{attempt.name}".encode()).hexdigest()[:32]
         family = run.job.removesuffix(f".{run.partition}") if run.partition else run.job  # its keys share one quota
         origin = run.project, run.namespace, family, run.id, run.scheduled_at_ms
@@ -119,6 +123,8 @@ class ArtifactCollector:
             collected = Collected(value_id)
             if held is None:
                 held, collected = await self._store(attempt, run, bundle, new)
+            elif await asyncio.to_thread(os.path.lexists, self._originals.folder_of(attempt.name)):
+                attempt.withheld = self._why_withheld(attempt, "an artifact contains a secret")
             if held is None or await self._spread(held):
                 return collected
         except (SecretError, SpecError, PluginError, NoUser, ValueError) as error:  # a message could quote a secret
@@ -153,22 +159,52 @@ class ArtifactCollector:
         workspace = self._workspaces.folder_of(run)
 
         def secrets() -> set[str]:
-            return own_secrets | (recorded_secrets(workspace, self._renderer.keyring) if workspace else set())
+            return {*own_secrets} | (recorded_secrets(workspace, self._renderer.keyring) if workspace else set())
 
         with tempfile.TemporaryFile(dir=self._settings.attempts.parent) as pack:
             async with self._packing:
                 expected = msgspec.structs.replace(new, size=expected_bytes)
                 room_bytes = await self._values.local.make_room_to_pack(expected)
                 clock = _Clock()
-                new_packer = partial(Packer, pack, user=user, room_bytes=room_bytes, check=clock.check)
+                keep = None if is_allowed(bundle.job, Check.MASKED_ARTIFACTS) else partial(self._keep, attempt)
+                new_packer = partial(Packer, pack, user=user, room_bytes=room_bytes, check=clock.check, keep=keep)
                 try:
                     packer = await asyncio.to_thread(packed, new_packer, partial(changed, clock.check), secrets)
                     size = await asyncio.to_thread(packer.finish)
                 finally:
                     clock.cancelled.set()
+            if packer.withheld is not None:
+                path, value = packer.withheld
+                name = own_secrets.get(value) or await self._name_of(run, value)
+                secret = f"the secret {name}" if name else "a secret"
+                attempt.withheld = self._why_withheld(attempt, f"the artifact {path} contains {secret}")
             held = await self._values.store(msgspec.structs.replace(new, size=size), _reader(pack))
         warnings = tuple(f"some artifacts were omitted: {limit}" for limit in sorted(packer.limits_reached))
         return held, Collected(held.id, {file.path for file in packer.manifest.files}, warnings)
+
+    def _keep(self, attempt: LocalAttempt, path: str, pieces: Iterator[bytes]) -> None:
+        """Save the original of a withheld file. The attempt must fail even if that is impossible. Blocks."""
+        try:
+            self._originals.keep(attempt.name, path, pieces)
+        except OSError as error:
+            attempt.warnings += (f"warning: the original of {path} could not be kept: {error.strerror}",)
+
+    def _why_withheld(self, attempt: LocalAttempt, finding: str) -> str:
+        return (
+            f"{finding}, so it was not stored. If that is a plain setting, move it to `variables` in the project file; "
+            f"to store a masked copy, set `allow: [{Check.MASKED_ARTIFACTS}]`. The original is on the agent "
+            f"{self._settings.agent_id}, in {self._originals.folder_of(attempt.name)}"
+        )
+
+    async def _name_of(self, run: Run, value: str) -> str:
+        """Return the name of a stored secret that another step has received, or ""."""
+        sealed = self._renderer.secrets(self._replica.table, run.project, run.namespace)
+        opened = self._renderer.opened(
+            {name: one for name, one in sealed.items() if not isinstance(one, ExternalSecret)}
+        )
+        with suppress(SecretError):  # the message is then only less precise
+            return await asyncio.to_thread(lambda: next((name for name in opened if opened[name] == value), ""))
+        return ""
 
     async def _spread(self, held: Held) -> bool:
         """Return whether a majority has stored a value in time. Raises ValueGone."""
@@ -223,20 +259,21 @@ class ArtifactCollector:
                 return {os.fsdecode(place.encode("latin-1")): state for place, state in noted.items()}
         return {}
 
-    async def _secrets(self, attempt: LocalAttempt, run: Run) -> set[str]:
-        """Return the secret values that an attempt has received."""
+    async def _secrets(self, attempt: LocalAttempt, run: Run) -> dict[str, str]:
+        """Return the values to mask that an attempt has received, each with its name or ""."""
         current = self._renderer.secrets(self._replica.table, run.project, run.namespace)
         at_start = {name: one for name, one in attempt.sealed.items() if isinstance(one, ExternalSecret)}
         current = {**current, **at_start}  # their source may not respond now
         outputs = outputs_of_run(run)
 
-        async def read_by(sealed: SealedSecrets) -> frozenset[str]:
+        async def read_by(sealed: SealedSecrets) -> dict[str, str]:
             read = self._renderer.secrets_read_by
-            return await self._renderer.in_thread(run.project, read, run, attempt.instance, sealed, outputs)
+            found = await self._renderer.in_thread(run.project, read, run, attempt.instance, sealed, outputs)
+            return {value: name for name, value in found.items() if maskable([(name, value)])}
 
-        secrets = {*(attempt.masked or ())}
-        if self._settings.callback_host(attempt.executor):  # with it, a reader could ask for the attempt's secrets
-            secrets.add(attempt.capability)
+        secrets = dict.fromkeys(attempt.masked or (), "")
+        if attempt.capability and self._settings.callback_host(attempt.executor):  # with it, one can get the secrets
+            secrets[attempt.capability] = "OPTIMUS_HOST"
         if attempt.reads_secrets:
             secrets |= await read_by(current)
             if attempt.sealed and attempt.sealed != current:

@@ -6,14 +6,14 @@ import os
 import stat
 import unicodedata
 from collections.abc import Callable, Collection, Iterator
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 from crc32c import crc32c
 
 from agent.util.artifact_pack import Manifest, OmittedFile, PackedFile
 from agent.util.files import open_if
 from agent.worker.artifacts.search import UNREADABLE, Match, SearchCutShort, may_read
-from executors.masking import Masker, maskable
+from executors.masking import Masker, long_values
 from executors.privileges import User
 
 FILES_MAX: Final = 1000
@@ -32,25 +32,51 @@ class _Omitted(Exception):
     """A file is not stored. The message is the reason."""
 
 
+class Withheld(NamedTuple):
+    """A file, and the value of a secret in it. The value is "" if the file has changed meanwhile."""
+
+    path: str
+    secret: str
+
+
 class Packer:
     """The writer of one pack. Its methods block.
 
     Attributes:
         limits_reached: why files were omitted that more room would have kept.
+        withheld: the first text file that was omitted because it contains a secret.
     """
 
     def __init__(
-        self, pack: IO[bytes], secrets: Collection[str], user: User | None, room_bytes: int, check: Callable[[], None]
+        self,
+        pack: IO[bytes],
+        secrets: Collection[str],
+        user: User | None,
+        room_bytes: int,
+        check: Callable[[], None],
+        *,
+        keep: Callable[[str, Iterator[bytes]], None] | None = None,
     ) -> None:
-        """pack: it is emptied. check: see `Search`."""
+        """Start a pack.
+
+        Args:
+            pack: it is emptied.
+            secrets: the values to mask.
+            check: see `Search`.
+            keep: gets the path and content of each text file with a secret, except for logs. Such a file is omitted.
+                Without it, all text is masked.
+        """
         pack.truncate(pack.seek(0))
         self._pack = pack
         self._user = user
         self._room_bytes = room_bytes
         self._check = check
-        secrets = maskable(secrets)
-        in_utf16 = ("\0".join(secret) for secret in secrets)  # such a file has NULs, so it is omitted
-        self._masker = Masker((*secrets, *in_utf16)) if secrets else None
+        self._keep = keep
+        self._secrets = sorted(secrets)
+        in_utf16 = ["\0".join(secret) for secret in secrets]  # such a file has NULs, so it is omitted
+        self._masker = Masker((*secrets, *in_utf16))
+        self._binary_masker = Masker(long_values((*secrets, *in_utf16)))  # random bytes contain short values by chance
+        self.withheld: Withheld | None = None
         self._paths: set[str] = set()
         self.manifest = Manifest()
         self.limits_reached: set[str] = set()
@@ -108,30 +134,47 @@ class Packer:
             raise _Omitted("its path is taken by a file in another folder of the attempt")
 
     def _masked(self, data: bytes) -> bytes:
-        if self._masker is None:
+        if not self._secrets:
             return data
         return (self._masker.feed(data + _END) + self._masker.finish()).removesuffix(_END)
 
     def _copy(self, match: Match) -> bool:
         """Append a file to the pack, and return whether it was masked."""
-        if self._masker is None:
+        if not self._secrets:
             for piece in self._pieces(match):
                 self._pack.write(piece)
             return False
+        start = self._pack.tell()
+        is_masked, is_text = self._filter(match, self._masker, self._pack.write)
+        if not is_masked:
+            return False
+        if not is_text:
+            self._pack.truncate(self._pack.seek(start))
+            if self._filter(match, self._binary_masker, self._pack.write)[0]:
+                raise _Omitted("it contains a secret, and only text can be masked")
+            return False
+        if self._keep is None or match.path.endswith(".log"):
+            return True
+        if self.withheld is None:
+            self.withheld = Withheld(match.path, "")  # the search for the value may run out of time
+            found = (one for one in self._secrets if self._filter(match, Masker([one]), len)[0])
+            self.withheld = Withheld(match.path, next(found, ""))
+        self._keep(match.path, self._pieces(match))
+        raise _Omitted("it contains a secret, and masking would change its data")
+
+    def _filter(self, match: Match, masker: Masker, write: Callable[[bytes], object]) -> tuple[bool, bool]:
+        """Write a file with its secrets masked. Return whether that changed it, and whether it is text."""
         original, stored = _Digest(), _Digest()
         is_text = True
         try:
             for piece in self._pieces(match):
                 is_text = is_text and b"\0" not in piece
                 original.add(piece)
-                self._pack.write(stored.add(self._masker.feed(piece)))
+                write(stored.add(masker.feed(piece)))
         finally:
-            rest = self._masked(b"")  # also resets the masker for the next file
-        self._pack.write(stored.add(rest))
-        is_masked = vars(original) != vars(stored)
-        if is_masked and not is_text:
-            raise _Omitted("it contains a secret, and only text can be masked")
-        return is_masked
+            rest = (masker.feed(_END) + masker.finish()).removesuffix(_END)  # also resets it for the next file
+        write(stored.add(rest))
+        return vars(original) != vars(stored), is_text
 
     def _pieces(self, match: Match) -> Iterator[bytes]:
         """Yield a file up to the size that it has when it is opened, because another process may keep writing."""

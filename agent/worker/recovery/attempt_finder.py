@@ -135,8 +135,7 @@ class AttemptFinder:
         if found is None:
             message = "its agent was lost, and the agent that took it over did not find it"
             return self.records.never_ran(attempt, Reason.AGENT_LOST, message)
-        unknown = UNKNOWN if self.replica.table.rows.limits.mask_secrets else ""
-        self.preparer.recall_masked(attempt, unknown if found.masked_note is None else found.masked_note)
+        self.preparer.recall_masked(attempt, UNKNOWN if found.masked_note is None else found.masked_note)
         await self.records.started(attempt, found)
         log.info("attempt taken over", extra=attempt.fields())
         return None

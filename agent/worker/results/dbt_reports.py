@@ -16,7 +16,7 @@ from agent.jobspec.task_outputs import decode_outputs, encode_outputs, parse_out
 from agent.util import dbt_report
 from agent.util.dbt_report import Node, Place
 from agent.util.value_file import PIECE_BYTES, Column, Held
-from executors.masking import Masker
+from executors.masking import Masker, maskable
 from prime._dbt_contract import REPORT_BYTES_MAX, REPORT_MARK, RESULTS, SQL_BYTES_MAX
 
 if TYPE_CHECKING:  # `prime job exec` imports this module on systems on which no agent runs
@@ -42,7 +42,7 @@ def read_report(
         return None, {}
     if not lines:
         return None, {}
-    masker = Masker([secret.text for secret in secrets().secrets])
+    masker = Masker(maskable((secret.name, secret.text) for secret in secrets().secrets))
     outputs = parse_outputs(b'{"%s":%s}' % (RESULTS.encode(), lines[0]))
     nodes = [_masked(msgspec.json.decode(line, type=Node), masker) for line in lines[1:]]
     return dbt_report.encode(nodes), outputs if outputs[RESULTS] else {}

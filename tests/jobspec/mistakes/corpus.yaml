@@ -381,10 +381,15 @@ steps that share a folder without an order:
   job:
     workdir: shared
     steps: &unordered {fetch: &step {task: shell, config: {SCRIPT: "true"}}, load: *step}
-  warnings: [unordered_steps]
+  errors: [unordered_steps]
 a last step that lacks its order:
   job: {workdir: shared, steps: {login: *step, fetch: &second {task: shell, after: [login], config: {SCRIPT: "true"}}, load: *step}}
-  warnings: [unordered_steps]
+  errors: [unordered_steps]
+steps that may run concurrently:
+  job: {workdir: shared, steps: {fetch: *step, load: &free {task: shell, after: [], config: {SCRIPT: "true"}}}}
+a third step that does not say so:
+  job: {workdir: shared, steps: {fetch: *step, load: *free, send: *step}}
+  errors: [unordered_steps]
 a first step that is written last: {job: {workdir: shared, steps: {fetch: *second, login: *step}}}
 concurrent steps in their own folders: {job: {steps: *unordered}}
 concurrent steps that share a folder with a hook:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
@@ -30,16 +30,18 @@ _CHECKS: Final = (
     wrong_folder,
     missing_repository,
     unseen_artifacts,
-    unordered_steps,
 )
 
 
-def likely_mistakes(bundle: Bundle, assets: Mapping[str, bytes], archives: Iterable[bytes]) -> list[Problem]:
+def likely_mistakes(
+    bundle: Bundle, assets: Mapping[str, bytes], archives: Iterable[bytes], written_keys: Container[str] = ()
+) -> list[Problem]:
     """Return what the checks find. `relocate` places the problems. archives: those of the job's `files`."""
     if is_from_airflow(bundle.job):
         return []
     code = JobCode(bundle, assets, archives)
-    return [problem for check in _CHECKS for problem in _first_distinct(check(code))]
+    found = [problem for check in _CHECKS for problem in _first_distinct(check(code))]
+    return [*found, *unordered_steps(bundle.job, written_keys)]
 
 
 def _first_distinct(problems: Iterable[Problem]) -> list[Problem]:

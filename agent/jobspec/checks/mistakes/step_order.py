@@ -2,36 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import pairwise
 
 from agent.jobspec.check_names import Check, warning_of
-from agent.jobspec.checks.mistakes.job_code import JobCode
 from agent.jobspec.errors import Problem
-from agent.jobspec.jobspec import StepSpec
+from agent.jobspec.jobspec import JobSpec, StepSpec
 
 
-def unordered_steps(code: JobCode) -> Iterator[Problem]:
-    """Yield a warning if steps share a working directory, but lack the order in which they are written.
+def unordered_steps(job: JobSpec, written_keys: Container[str]) -> Iterator[Problem]:
+    """Yield a problem if steps share a working directory, but lack the order in which they are written.
 
     Hooks are a reason to share the directory without an order, because they can prepare or read the steps' files.
+    written_keys: the keys in the job's file, because a spec does not tell `after: []` from no `after`.
     """
-    job = code.job
     steps = job.steps or ()
     shares_between_steps = bool(job.workdir) and len(steps) > 1 and not job.hooks
-    if shares_between_steps and (pair := _unordered_pair(steps)):
+    if shares_between_steps and (pair := _unordered_pair(steps, written_keys)):
         first, second = pair
         message = f"the steps share a folder but run concurrently, so {second} can start before {first} has finished"
-        yield warning_of(Check.UNORDERED_STEPS, f"steps.{second}", message, f"add `after: [{first}]`")
+        hint = f"add `after: [{first}]` to {second}, or `after: []` if it may run concurrently"
+        yield warning_of(Check.UNORDERED_STEPS, f"steps.{second}", message, hint)
 
 
-def _unordered_pair(steps: Sequence[StepSpec]) -> tuple[str, str] | None:
-    """Return the first two steps if no step has an order, or else the end of a sequence and a stray step below it."""
+def _unordered_pair(steps: Sequence[StepSpec], written_keys: Container[str]) -> tuple[str, str] | None:
+    """Return a step without `after` and the step above it, if no step has an order or that one ends a sequence."""
     awaited = {name for step in steps for name in step.after}
-    if not awaited:
-        return steps[0].instance, steps[1].instance
     for first, second in pairwise(steps):
-        is_stray = not second.after and second.instance not in awaited
-        if first.after and is_stray:
+        has_place = second.after or second.instance in awaited or f"steps.{second.instance}.after" in written_keys
+        if not has_place and (first.after or not awaited):
             return first.instance, second.instance
     return None
