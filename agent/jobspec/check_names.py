@@ -27,7 +27,8 @@ class Check(StrEnum):
     COMPARISON = "comparison"
     IGNORED_EVENT = "ignored_event"
     REMOVED_VARIABLE = "removed_variable"
-    TIME_COMPARISON = "time_comparison"
+    EMPTY_WINDOW = "empty_window"
+    LOST_BRACES = "lost_braces"
     WRONG_FOLDER = "wrong_folder"
     IGNORED_FAILURE = "ignored_failure"
     CHANGED_VALUE = "changed_value"
@@ -69,11 +70,21 @@ REJECTING: Final = frozenset(
         Check.CHANGED_VALUE,
         Check.SECRET_IN_ARGS,
         Check.UNORDERED_STEPS,
+        Check.EMPTY_WINDOW,
+        Check.LOST_BRACES,
     }
 )
 """The checks that reject a job instead of warning, unless it lists them in `allow`."""
 RETIRED: Final = frozenset(
-    {"missing_value", "missing_workdir", "overlapping_runs", "printed_list", "replaced_default", "unconverted_item"}
+    {
+        "missing_value",
+        "missing_workdir",
+        "overlapping_runs",
+        "printed_list",
+        "replaced_default",
+        "time_comparison",
+        "unconverted_item",
+    }
 )
 """The names that `allow` accepts without effect."""
 

@@ -13,16 +13,17 @@ from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
+from agent.jobspec.environment import written_config
 from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.files.retry import inherits_count
 from agent.jobspec.files.window_zone import with_window_zone
 from agent.jobspec.instances import tasks_of, written_instances
-from agent.jobspec.intervals import rule_of
+from agent.jobspec.intervals import has_length, rule_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, StepSpec, TaskSpec
 from agent.jobspec.project_files import is_inline
-from agent.jobspec.python_calls import has_argument, has_sources, is_dag
+from agent.jobspec.python_calls import has_argument, has_sources, is_dag, is_from_airflow
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_attempts import may_leave_processes, may_mask_artifacts
@@ -34,6 +35,7 @@ from prime._contract import ANNOTATED
 
 _CONVERTED_ITEM: Final = re.compile(r'\{\{ "\[.*(\\u007b|\.0\b|\b(True|TRUE|False|FALSE)\b)')
 """A `for_each` list that was stored as JSON, with a template, a number such as 4.0, or a boolean as a string."""
+_WINDOW_END: Final = re.compile(r"\b(DEND|END_DATE)\b")
 
 
 class Change(NamedTuple):
@@ -161,6 +163,15 @@ def _may_ignore_annotations(bundle: Bundle) -> bool:
     job = bundle.job
     sources = ({"item": "plain"}, {"item": "split"}, {"partition": True}, {"param": "any"}, {"param": "json"})
     return any(has_argument(job, source) for source in sources)
+
+
+def _may_read_an_empty_window(bundle: Bundle) -> bool:
+    """Return whether an on-demand job's config names the end of a window that it lacks. Its files are not read."""
+    job = bundle.job
+    if job.schedule.text or is_from_airflow(job) or has_length(job, bundle.preset or job.task.window):
+        return False
+    tasks = (task for task in tasks_of(job).values() if bundle.plugins[task.name].is_primes)
+    return any(_WINDOW_END.search(text) for task in tasks for text in written_config(job, task).values())
 
 
 def _allowing(check: Check) -> Callable[[Bundle], Bundle]:
@@ -330,6 +341,12 @@ _OF_LEVEL_27: Final = (
         "print the value with `shellQuote`, or with `print` if it is meant as code, or set `allow: [changed_value]`",
         may_change_a_value,
         _allowing(Check.CHANGED_VALUE),
+    ),
+    Change(
+        "empty_window_rejected",
+        "a run without a window is rejected if its task reads both ends of the window",
+        "pass --from and --to, or set `allow: [empty_window]`",
+        _may_read_an_empty_window,
     ),
 )
 

@@ -63,7 +63,8 @@ class Reader:
     def _assets(self, base: str) -> tuple[dict[str, bytes], frozenset[str]]:
         """Return the assets in a folder by path, and those with an execute bit."""
         if not os.path.isdir(base):
-            self.warn_of_almost(Path(base).parent, ASSETS)
+            for misnamed in almost_named(Path(base).parent, ASSETS):
+                self._add(Problem(self.name(misnamed), 1, 1, "", f"would be ignored; rename it to {ASSETS}"))
             return {}, frozenset()
         entries = []
         pending = [base]
@@ -71,7 +72,7 @@ class Reader:
             folders, others = entries_in(directory, self.not_listed)
             for entry in folders:
                 if entry.is_symlink():
-                    self.ignore(Path(entry.path), LINK)
+                    self._add(Problem(self.name(Path(entry.path)), 1, 1, "", LINK))
                 else:
                     pending.append(entry.path)
             entries += [entry for entry in others if not LEFTOVER.fullmatch(entry.name)]

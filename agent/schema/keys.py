@@ -178,6 +178,7 @@ def _job(found: dict[str, Key]) -> None:
     for absent in (("steps",), ()):  # the two forms
         job.read_job(_Asked(found, absent=absent))
     found["window"] = Key("keys")  # a job with a task only gets a warning for it
+    del found["steps"]  # the parser looks at its form, but it only holds other keys
 
 
 def _plugin(found: dict[str, Key]) -> None:

@@ -83,7 +83,7 @@ def test_a_variable_that_the_import_reads_gets_its_fix(tmp_path: Path, mapping: 
 
 def test_a_warning_about_many_python_jobs_is_printed_once(tmp_path: Path) -> None:
     source = "import prime\nfor name in ('one', 'two', 'three'):\n    prime.spec(name, task=%r)\n"
-    task = {"name": "shell", "config": {"SCRIPT": "echo {{ 1 }}"}}
+    task = {"name": "shell", "config": {"SCRIPT": "git push"}}
     done = prime("job", "validate", folder=project(tmp_path, "jobs.py", source % task))
     assert (done.err.count("warning:"), "3 times in total" in done.err) == (1, True), done.err
 

@@ -257,8 +257,8 @@ def test_a_prime_yaml_is_applied_job_by_job(agent: AgentProcess, tmp_path: Path,
 
     assert loop.save("prime.yaml", text.replace("echo 2", "echo 2, retries: many")) == ["prime.yaml#two"]
     assert (loop.script("one"), "prime.yaml:5:22: error" in capsys.readouterr().err) == ("echo 1", True)
-    for old, new in (("run: echo 2", "command: echo 2"), ("project:", "name:")):
-        assert loop.save("prime.yaml", text.replace(old, new)) == [WHOLE]
+    for old, new, refused in (("run: echo 2", "command: echo 2", "prime.yaml#two"), ("project:", "name:", WHOLE)):
+        assert loop.save("prime.yaml", text.replace(old, new)) == [refused]
         assert set(loop.jobs()) == {"one", "two"}
     assert "optimus.yaml" not in capsys.readouterr().err
 

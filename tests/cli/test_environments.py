@@ -72,23 +72,24 @@ def test_tests_ignore_the_variable(tmp_path: Path) -> None:
     assert prime("test", "--level", "render", folder=tmp_path / "new", env={"PRIME_ENVIRONMENT": "other"}).code == 0
 
 
-def test_a_reference_to_a_shell_variable_is_a_warning_outside_scripts(folder: Path) -> None:
+def test_a_reference_to_a_shell_variable_is_rejected_unless_optimus_accepts_it(folder: Path) -> None:
     settings = folder / "optimus.yaml"
     settings.write_text(settings.read_text().replace("hello", '"${A}"').replace("who: sales", 'who: "${B:-b}"'))
     (folder / "environments.yaml").write_text(
         'e: {host: "${H}", variables: {v: "${C}", who: $5}, secrets: {s: "${D}"}}'
     )
     shell_job(folder, "load", "echo ${HOME}")
-    warnings = prime("job", "validate", "-o", "json", folder=folder).json()["warnings"]
+    found = prime("job", "validate", "-o", "json", folder=folder).json()
     in_project = {"project.variables.greeting", "namespaces[0].variables.who"}
-    assert {warning["key"] for warning in warnings} == {*in_project, "e.host", "e.variables.v", "e.secrets.s"}
+    assert {warning["key"] for warning in found["warnings"]} == in_project
+    assert {error["key"] for error in found["errors"]} == {"e.host", "e.variables.v", "e.secrets.s"}
 
 
 @pytest.mark.e2e
-def test_an_apply_shows_that_warning(ask: Prime, folder: Path) -> None:
+def test_an_apply_rejects_it_too(ask: Prime, folder: Path) -> None:
     (folder / "environments.yaml").write_text('e: {variables: {v: "${C}"}}\nother: {variables: {v: "${C}"}}')
     done = ask("project", "apply", "--environment", "e")
-    assert (done.code, "e.variables.v" in done.err, "other" in done.err) == (0, True, False)
+    assert (done.code != 0, "e.variables.v" in done.err) == (True, True)
 
 
 @pytest.mark.e2e

@@ -93,7 +93,7 @@ if TYPE_CHECKING:
     from nowhere import Unknown
 
 
-@prime.job(args={"text": "{{ .secret.X }} \\u2028\\U0001f600"})
+@prime.job(args={"text": "{{ .other.X }} \\u2028\\U0001f600"})
 async def typed(text, day: date, size: Literal["s", "m"] = "s", share: float = 1, on: bool = True, more: Unknown = 7):
     '''Returns {{ its }} arguments.'''
     return [text, day.weekday(), size, repr(share), on, more]
@@ -184,7 +184,7 @@ def test_each_ending_and_typed_params(ask: Prime, folder: Path, client: package.
     hows = ("raise", "lines", "Skip", "Fail", "lazy", "empty", "nested")
     runs = {how: client.run("ends", params={"how": how}) for how in hows}
     typed = client.run("typed", params={"day": date(2025, 3, 4), "size": "m"})
-    assert client.result(typed) == ["{{ .secret.X }} \u2028\U0001f600", 1, "m", "1.0", True, 7]
+    assert client.result(typed) == ["{{ .other.X }} \u2028\U0001f600", 1, "m", "1.0", True, 7]
     assert [client.result(runs[how]) for how in ("Skip", "empty", "nested")] == [None, {}, {"return_value": 1}]
     failed = {how: failure(client, agent, runs[how]) for how in ("raise", "lines", "Fail", "lazy")}
     assert [attempts for attempts, _output in failed.values()] == [2, 2, 1, 1]

@@ -102,8 +102,6 @@ def test_these_folders_are_read_as_the_clean_one(root: Path, change: Change) -> 
             for name in ("job.yml", "Job.yaml", "job.yaml.txt", "job (1).yaml")
         ),
         *(("jobs/this.yaml", f"jobs/{name}") for name in ("this.yml", "This.yaml", "this.yaml.txt")),
-        ("jobs/load/assets", "jobs/load/Assets"),
-        ("jobs/load/assets", "jobs/load/asset"),
         ("plugins", "Plugins"),
         ("plugins/sql.yaml", "plugins/sql.yaml.txt"),
     ],
@@ -114,11 +112,17 @@ def test_a_file_that_is_not_read_for_its_name_is_a_warning(root: Path, old: str,
     assert (jobs == CLEAN, warnings) == (old.startswith("plugins"), [new])
 
 
-@pytest.mark.parametrize("name", ["jobs/load", "jobs/load/assets/parts"])
-def test_a_linked_folder_that_is_not_followed_is_a_warning(root: Path, name: str) -> None:
+@pytest.mark.parametrize("name", ["jobs/load/Assets", "jobs/load/asset"])
+def test_a_misnamed_folder_of_assets_is_an_error(root: Path, name: str) -> None:
+    renamed("p/jobs/load/assets", f"p/{name}")(root)
+    assert read(root)[1] == [name]
+
+
+@pytest.mark.parametrize(("name", "is_error"), [("jobs/load", False), ("jobs/load/assets/parts", True)])
+def test_a_linked_folder_that_is_not_followed_is_reported(root: Path, name: str, is_error: bool) -> None:
     (root / "p" / name).mkdir(exist_ok=True)
     moved_and_linked(f"p/{name}")(root)
-    assert read(root)[1:] == ([], [name])
+    assert read(root)[1:] == (([name], []) if is_error else ([], [name]))
 
 
 JOB = """\

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -12,9 +13,10 @@ from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.plugin_copies import Feature, why_too_old
 from agent.jobspec.render.launch import uses_built_packages
 from agent.plugins import shipped
-from prime._contract import BATCH
+from prime._contract import BATCH, CALL, call_text
 
 ADDED_IN = {"_file_patterns.py": 30, "_typed.py": 29, "incremental.py": 25, "_contract.py": 24}
+CONVERTS = call_text("jobs:load", "", [('"item"', '{"item": "plain", "annotated": true}')])
 DAILY = "schedule: {interval: '@daily', start_date: '2026-01-01'}\ntask: {name: python, window: {size: 1d}}"
 
 
@@ -23,6 +25,7 @@ def copy_of(name: str, minor: int) -> Plugin:
     plugin = shipped()[name]
     programs = {path: one for path, one in plugin.programs.items() if ADDED_IN.get(path.rpartition("/")[2], 0) <= minor}
     sources = {digest: text if minor >= 28 else text.replace(BATCH, "") for digest, text in plugin.sources.items()}
+    sources = {digest: text if minor >= 31 else text.replace("def item_as", "") for digest, text in sources.items()}
     return replace(plugin, programs=programs, sources=sources)
 
 
@@ -31,6 +34,7 @@ def copy_of(name: str, minor: int) -> Plugin:
     [
         (f"{DAILY}\nbehavior: {{batch_size: 2}}", "behavior.batch_size", 28),
         ("workdir: shared\nsteps: {a: {task: python}}", "workdir", 29),
+        (f"task: {{name: python, config: {{{CALL}: {json.dumps(CONVERTS)}}}}}", "", 31),
         ("task: {name: python}\ntrigger: {files: /data/*.csv}", "trigger.files", 30),
         ("task: {name: shell, config: {SCRIPT: ls}}\ntrigger: {files: /data/*.csv}", "trigger.files", 30),
     ],

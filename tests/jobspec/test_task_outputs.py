@@ -110,7 +110,7 @@ def test_any_json_is_taken_or_refused_and_what_is_taken_is_kept_as_it_was(value:
         return  # half a surrogate pair, or a number that is too large
     assert decode_outputs(encode_outputs(values)) == values
     containing_secret(values, passwords("secret", "x"))
-    render("{{ . }}{{ printf `%v %q` . . }}{{ range $k, $v := . }}{{ $k }}{{ $v }}{{ end }}", values)
+    render("{{ . }}{{ printf `%v %#v` . . }}{{ range $k, $v := . }}{{ $k }}{{ $v }}{{ end }}", values)
 
 
 @given(st.binary(max_size=200))

@@ -65,14 +65,10 @@ def switches() -> bool:
 
 
 def show_unexpanded(folder: Folder) -> None:
-    """Print the warnings about `${NAME}` in the values that an apply stores."""
+    """Print the warnings about `${NAME}` in the values of an optimus.yaml."""
     from agent.jobspec.errors import Code
-    from agent.project.environments import read_environments
 
-    problems = read_environments(folder)[1] if folder.environment else ()
-    own = [problem for problem in problems if problem.key.startswith(f"{folder.environment}.variables.")]
-    warnings = [problem for problem in (*folder.problems, *own) if problem.code is Code.NOT_EXPANDED]
-    show_problems(warnings, folder)
+    show_problems([problem for problem in folder.problems if problem.code is Code.NOT_EXPANDED], folder)
 
 
 def refuse_unused(folder: Folder, jobs: Sequence[FolderJob] | None) -> None:

@@ -16,10 +16,12 @@ from agent.jobspec.bundle import Bundle, Planned
 from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
 from agent.jobspec.checks.dry_run import can_be_tried, trial_time, try_bundle, unrelated, without_reported
+from agent.jobspec.checks.empty_window import empty_window_problems
 from agent.jobspec.checks.foreign_syntax import kept_dollars, rejecting_curly_quotes
 from agent.jobspec.checks.job_checks import check_files, check_job, encoding_problems, relocate
 from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
+from agent.jobspec.checks.optimus_windows import inherited_window_problems
 from agent.jobspec.checks.review import review
 from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.errors import Problem, Severity, has_errors, in_text_order
@@ -170,7 +172,10 @@ def _rendered(source: JobSource, spec: JobSpec, dry_run: DryRun, *, is_whole: bo
         *lookback_problems(bundle, path),
         *compare_problems(bundle, path),
         *code_problems(bundle, assets, path, archives),
+        *inherited_window_problems(bundle, path, parsed.positions),
     ]
+    if spec.schedule.text:  # otherwise each run is checked, because its request can set a window
+        found += empty_window_problems(bundle, assets, archives)
     if is_whole and not trial.problems:
         found += likely_mistakes(bundle, assets, archives, parsed.positions)
     if dry_run.check_cluster is not None:

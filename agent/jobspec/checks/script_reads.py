@@ -45,11 +45,13 @@ class Function(NamedTuple):
         reads: the values that it takes from `run`.
         passes_run: it hands `run` to other code, which may read more.
         ignored: the checks that its comments turn off.
+        attributes: those of `run` that it names.
     """
 
     reads: frozenset[Mark] = frozenset()
     passes_run: bool = True
     ignored: frozenset[str] = frozenset()
+    attributes: frozenset[str] = frozenset()
 
 
 def scripts_in(archives: Iterable[bytes]) -> dict[str, str]:
@@ -143,7 +145,7 @@ def function_in(source: str, name: str) -> Function:
     first = min(node.lineno for node in (definition, *definition.decorator_list))
     lines = source.split("\n")[max(first - 2, 0) : definition.end_lineno]  # with the line above
     reads = frozenset(mark for attribute in attributes for mark in _OF_RUN.get(attribute, ()))
-    return Function(reads, uses > len(attributes), ignored_checks("\n".join(lines)))
+    return Function(reads, uses > len(attributes), ignored_checks("\n".join(lines)), frozenset(attributes))
 
 
 def _is_run(node: ast.AST) -> bool:

@@ -46,10 +46,11 @@ def unexpanded(value: str, advice: str) -> str:
 
 
 def warn_of_unexpanded(reader: Reader, values: Mapping[str, str], advice: str = IN_PROJECT) -> None:
-    """Add the warnings about values of a mapping, by their keys."""
+    """Report the values of a mapping, by their keys. Optimus' file only gets warnings, as an image may expand them."""
+    severity = Severity.WARNING if reader.position().file == OPTIMUS_FILE else Severity.ERROR
     for key, value in values.items():
         if message := unexpanded(value, advice):
-            reader.problem(key, message, Severity.WARNING, Code.NOT_EXPANDED)
+            reader.problem(key, message, severity, Code.NOT_EXPANDED)
 
 
 def plain_values(reader: Reader, key: str) -> dict[str, str]:

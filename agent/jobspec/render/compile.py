@@ -662,7 +662,7 @@ class _Compiler:
             cure = f"to keep the braces, write {{{{ {go_quote(action)} }}}}"
             message = f"{action}{within} is a template action and loses its braces; {cure}"
             place = (file, line, column + 1, "") if file else (spec_file(self.job), *_START, key)
-            self.warnings.append(Problem(*place, message, Severity.WARNING))
+            self.warnings.append(Problem(*place, message, Severity.WARNING, check=Check.LOST_BRACES))
 
     def _placed(self, error: TemplateError, file: str, key: str) -> Problem:
         """Return a template's error as a problem, in its file or at its key.

@@ -9,7 +9,9 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
 from itertools import pairwise
 
@@ -236,6 +238,7 @@ def _call(function: Value, *_: Value) -> Value:
     raise ValueRefused("call of nil" if function is None else f"non-function of type {type_name(function)}")
 
 
+_INSTANT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _INCOMPARABLE = "invalid type for comparison"
 
 
@@ -248,7 +251,14 @@ def _basic_kind(value: Value) -> str:
 
 
 def _alike(left: Value, right: Value) -> tuple[Value, Value]:
-    """Return an integer and a float as two floats, if one of them is from the context. Other values stay."""
+    """Return two values in the form in which they are compared.
+
+    An integer and a float become two floats, if one of them is from the context. Two times with UTC offsets become
+    their instants. Other values stay.
+    """
+    if isinstance(left, str) and isinstance(right, str) and _INSTANT.fullmatch(left) and _INSTANT.fullmatch(right):
+        with suppress(ValueError):  # such as 30 February, which is only a text
+            return datetime.fromisoformat(left).timestamp(), datetime.fromisoformat(right).timestamp()
     mixed = {_basic_kind(left), _basic_kind(right)} == {"int", "float"}
     if mixed and (isinstance(left, Whole | Real) or isinstance(right, Whole | Real)):
         return float(left), float(right)  # type: ignore[arg-type]  # both are numbers

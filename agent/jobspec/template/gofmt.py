@@ -1,4 +1,6 @@
-"""Go's package fmt for the values of templates: Sprint, Sprintln and Sprintf, with its error marks.
+"""Go's package fmt for the values of templates: Sprint, Sprintln and Sprintf.
+
+Where Go would print an error mark such as %!d(string=x), these raise ValueRefused.
 
 Source: https://pkg.go.dev/fmt (Printing, Format errors).
 """
@@ -136,7 +138,7 @@ class _BadVerb(Exception):
 
 
 def format_value(value: Value, verb: str, flags: _Flags, depth: int = 0) -> str:
-    """Format one value with one verb. A verb that does not fit gives Go's mark, %!d(string=x)."""
+    """Format one value with one verb. Raises ValueRefused if the verb does not fit."""
     if value is None or isinstance(value, Omitted):
         return _format_nil(verb, flags, depth)
     if depth == 0 and verb == "T":
@@ -148,7 +150,8 @@ def format_value(value: Value, verb: str, flags: _Flags, depth: int = 0) -> str:
             return _format_list(value, verb, flags, depth)
         return _format_basic(value, verb, flags)
     except _BadVerb:
-        return f"%!{verb}({type_name(value)}={format_value(value, 'v', flags)})"
+        cure = "use %v, or give the param the right `type`"
+        raise ValueRefused(f"%{verb} cannot format a value of type {type_name(value)}; {cure}") from None
 
 
 def _format_basic(value: bool | int | float | str | GoTime, verb: str, flags: _Flags) -> str:  # noqa: FBT001  # a value
@@ -170,7 +173,9 @@ def _format_basic(value: bool | int | float | str | GoTime, verb: str, flags: _F
 def _format_nil(verb: str, flags: _Flags, depth: int) -> str:
     if depth:
         return "interface {}(nil)" if flags.go_syntax else "<nil>"
-    return flags.pad("<nil>") if verb in "vT" else f"%!{verb}(<nil>)"
+    if verb not in "vT":
+        raise ValueRefused(f"%{verb} cannot format nil")
+    return flags.pad("<nil>")
 
 
 def _format_bool(value: bool, verb: str, flags: _Flags) -> str:  # noqa: FBT001  # the value itself
@@ -427,11 +432,9 @@ class _Sprintf:
             self._plain.spend(steps=_DIRECTIVE_STEPS)
             self._directive()
         if not self._reordered and self._argument < len(self._values):
-            extra = (
-                "<nil>" if value is None else f"{type_name(value)}={format_value(value, 'v', self._plain)}"
-                for value in self._values[self._argument :]
+            raise ValueRefused(
+                f"the format uses {self._argument} of its {len(self._values)} values; add a verb for each"
             )
-            self._out.write(enclosed("%!(EXTRA ", extra, ", ", ")", 0, self._plain.spend))
         return self._out.text()
 
     def _peek(self) -> str:
@@ -448,15 +451,14 @@ class _Sprintf:
             self._index()
         verb = self._peek()
         if not verb:
-            self._out.write("%!(NOVERB)")
-            return
+            raise ValueRefused("the format ends with %; write %% for a percent sign")
         self._pos += 1
         if verb == "%":
             self._out.write("%")
         elif not self._good_index:
-            self._out.write(f"%!{verb}(BADINDEX)")
+            raise ValueRefused(f"%{verb} has an invalid argument index")
         elif self._argument >= len(self._values):
-            self._out.write(f"%!{verb}(MISSING)")
+            raise ValueRefused(f"there is no value for %{verb}; add one, or write %% for a percent sign")
         else:
             if verb == "v":
                 flags = replace(flags, go_syntax=flags.sharp, sharp=False, plus=False)
@@ -518,8 +520,8 @@ class _Sprintf:
             width = self._star()
             self._after_index = False
             if width is None:
-                self._out.write("%!(BADWIDTH)")
-            elif width < 0:
+                raise ValueRefused("the width for * must be an integer")
+            if width < 0:
                 return replace(flags, width=-width, minus=True, zero=False)
             return replace(flags, width=width)
         width = self._number()
@@ -539,6 +541,5 @@ class _Sprintf:
         precision = self._star()
         self._after_index = False
         if precision is None or precision < 0:
-            self._out.write("%!(BADPREC)")
-            return flags
+            raise ValueRefused("the precision for * must be an integer that is not negative")
         return replace(flags, precision=precision)

@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import re
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import INCREMENTAL, JobSpec, NeedsTicks, WindowSpec
-from agent.jobspec.plain_wording import hides_ticks
-from agent.jobspec.python_calls import Kind, is_from_airflow, step_kind
-from agent.jobspec.timing.window import NO_TRUNCATION
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.python_calls import is_from_airflow
 from agent.jobspec.watchers import SUFFIX
 from agent.lineage import job_links, partitions
 from agent.lineage.job_keys import relative_name
@@ -67,8 +63,6 @@ from agent.service.schedules.windows import window_terms
 from agent.service.unused_state import UnusedStateView
 from agent.util.pacing import in_slices
 from agent.util.text import listed
-
-_WINDOW_BOUND: Final = re.compile(rb"\b(DSTART|DEND|START_DATE|END_DATE)\b")
 
 
 class JobApplier:
@@ -128,7 +122,6 @@ class JobApplier:
         applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
         blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied)
         rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
-        empty = await self._newly_empty_windows(project, rows.blobs)
         jobs = [blob.job for blob in blobs]
         choose_for_new_jobs(self._table, project, jobs)
         presets = self._catalog.project(project).presets
@@ -184,7 +177,6 @@ class JobApplier:
         scope = scope_of(context, project, namespace, self._catalog.plugins(project))
         notes += (
             *continuous_notes(self._table, project, changed),
-            *_window_notes(empty),
             *await memory_notes(self._table, scope, blobs),
             *await volume_notes(self._table, scope, blobs),
             *key_notes,
@@ -305,46 +297,8 @@ class JobApplier:
         changes = {name: (found[row.spec], changed[name]) for name, row in rows.items() if row.spec in found}
         return await ending_datings(self._context, project, changes, self._catalog.timing)
 
-    async def _newly_empty_windows(self, project: str, blobs: Mapping[str, JobBlob]) -> dict[str, JobBlob]:
-        """Return the scheduled jobs whose window has no length, and that are new or had another one."""
-        found = {}
-        for name, blob in blobs.items():
-            if blob.job.state:  # its cursor says what a run covers
-                continue
-            if hides_ticks(blob.job) and not await self._names_window(blob):
-                continue
-            if blob.job.behavior.needs_ticks is NeedsTicks.LATEST:  # it says that each run replaces all data
-                continue
-            if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
-                row = self._catalog.defined(project, name)
-                if row is None or (await self._catalog.job_blob(row)).job.task.window != blob.job.task.window:
-                    found[name] = blob
-        return found
-
-    async def _names_window(self, blob: JobBlob) -> bool:
-        """Return whether a job's spec or assets mention a bound of its window."""
-        texts = [msgspec.json.encode(blob.job), *[await self._context.load(digest) for digest in blob.assets.values()]]
-        return any(_WINDOW_BOUND.search(text) for text in texts)
-
 
 def _as_of_previous_release(blob: JobBlob) -> JobBlob:
     """Return a job that runs alike on both releases. With an edition, 0.30.0 would backdate a DAG's manual runs."""
     edition = msgspec.UNSET if is_from_airflow(blob.job) else blob.job.edition
     return replace(blob, job=dataclasses.replace(blob.job, edition=edition, level=msgspec.UNSET))
-
-
-def _window_notes(empty: Mapping[str, JobBlob]) -> Iterator[str]:
-    """Yield a note about the functions whose window has no length, and one about other such jobs."""
-    functions = [name for name, blob in empty.items() if _calls_function(blob)]
-    others = [name for name, blob in empty.items() if not _calls_function(blob)]
-    advice = "This is fine if each run replaces all data; for incremental loads, add"
-    if functions:
-        jobs = listed(functions, NAMED_MAX)
-        yield f'{jobs}: without a window, run.start equals run.end. {advice} `window="{INCREMENTAL}"`'
-    if others:
-        jobs = listed(others, NAMED_MAX)
-        yield f"{jobs}: without task.window, DSTART equals DEND. {advice} `window: {{preset: {INCREMENTAL}}}`"
-
-
-def _calls_function(blob: JobBlob) -> bool:
-    return any(step_kind(task.config).kind is Kind.FUNCTION for task in blob.job.steps or (blob.job.task,))

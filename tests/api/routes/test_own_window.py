@@ -32,9 +32,8 @@ async def test_a_run_covers_the_window_of_its_request_also_when_it_runs_again(tm
         assert (rendered["attempt"], rendered["window"]) == (2, WINDOW)
         assert (rendered["envs"]["FROM"], rendered["envs"]["TO"]) == (WINDOW["start"], WINDOW["end"])
         assert rendered["assets"]["query.sql"] == f"select '{WINDOW['start']}'"
-        other = await agent.submit("hello", {"scheduled_at": "2026-03-01T00:00:00Z"})
-        shown = (await agent.ok("GET", f"/api/v1/runs/{other['id']}"))["window"]
-        assert shown["end"] == "2026-03-01T00:00:00Z", "the next run has the job's own window"
+        status, refusal = await agent.call("POST", RUNS, {})  # the next run has the job's own window, which is empty
+        assert (status, "empty_window" in refusal["detail"]) == (422, True)
         file = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/runs", {"spec": spec(), "window": WINDOW})
         assert (await agent.ok("GET", f"/api/v1/runs/{file['run']['id']}"))["window"] == WINDOW
 
@@ -75,7 +74,9 @@ async def test_a_window_or_an_asset_that_cannot_be_is_refused(tmp_path: Path, se
 async def test_an_error_in_a_changed_asset_is_told_as_one_of_the_request(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await agent.ok("POST", JOBS, {"specs": [spec()]})
-        status, answer = await agent.call("POST", RUNS, {"assets": {"query.sql": encoded("\n{{ .nope }}")}})
+        status, answer = await agent.call(
+            "POST", RUNS, {"window": WINDOW, "assets": {"query.sql": encoded("\n{{ .nope }}")}}
+        )
         (problem,) = answer["problems"]
         assert (status, problem["file"], problem["line"]) == (422, "hello/assets/query.sql", 2)
         assert "from the request" in problem["message"]

@@ -42,6 +42,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     "volumes": _ENGINE,
     "run_name": "no task or rule reads it",
     **{f"{owner}artifacts": "no task or rule reads them" for owner in ("", "task.", "hooks[].")},
+    **{f"{owner}requirements": "packages do not change what a run writes here" for owner in ("task.", "hooks[].")},
     "behavior.batch_size": "tests/days/search generates batches",
     "partitions": "tests/days/search generates job families",
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",

@@ -81,7 +81,16 @@ concurrent items in a workdir:
   job: {workdir: shared, task: {name: shell, config: {SCRIPT: "true"}, for_each: {values: [a, b]}}}
   errors: [shared_items]
 
-# comparison, time_comparison
+# empty_window, lost_braces
+both ends of no window:
+  job: {cron: "@daily"}
+  run: load "$DSTART" "$DEND"
+  errors: [empty_window]
+a quantifier of another language:
+  run: grep -E '[0-9]{{8}}' /etc/hosts
+  errors: [lost_braces]
+
+# comparison
 an optional param against an empty string:
   job: {params: &optional {who: {required: false, pattern: '\w+'}}}
   when: '{{ ne .params.who "" }}'
@@ -114,11 +123,9 @@ an element of a list against a choice:
 two times:
   job: {params: &times {since: {type: datetime}, until: {type: datetime}}}
   when: "{{ lt .params.since .params.until }}"
-  warnings: [time_comparison]
 a time and a constant time:
   job: {params: *times}
   when: '{{ ge .params.since "2026-03-01T00:00:00Z" }}'
-  warnings: [time_comparison]
 a time and a day: {job: {params: *times}, when: '{{ ge .params.since "2026-03-01" }}'}
 two instants:
   job: {params: *times}

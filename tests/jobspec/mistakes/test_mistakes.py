@@ -125,19 +125,12 @@ def test_the_advice_for_an_optional_param_prints_it_only_if_it_is_set(name, valu
     [
         ('ne .params.who ""', {}, False),
         ('ne .params.who ""', {"who": "acme"}, True),
-        (
-            "lt .params.since .params.until",
-            {"since": "2026-03-01T09:00:00+02:00", "until": "2026-03-01T08:00:00Z"},
-            True,
-        ),
-        ("lt .params.since .params.until", {"since": "2026-03-01T09:00:00.5Z", "until": "2026-03-01T08:00:00Z"}, False),
     ],
 )
 def test_the_advice_for_a_comparison_gives_the_intended_result(condition, values, is_true):
     def conditional(text):
         step = {"task": "shell", "config": {"SCRIPT": "true"}, "when": f"{{{{ {text} }}}}"}
-        params = {**OPTIONAL, "since": {"type": "datetime"}, "until": {"type": "datetime"}}
-        return bundle(values, params=params, steps={"load": step})
+        return bundle(values, params=OPTIONAL, steps={"load": step})
 
     (problem,) = likely_mistakes(conditional(condition), {}, [])
     advised = conditional(problem.hint.split("`")[1])

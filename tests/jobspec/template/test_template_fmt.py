@@ -114,7 +114,11 @@ CONTEXT = {
 )  # fmt: skip
 def test_printf(call: str, text: str) -> None:
     source = "{{$t := toDate `2006-01-02T15:04:05Z07:00` .t}}|{{printf " + call + "}}|"
-    assert render(source, CONTEXT) == f"|{text}|"
+    if "%!" in text:  # Go prints this mark, and continues
+        with pytest.raises(TemplateError, match="printf"):
+            render(source, CONTEXT)
+    else:
+        assert render(source, CONTEXT) == f"|{text}|"
 
 
 @given(st.floats(allow_nan=False, allow_infinity=False))

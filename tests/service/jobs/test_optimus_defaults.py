@@ -62,16 +62,6 @@ async def test_retries_of_a_project_are_checked(tmp_path: Path) -> None:
             assert (refused.value.code, key in refused.value.message) == ("invalid", True)
 
 
-@in_loop
-async def test_applying_a_job_tells_once_that_its_window_is_now_empty(tmp_path: Path) -> None:
-    async with prime(tmp_path) as agent:
-        assert await apply(agent, window="preset: incremental") == ()
-        (note,) = await apply(agent, window="")
-        assert "load" in note
-        assert "incremental" in note
-        assert await apply(agent, window="") == ()
-
-
 def period(start: str, end: str) -> tuple[datetime, datetime]:
     schedule = ScheduleSpec(start_date="2024-11-01", end_date="2024-11-05", interval="0 2 * * *")
     job = JobSpec(version=2, name="load", owner="me", schedule=schedule, task=TaskSpec(name="shell"))

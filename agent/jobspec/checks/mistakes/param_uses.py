@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -20,9 +19,6 @@ from agent.util.text import listed
 _PRINTERS: Final = frozenset({"print", "printf", "println", "html", "js", "urlquery"})
 _TESTS: Final = frozenset({"and", "or", "not"})
 _EQUALITIES: Final = frozenset({"eq", "ne"})
-_COMPARISONS: Final = _EQUALITIES | {"lt", "le", "gt", "ge"}
-_RUN_TIMES: Final = (("DSTART",), ("DEND",), ("SCHEDULE_TIME",))
-_TIME_WITH_OFFSET: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[+-]\d\d:\d\d)")
 
 
 def misprinted_params(code: JobCode) -> Iterator[Problem]:
@@ -103,8 +99,6 @@ def misleading_comparisons(code: JobCode) -> Iterator[Problem]:
             for call in use.calls():
                 if call.function in _EQUALITIES:
                     yield from (at_use(problem, use) for problem in _equality_problems(job, text, use, call, tested))
-                if call.function in _COMPARISONS and _compares_times(job, use, call):
-                    yield at_use(_time_warning(text, call), use)
 
 
 def _tested_params(job: JobSpec, use: Use) -> Iterator[str]:
@@ -143,24 +137,6 @@ def _is_outside_choices(param: ParamSpec, operand: nodes.Operand) -> bool:
     if isinstance(operand, nodes.NumberLiteral) and param.type is ParamType.INTEGER:
         return operand.value.integer not in values
     return isinstance(operand, nodes.String) and param.type is ParamType.STRING and operand.value not in values
-
-
-def _compares_times(job: JobSpec, use: Use, call: Call) -> bool:
-    """Return whether a call compares a `datetime` param with another time, which may have a different offset."""
-    names = [_param_name(job, use, argument) for argument in call.arguments]
-    time_params = sum(job.params[name].type is ParamType.DATETIME for name in names if name)
-    other_times = sum(_is_fixed_time(argument) or use.path(argument) in _RUN_TIMES for argument in call.arguments)
-    return time_params > 0 and time_params + other_times == len(call.arguments) == 2
-
-
-def _is_fixed_time(operand: nodes.Operand) -> bool:
-    return isinstance(operand, nodes.String) and bool(_TIME_WITH_OFFSET.fullmatch(operand.value))
-
-
-def _time_warning(text: Text, call: Call) -> Problem:
-    instants = (f'(toDate "2006-01-02T15:04:05Z07:00" {_as_argument(time)}).Unix' for time in call.arguments)
-    message = f"`{call.function}` compares times as text, which is wrong if their UTC offsets differ"
-    return warning_of(Check.TIME_COMPARISON, text.key, message, f"write `{call.function} {' '.join(instants)}`")
 
 
 def _param_name(job: JobSpec, use: Use, operand: nodes.Operand) -> str:
