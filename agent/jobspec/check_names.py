@@ -42,12 +42,16 @@ class Check(StrEnum):
     BATCH_WINDOW = "batch_window"
     EVENT_DEPENDENCY = "event_dependency"
     LATE_EVENTS = "late_events"
+    DLT_FOLDER = "dlt_folder"
+    DLT_CURSOR = "dlt_cursor"
 
     # Checked during a run
     INNER_FAILURE = "inner_failure"
     BACKGROUND_PROCESSES = "background_processes"
     MASKED_ARTIFACTS = "masked_artifacts"
     EDITED_FILES = "edited_files"
+    EMPTY_SELECTOR = "empty_selector"
+    TEXT_TIMESTAMPS = "text_timestamps"
     NEW_FILES = "new_files"
     OLD_FILES = "old_files"
     UNSAVED_STATE = "unsaved_state"
@@ -62,6 +66,8 @@ REJECTING: Final = frozenset(
         Check.DROPPED_EVENTS,
         Check.LOST_TICKS,
         Check.SHARED_ITEMS,
+        Check.DLT_FOLDER,
+        Check.DLT_CURSOR,
         Check.COMPARISON,
         Check.IGNORED_EVENT,
         Check.REMOVED_VARIABLE,

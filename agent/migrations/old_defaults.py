@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.environment import written_config
-from agent.jobspec.files.implied import with_implied_behavior
+from agent.jobspec.files.implied import builds_whole_models, runs_after_successes, with_implied_behavior
 from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.files.retry import inherits_count
 from agent.jobspec.files.window_zone import with_window_zone
@@ -31,6 +31,13 @@ from agent.migrations.old_commands import may_change_a_value, may_have_inner_fai
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
 from agent.migrations.old_shell import with_old_shell
+from agent.migrations.old_warehouses import (
+    may_build_scratch_database,
+    may_compare_text,
+    may_double_percent,
+    may_select_nothing,
+    with_ambiguous_percent,
+)
 from prime._contract import ANNOTATED
 
 _CONVERTED_ITEM: Final = re.compile(r'\{\{ "\[.*(\\u007b|\.0\b|\b(True|TRUE|False|FALSE)\b)')
@@ -232,7 +239,7 @@ _OF_EDITION_2027: Final = (
         "serial_success_runs",
         "the runs that `trigger.success` starts take turns",
         "set `behavior: {overlap: allow}`",
-        _gets_a_limit,
+        lambda bundle: runs_after_successes(bundle.job) and _gets_a_limit(bundle),
     ),
     Change(
         "manual_run_at_latest_tick",
@@ -347,6 +354,40 @@ _OF_LEVEL_27: Final = (
         "a run without a window is rejected if its task reads both ends of the window",
         "pass --from and --to, or set `allow: [empty_window]`",
         _may_read_an_empty_window,
+    ),
+    Change(
+        "verbatim_percent",
+        "BigQuery and ClickHouse receive `%%` verbatim instead of `%`; until then, a query that contains it fails",
+        "write `%` where the query means one",
+        may_double_percent,
+        with_ambiguous_percent,
+    ),
+    Change(
+        "text_timestamps_fail",
+        "a SQLite query fails if it compares `.DSTART` or `.DEND` as text",
+        "wrap both sides in `datetime()`, or set `allow: [text_timestamps]`",
+        may_compare_text,
+        _allowing(Check.TEXT_TIMESTAMPS),
+    ),
+    Change(
+        "scratch_database_fails",
+        "dbt fails if its DuckDB file has a relative path",
+        "give it an absolute `path`, or set `allow: [new_files]`",
+        may_build_scratch_database,
+        _allowing(Check.NEW_FILES),
+    ),
+    Change(
+        "empty_selector_fails",
+        "dbt fails if a part of its selection matches nothing",
+        "set `allow: [empty_selector]`",
+        may_select_nothing,
+        _allowing(Check.EMPTY_SELECTOR),
+    ),
+    Change(
+        "serial_dbt_runs",
+        "the runs of a dbt job with `needs_ticks: latest` take turns",
+        "set `behavior: {overlap: allow}`",
+        lambda bundle: builds_whole_models(bundle.job) and _gets_a_limit(bundle),
     ),
 )
 

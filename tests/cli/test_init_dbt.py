@@ -52,6 +52,13 @@ def test_the_job_has_the_project_with_its_profile_and_local_packages_and_no_arti
     assert [word in notes for word in ("HOST;", "incremental", "OPTIONAL", "UNUSED")] == [True, True, False, False]
 
 
+@pytest.mark.parametrize(("path", "is_noted"), [("shop.duckdb", True), ("/srv/shop.duckdb", False), ("md:shop", False)])
+def test_a_relative_duckdb_file_is_noted(tmp_path: Path, path: str, is_noted: bool) -> None:
+    profile = f"warehouse: {{outputs: {{dev: {{type: duckdb, path: '{path}'}}}}}}"
+    _job, notes = made(tmp_path, {"dbt_project.yml": PROJECT, "profiles.yml": profile})
+    assert ("allow: [new_files]" in notes) == is_noted
+
+
 def lock(**versions: str) -> str:
     return "".join(f'[[package]]\nname = "{name}"\nversion = "{version}"\n' for name, version in versions.items())
 

@@ -107,3 +107,19 @@ def test_the_settings_of_dbt_1_are_rejected_only_if_the_packages_pin_dbt_2(
     spec = dbt_job("latest", {"INCREMENTAL": "refresh", "REPLACE_BATCHES": "true", **config})
     keys = [problem.key for problem in check_job(spec, shipped(), "job.yaml") if problem.severity is Severity.ERROR]
     assert keys == ["task.config.INCREMENTAL", "task.config.REPLACE_BATCHES"] * is_rejected
+
+
+@pytest.mark.parametrize(
+    ("task", "behavior", "limit"),
+    [
+        ("dbt", {"needs_ticks": "latest"}, 1),
+        ("dbt", {"needs_ticks": "latest", "max_active_runs": 3}, 3),
+        ("dbt", {"needs_ticks": "latest", "overlap": "allow"}, None),
+        ("dbt", {"needs_ticks": "all"}, None),
+        ("sql", {"needs_ticks": "latest"}, None),
+    ],
+)
+def test_runs_that_build_the_same_models_take_turns(task: str, behavior: dict[str, object], limit: int | None) -> None:
+    keys = {"schedule": {"start_date": "2026-01-01", "interval": "0 3 * * *"}, "behavior": behavior}
+    parsed = job(json.dumps({"version": 3, "name": "models", "owner": "me", "task": {"name": task}, **keys}))
+    assert parsed.behavior.max_active_runs == limit

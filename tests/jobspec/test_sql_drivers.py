@@ -8,13 +8,14 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.project import BIGQUERY_PROJECT, wrong_settings
 from agent.jobspec.render.launch import attempt_environment
 from agent.jobspec.render.resources import Resources, tried_resources
 from agent.jobspec.template_lookups import Masked
 from agent.plugins import shipped
-from prime._contract import RUNS_ONCE
+from prime._contract import ALLOW
 
 AT = datetime(2026, 3, 2, tzinfo=UTC)
 HIDDEN = "# yesterday's orders\nselect * from raw.orders # don't count refunds\n"
@@ -71,14 +72,12 @@ def test_the_setting_leaves_other_databases_alone_and_must_name_a_project() -> N
     assert [bool(wrong_settings({BIGQUERY_PROJECT: one})) for one in ("my-shop", "", "a b")] == [False, True, True]
 
 
-@pytest.mark.parametrize(
-    ("more", "once"),
-    [
-        ("", True),
-        ("behavior: {retry: {count: 1}}", False),
-        ('schedule: {start_date: "2026-01-01", interval: "@daily"}', False),
-        ("schedule: {after: load}", False),
-    ],
-)
-def test_a_task_is_told_if_it_has_no_ticks_or_retries(more: str, once: bool) -> None:
-    assert (RUNS_ONCE in attempt_environment(bundled({}, more), "sql", AT, "sql", {})) == once
+@pytest.mark.parametrize(("more", "allowed"), [("", None), ("allow: [text_timestamps]", "text_timestamps")])
+def test_a_task_is_told_which_checks_its_job_allows(more: str, allowed: str | None) -> None:
+    assert attempt_environment(bundled({}, more), "sql", AT, "sql", {}).get(ALLOW) == allowed
+
+
+@pytest.mark.parametrize(("value", "keys"), [("true", []), ("False", ["task.config.KEEP_PERCENT"])])
+def test_keep_percent_cannot_be_false(value: str, keys: list[str]) -> None:
+    problems = check_job(bundled({"KEEP_PERCENT": value}).job, shipped(), "job.yaml")
+    assert [problem.key for problem in problems] == keys

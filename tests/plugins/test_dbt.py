@@ -127,12 +127,36 @@ def test_a_run_has_the_declared_packages_and_the_window_and_names_what_it_loses(
     times = "--event-time-start 2026-03-01T00:00:00+09:00 --event-time-end 2026-03-02T00:00:00+09:00"
     arguments = f"run --select rates misspelt --vars 'host: {tmp_path}' {times}"
     files = {**OUTDATED, "dbt/models/rates.sql": model}
-    code, output = online_host(tmp_path).run("dbt", files, **online(), PACKAGES=DBT_DUCKDB, ARGS=arguments)
+    config = {**online(), "PACKAGES": DBT_DUCKDB, "ARGS": arguments, "PRIME_ALLOW": "empty_selector"}
+    code, output = online_host(tmp_path).run("dbt", files, **config)
     assert code == 0, output
     assert (tmp_path / "rate").read_text() == "21\n"
     assert "2026-02-28 15:00:00" in output
-    written, unmatched = warnings_of(output)
-    assert ("dbt/lost.csv" in written, "misspelt" in unmatched) == (True, True)
+    (written,) = warnings_of(output)
+    assert "dbt/lost.csv" in written
+
+
+@pytest.mark.slow
+@pytest.mark.no_cover
+@pytest.mark.parametrize(
+    ("config", "named"),
+    [
+        ({"ARGS": "build --select rates misspelt"}, "misspelt"),
+        ({"DATABASE": "lost.duckdb"}, "lost.duckdb"),
+        ({"DATABASE": "scratch.duckdb", "PRIME_ALLOW": "new_files"}, ""),
+    ],
+)
+def test_an_empty_selector_or_a_relative_database_builds_nothing(
+    tmp_path: Path, config: dict[str, str], named: str
+) -> None:
+    files = {name: PROJECT[name] for name in ("dbt/dbt_project.yml", "dbt/profiles.yml")}
+    hook = f"copy (select 1) to '{tmp_path}/built'"
+    files["dbt/models/rates.sql"] = f"{{{{ config(pre_hook={hook!r}) }}}} select 1 as a"
+    config = {**online(), "PACKAGES": DBT_DUCKDB, "DATABASE": f"{tmp_path}/shop.duckdb", **config}
+    code, output = online_host(tmp_path).run("dbt", files, **config)
+    assert (code, (tmp_path / "built").exists()) == ((WRONG_CONFIG, False) if named else (0, True)), output
+    assert named in output.splitlines()[-1]
+    assert "Traceback" not in output
 
 
 @pytest.mark.slow
@@ -191,14 +215,16 @@ def test_dbt_deps_runs_only_if_the_packages_differ_and_must_succeed_if_that_is_c
     assert "21" in (tmp_path / "dbt/dbt_packages/tax/macros/rate.sql").read_text()
 
 
-def test_event_times_with_an_offset_become_utc_and_a_local_day_is_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+def test_event_times_with_an_offset_become_utc_and_a_local_day_is_refused() -> None:
     variables = {"DSTART": "2026-03-01T00:00:00+05:30", "DBT_EVENT_TIME_END": "2026-03-02T00:00:00Z"}
     arguments = ["--event-time-start=2026-03-01T00:00:00+05:30", "--vars", "2026-03-01T00:00:00Z"]
     assert with_utc_times(arguments, variables) == ["--event-time-start=2026-02-28T18:30:00", *arguments[1:]]
     assert variables["DBT_EVENT_TIME_END"] == "2026-03-02T00:00:00"
     days = ["--event-time-start", "2026-03-01", "--event-time-end", "2026-03-02"]
-    assert (with_utc_times(days, {"DSTART": "2026-03-01T00:00:00Z"}), capsys.readouterr().err) == (days, "")
-    assert (with_utc_times(days, variables), ".DSTART" in capsys.readouterr().err) == (days, True)
+    for start in ("2026-03-01T00:00:00Z", "2026-03-01T05:00:00Z"):
+        assert with_utc_times(days, {"DSTART": start}) == days
+    with pytest.raises(Failure, match=r"\.DSTART"):
+        with_utc_times(days, variables)
 
 
 def test_an_attempt_without_packages_is_refused(tmp_path: Path) -> None:

@@ -265,8 +265,9 @@ def test_packages_are_installed_and_their_models_can_be_retried(shop: Shop) -> N
 
 @long_only
 def test_a_retry_runs_all_nodes_if_the_database_was_deleted_with_the_attempt(shop: Shop) -> None:
-    output = shop.run(PROJECT, FAILED, ARGS=MARCH, COLUMN="misspelt", DATABASE="lost.duckdb")
-    assert ("lost.duckdb will be deleted" in output, "again" in shop.outputs) == (True, False)
+    output = shop.run(PROJECT, FAILED, ARGS=MARCH, COLUMN="misspelt", DATABASE="lost.duckdb", PRIME_ALLOW="new_files")
+    assert "again" not in shop.outputs, output
+    assert "lost.duckdb would be deleted" in shop.run(PROJECT, WRONG_CONFIG, ARGS=MARCH, DATABASE="lost.duckdb")
 
 
 @long_only

@@ -153,15 +153,14 @@ def test_a_database_for_scratch_gets_a_warning_unless_rows_move_there(
 @pytest.mark.parametrize(
     ("first", "rest", "code", "children"),
     [
-        ("off", "pragma foreign_keys = on; insert into b values (1)", 0, 2),
-        ("off", "pragma foreign_keys = on; delete from a", WRONG_CONFIG, 1),
+        ("off", "pragma foreign_keys = on; insert into b values (1)", WRONG_CONFIG, 1),
         ("off", "pragma foreign_keys = on; delete from a; pragma foreign_keys = off", WRONG_CONFIG, 1),
-        ("off", "insert into b values (7); pragma foreign_keys = on; insert into b values (1)", 0, 3),
-        ("on", "pragma foreign_keys = off; insert into b values (1)", 0, 2),
+        ("off", "insert into b values (7); pragma foreign_keys = on; pragma foreign_key_check", 0, 2),
+        ("on", "pragma foreign_keys = on; delete from a", 0, 0),
         ("on", "pragma foreign_keys = off; drop table a", WRONG_CONFIG, 1),
     ],
 )
-def test_a_pragma_that_sqlite_ignores_fails_only_if_the_data_could_differ(
+def test_a_pragma_that_sqlite_ignores_fails_if_a_statement_depends_on_it(
     warehouse: Warehouse, first: str, rest: str, code: int, children: int
 ) -> None:
     tables = "create table a (id int primary key); create table b (id int references a on delete cascade)"
@@ -194,10 +193,25 @@ def test_a_statement_that_no_transaction_can_have_names_the_config(warehouse: Wa
     assert "TRANSACTION" in lines[-1]
 
 
-def test_sqlite_warns_of_a_comparison_with_the_text_of_the_window(warehouse: Warehouse) -> None:
+@pytest.mark.parametrize(
+    ("condition", "allowed", "code"),
+    [
+        ("datetime() >= 'AT'", "", WRONG_CONFIG),
+        ("'AT' <= datetime()", "", WRONG_CONFIG),
+        ("datetime() between 'AT' and 'x'", "", WRONG_CONFIG),
+        ("datetime() >= 'AT'", "new_files,text_timestamps", 0),
+        ("datetime() >= datetime('AT') /* not >= 'AT' */ -- or > 'AT'", "", 0),
+    ],
+)
+def test_sqlite_runs_nothing_if_the_window_is_compared_as_text(
+    warehouse: Warehouse, condition: str, allowed: str, code: int
+) -> None:
     at = "2026-03-01T00:00:00Z"
-    lines = warehouse.run(f"select datetime() >= datetime('{at}');\nselect datetime() >= '{at}'", DSTART=at)[1]
-    assert [line.split()[1] for line in lines if line.startswith("warning")] == ["query.sql:2:"]
+    warehouse.rows("create table t (a)")
+    query = f"insert into t values (1);\nselect {condition.replace('AT', at)}"
+    ended, lines = warehouse.run(query, DSTART=at, TRANSACTION="false", PRIME_ALLOW=allowed)
+    assert (ended, warehouse.rows("select * from t")) == (code, 0 if code else 1)
+    assert not code or "query.sql:2:" in lines[-1]
 
 
 def test_sqlite_claims_no_rollback_without_its_journal(warehouse: Warehouse) -> None:

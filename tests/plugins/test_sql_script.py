@@ -319,15 +319,17 @@ def check_percent(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["format_date('%%Y', day)", "format('%d%%', 1)", "7 %% 2"])
-def test_a_doubled_percent_needs_the_config(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+def test_a_doubled_percent_fails_only_where_it_may_mean_one(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     query = f"SELECT 1;\nSELECT\n{text}"
+    check_percent(query)
+    monkeypatch.setenv("KEEP_PERCENT", "true")
+    check_percent(query)
+    monkeypatch.setenv("KEEP_PERCENT", "false")
     with pytest.raises(Failure, match=r"q:3: .*KEEP_PERCENT") as raised:
         check_percent(query)
     assert raised.value.code == WRONG_CONFIG
-    for value in ("true", "false"):
-        monkeypatch.setenv("KEEP_PERCENT", value)
-        check_percent(query)
 
 
-def test_a_single_percent_and_quoted_values_need_no_config() -> None:
+def test_a_single_percent_and_quoted_values_are_never_ambiguous(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KEEP_PERCENT", "false")
     check_percent("""SELECT 7 % 2, 'a%', {{ sqlQuote "%%" }}""")

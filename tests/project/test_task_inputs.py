@@ -123,20 +123,23 @@ def report(orders, item): return orders
 @pytest.mark.parametrize(
     ("keys", "more", "items", "named"),
     [
-        ("", "", "{1}", [".dlt/config.toml", "pipelines_dir", "sorted"]),
+        ("", "", "{1}", [".dlt/config.toml", "allow: dlt_folder", "sorted"]),
         ("files=['.dlt/config.toml'], behavior={'max_active_runs': 1}", "", "[1]", []),
         ("files=['.dlt']", ", pipelines_dir='.tmp/dlt'", "[1]", []),
-        ("files=['.dlt']", f", pipelines_dir='.tmp/dlt', {CUSTOM}", "[1]", ["`state`"]),
+        ("files=['.dlt']", f", pipelines_dir='.tmp/dlt', {CUSTOM}", "[1]", ["allow: dlt_cursor"]),
+        ("files=['.dlt'], allow=['dlt_folder']", "", "[1]", []),
+        ("files=['.dlt'], behavior={'overlap': 'skip'}", "", "[1]", []),
         ("files=['.dlt']", f", pipelines_dir='/srv/dlt', {CUSTOM}", "[1]", []),
     ],
 )
-def test_only_the_job_with_dlt_or_a_set_is_warned(
+def test_only_the_job_with_dlt_or_a_set_has_problems(
     tmp_path: Path, keys: str, more: str, items: str, named: list[str]
 ) -> None:
     jobs = LOADS.format(keys=keys, more=more, items=items)
     write(tmp_path, {"optimus.yaml": PROJECT, "jobs/jobs.py": jobs, ".dlt/config.toml": ""})
     problems = validate(load_folder(tmp_path)).problems
-    assert [problem.severity for problem in problems] == [Severity.WARNING] * len(named), problems
+    assert len(problems) == len(named), problems
+    assert all((problem.severity is Severity.ERROR) == ("allow: dlt_" in problem.message) for problem in problems)
     assert all(any(word in problem.message for problem in problems) for word in named)
 
 

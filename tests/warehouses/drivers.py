@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.template import render
-from prime._contract import RUNS_ONCE
 from tests.framework import certificates
 from tests.plugins.attempts import finish
 from tests.plugins.real_packages import online, online_host, outputs_of
@@ -96,16 +95,18 @@ def on_bigquery(sql, server, query, checks=None, tunnel=None, **config):
 ONE_COLUMN = {"schema": {"fields": [{"name": "a", "type": "STRING"}]}, "totalRows": "0"}
 
 
-@pytest.mark.parametrize(("keeps", "more"), [("true", {}), ("false", ONE_COLUMN)])
-def test_bigquery_gets_a_doubled_percent_once_unless_the_job_keeps_it(sql, keeps, more):
+@pytest.mark.parametrize(("keeps", "more"), [("true", {}), ("", ONE_COLUMN)])
+def test_bigquery_gets_a_doubled_percent_verbatim(sql, keeps, more):
     query, server = "INSERT INTO d.t SELECT '%', '%%name%%', '%%%', '%s %(a)s'", BigQuery(result=more)
     assert on_bigquery(sql, server, query, KEEP_PERCENT=keeps) == 500
-    assert server.applied == [query if keeps == "true" else query.replace("%%", "%")]
+    assert server.applied == [query]
 
 
 def test_bigquery_gets_no_statement_if_a_doubled_percent_in_a_check_is_ambiguous(sql):
     server = BigQuery()
-    log = on_bigquery(sql, server, "INSERT INTO d.t SELECT 1", checks={"checks/a.sql": "SELECT '%%'"})
+    log = on_bigquery(
+        sql, server, "INSERT INTO d.t SELECT 1", checks={"checks/a.sql": "SELECT '%%'"}, KEEP_PERCENT="false"
+    )
     assert ("checks/a.sql:1" in log, "KEEP_PERCENT" in log, server.applied) == (True, True, [])
 
 
@@ -113,20 +114,19 @@ LIMIT = "rateLimitExceeded"
 
 
 @pytest.mark.parametrize(
-    ("query", "faults", "once", "applied", "succeeds", "said"),
+    ("query", "faults", "applied", "succeeds", "said"),
     [
-        ("INSERT", [("INSERT", LIMIT)], True, "INSERT", True, "resubmitting"),
-        ("INSERT; CREATE", [("CREATE", LIMIT)], True, "INSERT", False, "may have taken effect"),
-        ("INSERT; CREATE", [("CREATE", LIMIT)], False, "INSERT INSERT CREATE", True, "warning: "),
-        ("DELETE; INSERT", [("INSERT", "backendError")], True, "DELETE DELETE INSERT", True, "warning: "),
-        ("INSERT; CREATE", [LIMIT, "lost"], True, "INSERT CREATE", True, ""),
-        ("INSERT", ["accessDenied"], False, "", False, "accessDenied"),
-        ("INSERT; CREATE", [("CREATE", "accessDenied")], False, "INSERT", False, "accessDenied"),
+        ("INSERT", [("INSERT", LIMIT)], "INSERT", True, "resubmitting"),
+        ("INSERT; CREATE", [("CREATE", LIMIT)], "INSERT", False, "may have taken effect"),
+        ("DELETE; INSERT", [("INSERT", "backendError")], "DELETE", False, "may have taken effect"),
+        ("INSERT; CREATE", [LIMIT, "lost"], "INSERT CREATE", True, ""),
+        ("INSERT", ["accessDenied"], "", False, "accessDenied"),
+        ("INSERT; CREATE", [("CREATE", "accessDenied")], "INSERT", False, "accessDenied"),
     ],
 )
-def test_bigquery_repeats_only_what_is_safe(sql, query, faults, once, applied, succeeds, said):
+def test_bigquery_repeats_only_what_is_safe(sql, query, faults, applied, succeeds, said):
     server = BigQuery(*faults)
-    result = on_bigquery(sql, server, query, **{RUNS_ONCE: "true"} if once else {})
+    result = on_bigquery(sql, server, query)
     assert (server.applied, result == 500, server.faults) == (applied.split(), succeeds, []), sql.log
     assert said in sql.log
     assert "Storage" not in sql.log
@@ -180,11 +180,8 @@ def test_clickhouse_gets_texts_unchanged_and_a_failed_update_fails_its_task(sql,
     query = render("INSERT INTO notes SELECT arrayJoin([{{ sqlQuote .texts }}]), 0", {"texts": HARD_TEXTS})
     with serving(clickhouse) as port:
         config = {"URL": f"{scheme}://default:@127.0.0.1:{port}/default?compress=false", "PACKAGES": package}
-        seven = "17 %% 10" if scheme == "clickhousedb" else "7"
-        query += f"; ALTER TABLE notes UPDATE cents = {seven} WHERE 1"
-        if "%%" in query:
-            assert "KEEP_PERCENT" in sql(query, port, **config)
-        assert sql(query, port, **config, KEEP_PERCENT="false") == rows
+        query += "; ALTER TABLE notes UPDATE cents = 5 + length('%%') WHERE 1"
+        assert sql(query, port, **config) == rows
         assert json.loads(clickhouse.ask("SELECT * FROM notes"))["data"] == [[one, 7] for one in sorted(HARD_TEXTS)]
         assert "Cannot parse" in sql("ALTER TABLE notes UPDATE cents = toInt32(note) WHERE 1", port, **config)
 

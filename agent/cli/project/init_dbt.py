@@ -33,8 +33,7 @@ schedule:
   interval: 0 3 * * *                 # every night at 3, in UTC
 files: {files}
 behavior:
-  needs_ticks: latest                 # one build serves all days
-  max_active_runs: 1                  # two runs must not build the same model at once
+  needs_ticks: latest                 # one build serves all days, and runs take turns
 task:
   name: dbt                           # runs `dbt build`
   window: {{size: 1d}}
@@ -230,9 +229,18 @@ class _Project:
         return self.folder / PROFILES, {}
 
     def _note_on_target(self, file: Path, target: Mapping[str, Any]) -> None:
-        if target.get("type") == "duckdb" and not re.match(r"/|~|\w+:|\{\{", str(target.get("path", ""))):
+        if target.get("type") != "duckdb":
+            return
+        path = _with_defaults(target.get("path") or "")
+        if path in ("", ":memory:"):
             self._note(
                 f"DuckDB tables are deleted after each run; to keep them, set an absolute `path` in {self._shown(file)}"
+            )
+        elif not re.match(r"/|~|\w+:|\{\{", path):
+            self._note(
+                "the job will fail, because a DuckDB file with a relative path is deleted after each run; "
+                f"set an absolute `path` in {self._shown(file)}, or add `allow: [new_files]` to the job "
+                "if it is a scratch database"
             )
 
     def _sources(self) -> Iterator[str]:

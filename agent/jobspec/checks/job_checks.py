@@ -338,6 +338,9 @@ def _check_instance(
     _warn_of_unexpanded(f"{path}.config", literal_config(instance, plugin), report, only_warns=is_foreign)
     for name, message in miswritten_names(instance.config, plugin):
         report(f"{path}.config.{name}", message, Severity.WARNING, Check.IGNORED_SETTING)
+    if plugin.origin == "sql" and instance.config.get("KEEP_PERCENT", "").strip().lower() == "false":
+        message = "cannot be false, because %% is always sent verbatim; remove this key, and write % where you mean it"
+        report(f"{path}.config.KEEP_PERCENT", message)
     config = {**plugin.default_config, **instance.config}
     if plugin is CONTAINER and not config.get(CONTAINER.image_key, "").strip():
         report(f"{path}.config", "the container plugin requires IMAGE in its config; set it to the image to run")

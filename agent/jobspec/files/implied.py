@@ -6,7 +6,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
-from agent.jobspec.jobspec import EndpointSpec, JobSpec, NotifySpec, WebhookSpec
+from agent.jobspec.instances import tasks_of
+from agent.jobspec.jobspec import EndpointSpec, JobSpec, NeedsTicks, NotifySpec, WebhookSpec
 
 _FAILURES: Final = ("failure", "job_failure")
 
@@ -16,10 +17,20 @@ def with_implied_behavior(job: JobSpec) -> JobSpec:
     return _with_failure_alerts(_with_serial_runs(job))
 
 
+def runs_after_successes(job: JobSpec) -> bool:
+    """Return whether a job has `trigger.success`. Its queued run stands for all successes so far."""
+    return bool(job.trigger and job.trigger.success)
+
+
+def builds_whole_models(job: JobSpec) -> bool:
+    """Return whether every run of a job builds the same dbt models, so that two runs at once would collide."""
+    return job.behavior.needs_ticks is NeedsTicks.LATEST and any(task.name == "dbt" for task in tasks_of(job).values())
+
+
 def _with_serial_runs(job: JobSpec) -> JobSpec:
-    """Limit a job with `trigger.success` to one run at a time. Its queued run stands for all successes so far."""
+    """Limit a job whose runs all do the same work to one run at a time, unless it sets a limit or an overlap."""
     behavior = job.behavior
-    if not (job.trigger and job.trigger.success):
+    if not (runs_after_successes(job) or builds_whole_models(job)):
         return job
     if behavior.max_active_runs or behavior.overlap:
         return job

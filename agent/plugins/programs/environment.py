@@ -30,6 +30,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from prime._contract import (
+    ALLOW,
     CACHE,
     CACHE_BYTES,
     COMMAND,
@@ -85,6 +86,11 @@ def flag(name: str, *, default: bool) -> bool:
     if text not in ("", "true", "false"):
         fail(f"{name}: expected true or false, got {text!r}")
     return text == "true" if text else default
+
+
+def allows(check: str) -> bool:
+    """Return whether the job lists a named check in `allow`."""
+    return check in os.environ.get(ALLOW, "").split(",")
 
 
 def words(name: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Warnings about Python tasks that load with dlt: its settings must be sent, and runs must not share its folder."""
+"""Checks of Python tasks that load with dlt: its settings must be sent, and runs must not share its folder."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from agent.enums import Overlap
+from agent.jobspec.check_names import Check
 from agent.jobspec.file_archive import Unpacker
 from agent.jobspec.jobspec import JobSpec, TaskSpec
 from agent.jobspec.python_calls import Kind, step_kind
@@ -31,8 +33,8 @@ _FORGETS: Final = (
 
 def dlt_warnings(
     job: JobSpec, task: TaskSpec, archives: Collection[Packed], assets: Mapping[str, bytes], bases: Mapping[str, Path]
-) -> Iterator[str]:
-    """Yield the warnings for a task or a step `python`.
+) -> Iterator[tuple[str, str]]:
+    """Yield each finding about a `python` task or step, after the name of its check ("" for a plain warning).
 
     Args:
         task: with the default config of its plugin.
@@ -47,12 +49,19 @@ def dlt_warnings(
         return
     if not any(SETTINGS in paths for paths in (assets, *(one.listing.files for one in archives))):
         for entry in [start + SETTINGS for start, base in bases.items() if (base / SETTINGS).is_file()][:1]:
-            yield f"{SETTINGS} is not uploaded, so dlt uses the defaults in the code; add {entry} to `files`"
-    is_alone = job.behavior.max_active_runs == 1 and task.for_each is None
+            yield "", f"{SETTINGS} is not uploaded, so dlt uses the defaults in the code; add {entry} to `files`"
+    is_alone = _runs_take_turns(job) and task.for_each is None
     if not is_alone and task.executor in ("", "process") and any(map(_shares_folder, nodes)):
-        yield _SHARED
+        yield Check.DLT_FOLDER, _SHARED
     if not job.state and _forgets_cursor(nodes):
-        yield _FORGETS
+        yield Check.DLT_CURSOR, _FORGETS
+
+
+def _runs_take_turns(job: JobSpec) -> bool:
+    behavior = job.behavior
+    if behavior.overlap is Overlap.ALLOW:
+        return False
+    return behavior.max_active_runs == 1 if behavior.max_active_runs else behavior.overlap is not None
 
 
 def _forgets_cursor(nodes: Sequence[ast.AST]) -> bool:

@@ -65,20 +65,21 @@ def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
         if plugin == "python" and (package := _unsent_package(config, paths, (home, folder.root))):
             found.append((f"{place}.config.FILE", _missing(package, paths, home, folder.root)))
     of_sql = [name for name, plugin in checked.items() if plugin.origin == "sql"]
-    sql_problems = []
+    named = []
     for task in tasks_of(spec).values():
         if task.name in of_sql and _has_unused_checks(checked[task.name].default_config | task.config, paths, home):
             message = f"the queries in {_CHECKS}/ do not run; move that folder into {ASSETS}/"
             key = plugin_key(task_path(task))
-            sql_problems.append(Problem(file.path, 1, 1, key, message, Severity.WARNING, check=Check.IGNORED_SETTING))
+            named.append(Problem(file.path, 1, 1, key, message, Severity.WARNING, check=Check.IGNORED_SETTING))
         if task.name in checked and checked[task.name].origin == "python":
             whole = replace(task, config=checked[task.name].default_config | task.config)
-            texts = dlt_warnings(spec, whole, packed.values(), file.assets, {"./": home, "": folder.root})
-            found += [(plugin_key(task_path(task)), message) for message in texts]
+            key = plugin_key(task_path(task))
+            findings = dlt_warnings(spec, whole, packed.values(), file.assets, {"./": home, "": folder.root})
+            named += [Problem(file.path, 1, 1, key, text, Severity.WARNING, check=check) for check, text in findings]
     found += [("files", message) for message in unsent_parts(folder.packer, file.path, packed)]
-    sql_problems += sql_file_warnings(spec, of_sql, packed.values())
+    named += sql_file_warnings(spec, of_sql, packed.values())
     problems = (Problem(file.path, 1, 1, key, message, Severity.WARNING) for key, message in found)
-    return [relocate(problem, file.path, parsed.positions) for problem in (*problems, *sql_problems)]
+    return [relocate(problem, file.path, parsed.positions) for problem in (*problems, *named)]
 
 
 def lacks_inputs(spec: JobSpec, assets: Collection[str]) -> bool:

@@ -51,6 +51,7 @@ def jobs(mode: str) -> dict[str, dict[str, Any]]:
         config = {"MODELS": "true", "INSTALL": "false", "INCREMENTAL": mode, "ARGS": arguments, "TABLE_STATS": "true"}
         task = {"name": "dbt", "executor": "mock", "config": config}
         found[name] = {"task": task, "files": ["dbt"], "behavior": {"needs_ticks": "latest", "max_active_runs": 1}}
+        found[name]["allow"] = ["empty_selector"]  # some shops have no model `second`
     return found
 
 

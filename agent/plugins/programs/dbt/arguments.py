@@ -10,7 +10,7 @@ from typing import Final
 
 from prime._contract import WRONG_CONFIG
 
-from ..reporting import Failure, warn
+from ..reporting import Failure
 
 _EVENT_TIME: Final = r"--event-time-(?:start|end)"
 _EVENT_TIME_VARIABLE: Final = r"DBT_(?:ENGINE_)?EVENT_TIME_(?:START|END)"
@@ -130,14 +130,16 @@ def option(arguments: Sequence[str], name: str) -> str | None:
 def with_utc_times(arguments: Sequence[str], variables: MutableMapping[str, str]) -> list[str]:
     """Return the arguments with the event times of microbatch models in UTC, and change those among the variables.
 
-    dbt reads these times as UTC, and refuses one with an offset, such as `.DSTART`.
+    dbt reads these times as UTC, and refuses one with an offset, such as `.DSTART`. Raises Failure for a local day.
     """
     start = option(arguments, "--event-time-start") or variables.get("DBT_EVENT_TIME_START")
     window = variables.get("DSTART", "")
-    if start == window[:10] and not _in_utc(window).endswith("T00:00:00"):
-        warn(
-            f"warning: dbt reads {start} as a day in UTC, but the window begins at {window}; "
-            "pass the window with --event-time-start {{ .DSTART }} --event-time-end {{ .DEND }}"
+    is_local = not window.endswith(("Z", "+00:00")) and not _in_utc(window).endswith("T00:00:00")
+    if start and start == window[:10] and is_local:
+        raise Failure(
+            f"dbt reads {start} as a day in UTC, but the window begins at {window}; "
+            "pass the window with --event-time-start {{ .DSTART }} --event-time-end {{ .DEND }}",
+            WRONG_CONFIG,
         )
     variables.update({name: _in_utc(variables[name]) for name in variables if re.fullmatch(_EVENT_TIME_VARIABLE, name)})
     changed = []

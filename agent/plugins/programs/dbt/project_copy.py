@@ -1,4 +1,4 @@
-"""Warnings about the files and databases that dbt writes into the attempt's folder, which is deleted afterwards."""
+"""Checks of the files and databases that dbt writes into the attempt's folder, which is deleted afterwards."""
 
 from __future__ import annotations
 
@@ -7,7 +7,10 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
-from ..reporting import job_folder, warn
+from prime._contract import WRONG_CONFIG
+
+from .. import environment
+from ..reporting import Failure, job_folder, warn
 
 FileStates = dict[Path, tuple[int, int]]
 _OF_DBT: Final = frozenset({"package-lock.yml", ".user.yml", "__pycache__"})  # what dbt itself writes into a project
@@ -40,12 +43,13 @@ def warn_of_written(scratch: Path, before: FileStates, artifacts: Iterable[str],
         warn(f"warning: {len(paths) - _FILES_NAMED_MAX} more files will also be deleted")
 
 
-def warn_of_database(path: str, scratch: Path) -> None:
-    """Warn if a DuckDB file will be deleted."""
-    if ":" not in path and vanishes(path, scratch):
-        warn(
-            f"warning: database {path} will be deleted with the attempt's folder; "
-            "give it an absolute path in profiles.yml to keep it"
+def check_database(path: str, scratch: Path) -> None:
+    """Raise Failure if a DuckDB file would be deleted, unless the job allows that."""
+    if ":" not in path and vanishes(path, scratch) and not environment.allows("new_files"):
+        raise Failure(
+            f"database {path} would be deleted with the attempt's folder, so nothing was built; "
+            "give it an absolute `path` in profiles.yml, or set `allow: [new_files]` if it is a scratch database",
+            WRONG_CONFIG,
         )
 
 

@@ -23,7 +23,7 @@ from .incremental import joined_periods
 from .models import Listed
 from .node_graph import NodeGraph
 from .outcome import Outcome, without_secrets
-from .project_copy import files_of, warn_of_database, warn_of_written
+from .project_copy import check_database, files_of, warn_of_written
 from .results import Progress, Result, digest, failure_of, result_of
 from .warehouse import Before, Warehouse
 
@@ -99,7 +99,7 @@ class SecondAttempt:
         warehouse = Warehouse(self._dbt, graph, without(without_selection(selection), ("--state",)))
         found = warehouse.before(sorted(node for node in nodes if self._has_ledger and graph.kind(node) in _KEEPING))
         for path in found.databases:
-            warn_of_database(path, self._scratch)
+            check_database(path, self._scratch)
         build = _Build(graph, nodes, arguments)
         if nodes:
             files = files_of(self._scratch / "in")

@@ -17,7 +17,8 @@ import socket
 import sys
 import tempfile
 import threading
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, Final
@@ -37,7 +38,7 @@ from .kept_parse import KeptParse
 from .models import Listed, chosen_nodes, views_on
 from .outcome import Outcome, without_secrets
 from .packages import PROJECT_FILE, install_packages
-from .project_copy import FileStates, files_of, warn_of_database, warn_of_written
+from .project_copy import FileStates, check_database, files_of, warn_of_written
 from .results import Progress, Result, digest, failure_of, progress_of, result_of, with_unreached
 from .second_runner import SecondAttempt
 
@@ -107,6 +108,7 @@ class Attempt:
         self._matches: list[bool] = []  # for each selection of the command, whether it has found a node
         self._unmatched: set[str] = set()  # the criteria that have found none
         self._databases: set[str] = set()  # of DuckDB
+        self._refusal: Failure | None = None  # why prime has aborted dbt
 
     def run(self, arguments: Sequence[str]) -> None:
         """Run dbt in the current folder, and write the outputs. Raises Failure, KeyboardInterrupt."""
@@ -132,6 +134,8 @@ class Attempt:
             warn('warning: TABLE_STATS has no effect without MODELS: "true"')
         started = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
         ending = dbtRunner(callbacks=[self._on_event]).invoke(list(arguments))
+        if self._refusal is not None:
+            raise self._refusal
         flags = get_flags()
         self._warn_of_written(files, flags)
         results = _results(flags, started)
@@ -163,7 +167,7 @@ class Attempt:
         return [one for one in results if not (one.done and one.node in below)]
 
     def _check_selection(self, flags: Any) -> None:
-        """Raise Failure if the command has selected nothing, and warn about each criterion without a node."""
+        """Raise Failure if the command has selected nothing."""
         if getattr(flags, "STATE", None):  # nothing may have changed
             return
         if self._choices or self._kept:  # another step or an earlier run can have all nodes
@@ -172,8 +176,26 @@ class Attempt:
         if self._matches and not has_nodes and _needs_nodes(flags):
             what = "sources with a `freshness`" if flags.WHICH == "freshness" else "nodes"
             raise Failure(f"dbt has selected no {what}; correct the selection in ARGS", WRONG_CONFIG)
-        for criterion in sorted(self._unmatched):
-            warn(f"warning: {criterion} selects no nodes; correct it in ARGS, or remove it")
+
+    def _check_criteria(self, flags: Any) -> None:
+        """Raise Failure if a part of the selection matches nothing, unless the job allows that."""
+        if getattr(flags, "STATE", None) or self._choices:  # nothing may have changed, or another step has the nodes
+            return
+        if self._unmatched and not environment.allows("empty_selector"):
+            criteria = ", ".join(sorted(self._unmatched))
+            cure = "correct the selection in ARGS, or set `allow: [empty_selector]` if a part of it can be empty"
+            raise Failure(f"no nodes match {criteria}, so nothing was run; {cure}", WRONG_CONFIG)
+
+    @contextmanager
+    def _aborting_dbt(self) -> Iterator[None]:
+        """Keep a Failure that is raised inside dbt for `run`, and give dbt an error that it logs without a trace."""
+        from dbt_common.exceptions import DbtRuntimeError
+
+        try:
+            yield
+        except Failure as failure:
+            self._refusal = failure
+            raise DbtRuntimeError(str(failure)) from None
 
     def _warn_of_written(self, before: FileStates, flags: Any) -> None:
         if flags.WHICH != "deps":
@@ -217,6 +239,8 @@ class Attempt:
 
         def filter_selection(selector: Any, *arguments: Any, **named: Any) -> set[str]:
             nodes: set[str] = original(selector, *arguments, **named)
+            with self._aborting_dbt():
+                self._check_criteria(get_flags())
             self._matches.append(bool(nodes))
             self._manifest = selector.manifest
             self._graph = selector.graph
@@ -265,8 +289,9 @@ class Attempt:
         def connect(database: Any = ":memory:", *arguments: Any, **named: Any) -> Any:
             path = str(database)
             if (arguments or named) and path not in self._databases:  # without options: a helper of the adapter
+                with self._aborting_dbt():
+                    check_database(path, self._scratch)
                 self._databases.add(path)
-                warn_of_database(path, self._scratch)
             return when_unlocked(lambda: original(database, *arguments, **named), path, self._stop)
 
         duckdb.connect = connect

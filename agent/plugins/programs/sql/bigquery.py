@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import re
 import time
 import uuid
 import warnings
 from contextlib import suppress
 from typing import Any, Final
-
-from prime._contract import RUNS_ONCE
 
 from ..reporting import Failure, warn
 from .databases import WRITES, Count, drain
@@ -19,15 +16,11 @@ from .script import Statement, split
 
 _RESUBMIT_S: Final = 2400  # the driver's own limit
 _TEMPORARY: Final = re.compile(r"(?i)(job)?(rateLimitExceeded|backendError|internalError|badGateway)")
-_BLOCK_ENDS: Final = re.compile(r"(;EXCEPTION WHEN ERROR((?!;END).)*)?(;END( IF)?)+$")
-_OPEN_TRANSACTION: Final = re.compile(r"\bBEGIN( TRANSACTION)?;(?!.*\bCOMMIT\b).*")
 
 
-def commits_rows_early(script: list[Statement]) -> bool:
-    """Return whether a script commits an INSERT, UPDATE or MERGE before its last statement."""
-    words = ";".join("CREATE" if statement.verb == "CREATE" else statement.words for statement in script)
-    before_last = _BLOCK_ENDS.sub("", words).rpartition(";")[0]
-    return re.search(r"\b(INSERT|UPDATE|MERGE)\b", _OPEN_TRANSACTION.sub("", before_last)) is not None
+def is_script(statements: list[Statement]) -> bool:
+    """Return whether a job can fail after a part of it has taken effect. prime cannot see inside a procedure."""
+    return len(statements) > 1 or any(statement.verb in ("CALL", "EXECUTE") for statement in statements)
 
 
 class BigQuery(DoubledPercent):
@@ -106,16 +99,12 @@ class BigQuery(DoubledPercent):
         return Retry(if_exception_type(NotFound))(self._client.get_job)(job_id, location=location)
 
     def _announce_resubmission(self, cause: str) -> None:
-        """Log that the statement runs again. Raises Failure if that could repeat a one-off change."""
+        """Log that the statement runs again. Raises Failure for a script, which could repeat a change."""
         place = self._statement.place()
-        script = split(self._statement.text, self._statement.file, self._url.dialect)
-        if RUNS_ONCE in os.environ and commits_rows_early(script):
-            cure = "check the tables before you rerun it, or wrap the script in a transaction"
+        if is_script(split(self._statement.text, self._statement.file, self._url.dialect)):
+            cure = "check the tables before you rerun it, unless the script is idempotent"
             raise Failure(f"{place}: {cause}, and earlier statements may have taken effect; {cure}")
-        if len(script) > 1 or script[0].verb in ("CALL", "EXECUTE"):
-            warn(f"warning: {place}: {cause}; the whole script runs again, so earlier statements may take effect twice")
-        else:
-            warn(f"{place}: {cause}; resubmitting the statement")
+        warn(f"{place}: {cause}; resubmitting the statement")
 
     def _count(self, cursor: Any, statement: Statement) -> Count | None:
         """A change can have the columns of its table, without rows."""

@@ -16,9 +16,12 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
+from prime._contract import WRONG_CONFIG
+
+from .. import environment
 from ..file_locks import when_unlocked
-from ..reporting import masked, say, warn
-from .foreign_keys import ForeignKeys
+from ..reporting import Failure, masked, say
+from .foreign_keys import check_foreign_keys
 from .script import Statement
 from .transaction import early_pragmas
 from .url import Url, malformed
@@ -80,7 +83,7 @@ class Database(ABC):
         """Open the connection. Raises Failure, and the errors of the driver, as all other methods do."""
 
     def check_statements(self, statements: Iterable[Statement]) -> None:  # noqa: B027 - most drivers change no text
-        """Raise Failure if the driver could change the meaning of a statement. None of them has run yet."""
+        """Raise Failure if the driver or the database could misread a statement. None of them has run yet."""
 
     def begin(self) -> None:
         """Begin the transaction."""
@@ -93,9 +96,6 @@ class Database(ABC):
     @abstractmethod
     def execute(self, statement: Statement) -> Count | None:
         """Run a statement to its end. Return None if the database reports no number of rows."""
-
-    def end_query(self) -> None:  # noqa: B027 - only SQLite needs it
-        """Raise Failure if the statements have left wrong data. The checks follow."""
 
     def sample(self, statement: Statement, rows: int) -> Sample | None:
         """Return the first rows of a query, or None for a statement that is no query."""
@@ -134,6 +134,15 @@ class Database(ABC):
 def window_ends() -> str:
     """Return a pattern for the values of `.DSTART` and `.DEND`."""
     return f"(?:{'|'.join(re.escape(os.environ[name]) for name in ('DSTART', 'DEND') if name in os.environ) or '(?!)'})"
+
+
+def _window_comparison(text: str) -> re.Match[str] | None:
+    """Return the first comparison with the bare value of `.DSTART` or `.DEND`, outside of comments and strings."""
+    ends = window_ends()
+    comparison = rf"(?:[<>]=?|BETWEEN)\s*'{ends}'|'{ends}'\s*(?:[<>]|BETWEEN)"
+    skipped = r"--[^\n]*|/\*.*?\*/|'[^']*'|\"[^\"]*\""
+    found = re.finditer(f"({comparison})|{skipped}", text, re.IGNORECASE | re.DOTALL)
+    return next((match for match in found if match[1]), None)
 
 
 def sample_of(cursor: Any, rows: int) -> Sample | None:
@@ -317,7 +326,6 @@ class SQLite(Database):
 
     _WAIT_FOR_LOCKS: Final = "PRAGMA busy_timeout = 2000000000"  # ms; the attempt's timeout ends the wait
     _CREATE_AS: Final = re.compile(r"CREATE\s+(?:TEMP\w*\s+)?TABLE\s+((?:\"[^\"]*\"|[\w.])+)\s+AS\b", re.IGNORECASE)
-    _foreign_keys: ForeignKeys | None = None
 
     def connect(self) -> None:
         import sqlite3
@@ -332,25 +340,27 @@ class SQLite(Database):
         self._connection.execute("PRAGMA busy_timeout = 0")
         when_unlocked(lambda: self._connection.execute("BEGIN IMMEDIATE"), self._url.path(), self._stop)
         self._connection.execute(self._WAIT_FOR_LOCKS)
-        self._foreign_keys = ForeignKeys(self._connection)
 
-    def end_query(self) -> None:
-        if self._foreign_keys:
-            self._foreign_keys.end()
+    def check_statements(self, statements: Iterable[Statement]) -> None:
+        if environment.allows("text_timestamps"):
+            return
+        for statement in statements:
+            if compared := _window_comparison(statement.text):
+                cause = "SQLite compares .DSTART and .DEND as text, and their T sorts after the space in its timestamps"
+                cure = "wrap both sides in datetime(), as in datetime(at) >= datetime('{{ .DSTART }}')"
+                place = statement.place(compared.start())
+                raise Failure(f"{place}: {cause}; {cure} [allow: text_timestamps]", WRONG_CONFIG)
 
     def before_transaction(self, statements: Sequence[Statement]) -> list[Statement]:
-        return early_pragmas(statements)
+        early = early_pragmas(statements)
+        check_foreign_keys(statements, early)
+        return early
 
     def roll_back(self) -> str:
         mode = self._connection.execute("PRAGMA journal_mode").fetchone()[0]
         return "journal_mode is OFF" if mode == "off" else ""
 
     def execute(self, statement: Statement) -> Count | None:
-        if compared := re.search(rf"([<>]=?|BETWEEN)\s*'{window_ends()}'", statement.text, re.IGNORECASE):
-            what = "SQLite compares .DSTART and .DEND as strings, and their T sorts after the space in its timestamps"
-            warn(f"warning: {statement.place(compared.start())}: {what}; put datetime() around both sides")
-        if self._foreign_keys:
-            self._foreign_keys.before(statement)
         cursor = self._connection.execute(statement.text)
         returned = drain(cursor)
         if statement.verb in WRITES or (statement.verb == "WITH" and not cursor.description):
