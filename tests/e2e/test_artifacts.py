@@ -29,7 +29,8 @@ from pathlib import Path
 import prime
 
 
-@prime.job(artifacts=["report.txt", "logs/**"], files=["logs"], secrets=["API_TOKEN"], retries=1, retry_delay="1ms")
+@prime.job(artifacts=["report.txt", "logs/**"], files=["logs"], secrets=["API_TOKEN"], retries=1, retry_delay="1ms",
+           allow=["masked_artifacts"])
 def check():
     attempt, token = os.environ["PRIME_ATTEMPT"], os.environ["API_TOKEN"]
     Path("report.txt").write_text(f"{{attempt}} {{token}}")
@@ -57,6 +58,7 @@ version: 3
 name: shared
 workdir: shared
 artifacts: ["*.csv"]
+allow: [masked_artifacts]
 steps:
   fetch: {task: shell, secrets: [API_TOKEN], config: {SCRIPT: 'echo "$API_TOKEN" > raw.txt; echo 1 > rows.csv'}}
   copy: {task: shell, after: [fetch], artifacts: [copy.txt], config: {SCRIPT: cp -p raw.txt copy.txt}}
@@ -66,6 +68,7 @@ version: 3
 name: rotated
 behavior: {workspace: true}
 artifacts: [copy.txt]
+allow: [masked_artifacts]
 steps:
   fetch: {task: shell, secrets: [ROTATED], config: {SCRIPT: 'echo "$ROTATED" > "$WORKSPACE/raw.txt"'}}
   copy: {task: shell, after: [fetch], config: {SCRIPT: 'cp "$WORKSPACE/raw.txt" copy.txt; exit 1'}}

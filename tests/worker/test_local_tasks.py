@@ -229,6 +229,7 @@ async def test_an_artifact_with_a_secret_is_rewritten_only_on_request(
         ended = await agent.ended((await submit(agent, 'echo "$REGION,120" | tee costs.csv costs.log', keys))["id"])
         assert (ended["state"], len(ended["instances"][0]["attempts"])) == (state, 1)
         assert ("REGION" in message_of(ended), "us-east-1" in json.dumps(ended)) == (not allow, False)
+        assert "deleted_files" not in ended["instances"][0]["attempts"][0]["facts"]
         originals = [file.read_text() for file in tmp_path.glob("withheld/*/*")]
         assert originals == ([] if allow else ["us-east-1,120\n"])
 

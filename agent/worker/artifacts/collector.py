@@ -62,7 +62,7 @@ _WORKDIR: Final = "$WORKSPACE"  # the place of the shared working directory
 
 @dataclass(frozen=True, slots=True)
 class Collected:
-    """The result of a collection. value_id: "" if no file matches. paths: those of the stored files."""
+    """The result of a collection. value_id: "" if no file matches. paths: of the stored and withheld files."""
 
     value_id: str = ""
     paths: Collection[str] = ()
@@ -180,7 +180,8 @@ class ArtifactCollector:
                 attempt.withheld = self._why_withheld(attempt, f"the artifact {path} contains {secret}")
             held = await self._values.store(msgspec.structs.replace(new, size=size), _reader(pack))
         warnings = tuple(f"some artifacts were omitted: {limit}" for limit in sorted(packer.limits_reached))
-        return held, Collected(held.id, {file.path for file in packer.manifest.files}, warnings)
+        paths = {file.path for file in packer.manifest.files} | packer.withheld_paths
+        return held, Collected(held.id, paths, warnings)
 
     def _keep(self, attempt: LocalAttempt, path: str, pieces: Iterator[bytes]) -> None:
         """Save the original of a withheld file. The attempt must fail even if that is impossible. Blocks."""

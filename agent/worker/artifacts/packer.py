@@ -45,6 +45,7 @@ class Packer:
     Attributes:
         limits_reached: why files were omitted that more room would have kept.
         withheld: the first text file that was omitted because it contains a secret.
+        withheld_paths: all such files.
     """
 
     def __init__(
@@ -77,6 +78,7 @@ class Packer:
         self._masker = Masker((*secrets, *in_utf16))
         self._binary_masker = Masker(long_values((*secrets, *in_utf16)))  # random bytes contain short values by chance
         self.withheld: Withheld | None = None
+        self.withheld_paths: set[str] = set()
         self._paths: set[str] = set()
         self.manifest = Manifest()
         self.limits_reached: set[str] = set()
@@ -159,6 +161,7 @@ class Packer:
             self.withheld = Withheld(match.path, "")  # the search for the value may run out of time
             found = (one for one in self._secrets if self._filter(match, Masker([one]), len)[0])
             self.withheld = Withheld(match.path, next(found, ""))
+        self.withheld_paths.add(match.path)
         self._keep(match.path, self._pieces(match))
         raise _Omitted("it contains a secret, and masking would change its data")
 
