@@ -151,6 +151,21 @@ async def test_a_secret_from_elsewhere_is_masked_for_a_sensor_and_an_item(tmp_pa
         assert [line.data for log in logs for line in log if isinstance(line, LogLine)] == [b"***"] * 2
 
 
+@pytest.mark.parametrize("script", ['echo "{{ .secret.TOKEN }}"', "echo {{ .params.name }}"])
+@in_loop
+async def test_a_value_that_the_shell_would_change_fails_its_task_without_a_retry(tmp_path: Path, script: str) -> None:
+    (tmp_path / "token").write_text("Xy7$kq2mPz9")
+    (tmp_path / "secrets.toml").write_text(f"[p]\nTOKEN = {{file = '{tmp_path}/token'}}\n")
+    job = f"{{version: 3, name: hello, owner: me, retries: 2, params: {{name: {{}}}}, run: '{script}'}}"
+    async with local_agent(tmp_path) as agent:
+        agent.service.context.renderer.external.path = tmp_path / "secrets.toml"
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [{"path": "j", "yaml": job}]})
+        run = await agent.ended((await agent.submit(sent={"params": {"name": "Acme Corp"}}))["id"])
+        assert shown(run) == [(1, "failed", "executor_error")]
+        assert "changed_value" in str(run)
+        assert "kq2" not in str(run)
+
+
 @pytest.mark.parametrize(("config", "value"), [({}, "1"), ({"PYTHONUNBUFFERED": ""}, "")])
 @in_loop
 async def test_a_job_decides_whether_python_buffers_its_output(

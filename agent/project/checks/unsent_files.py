@@ -8,16 +8,21 @@ from __future__ import annotations
 import glob
 import os
 import posixpath
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.checks.mistakes.job_code import JobCode
+from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem
 from agent.jobspec.file_entries import WHOLE_PROJECT
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.files.plugin import BUILTIN
+from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
 from agent.plugins import shipped
 from agent.project.checks.job_scripts import code_of
@@ -25,11 +30,16 @@ from agent.project.checks.script_paths.of_job import paths_used_by
 from agent.project.folder import Folder, FolderJob
 from agent.util.text import listed
 
+_ENTRIES_MAX: Final = 100  # beyond that, parsing is faster than comparing their names
+_COMPUTED_NAME: Final = re.compile(r"""[*?[\\`]|[^\s"'=]["']*(\$|\{\{)""")  # as in `*.csv` or `data_$DAY`
+
 
 def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
     """Return a warning if a job's scripts use paths that exist in the project's folder, but that a run will lack."""
     spec = parsed.job
-    if spec is None or WHOLE_PROJECT in (spec.files or ()) or _has_only_project_file(folder):
+    if spec is None or WHOLE_PROJECT in (spec.files or ()):
+        return []
+    if not (spec.files or job.file.assets or _may_name_a_file(folder, spec)):
         return []
     packed, errors = folder.packer.pack(job.file.path, spec.files or ())
     if errors or (code := code_of(folder, job, spec, packed)) is None:
@@ -47,10 +57,13 @@ def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
     return [relocate(warning_of(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
 
 
-def _has_only_project_file(folder: Folder) -> bool:
-    """Return whether a project has no files that a run could lack, so that its scripts need no parsing."""
+def _may_name_a_file(folder: Folder, spec: JobSpec) -> bool:
+    """Return whether a job's own keys may name anything at the top of the project. This is faster than parsing."""
+    texts = [text for _path, instance in written_instances(spec) for text in written_config(spec, instance).values()]
+    text = "\n".join([*texts, *(param.default or "" for param in spec.params.values())]).lower()
     with os.scandir(folder.root) as entries:
-        return all(entry.name in (folder.project_file, ".git") for entry in entries)
+        stems = [entry.name.lower().lstrip(".").partition(".")[0] for entry in islice(entries, _ENTRIES_MAX)]
+    return len(stems) == _ENTRIES_MAX or any(stem in text for stem in stems) or bool(_COMPUTED_NAME.search(text))
 
 
 def names_other_files(spec: JobSpec, assets: Mapping[str, bytes]) -> bool:
