@@ -190,6 +190,8 @@ class Case:
                     keys[key] = [*keys.get(key, ()), *map(self.named, values)]
             if habit.state:
                 keys["state"] = habit.state
+            if habit.timezone:
+                keys["timezone"] = habit.timezone
         if self.value and self.value.channel == "env":
             keys["env"]["VALUE"] = self.value.template
         if self.has_workdir:
@@ -220,7 +222,8 @@ class Case:
         return job | {"steps": steps}
 
     def _task(self) -> tuple[str, dict[str, str]]:
-        argument = f"'{self.value.template}'" if self.value and self.value.channel == "argument" else ""
+        value = self.value
+        argument = f"{value.quote}{value.template}{value.quote}" if value and value.channel == "argument" else ""
         if self.kind == "python":
             return "python", {"FILE": f"{self.name}/run.py", "ARGS": argument}
         if self.kind == "shell":

@@ -40,11 +40,13 @@ class Outcome:
     Attributes:
         runs: empty if the job was rejected.
         messages: the warnings and errors about it.
+        logs: those of its runs, if it prints a secret.
         after_advice: the result of the command that a repair has suggested.
     """
 
     runs: list[Run] = field(default_factory=list)
     messages: list[str] = field(default_factory=list)
+    logs: str = ""
     after_advice: Run | None = None
 
 
@@ -185,12 +187,16 @@ class Batch:
                 yield f"{warning['file']}: warning: {warning['key']}: {text}"
 
     def _import_secrets(self) -> None:
-        lines = [case.named(habit.dotenv) for case in self._cases.values() for habit in case.habits if habit.secrets]
-        if lines:
-            file = self._cluster.folder / "crontab.env"
-            file.write_text("".join(lines))
-            succeeded, messages = self._say("secret", "import", str(file))
-            assert succeeded, messages
+        """Import each case's secrets, and drop the cases whose files prime rejects."""
+        file = self._cluster.folder / f"{self._project}.env"
+        for case in list(self._cases.values()):
+            if lines := [case.named(habit.dotenv) for habit in case.habits if habit.secrets]:
+                file.write_text("".join(lines))
+                succeeded, messages = self._say("secret", "import", str(file), about=case)
+                if not succeeded:
+                    assert messages
+                    del self._cases[case.name]
+        self._write_project_file()
 
     def _apply(self, cases: Sequence[Case]) -> None:
         """Apply the project, without the jobs that prime rejects."""
@@ -222,6 +228,8 @@ class Batch:
             elif case.layout != "repair":
                 succeeded = bool(run_ids[case.name]) and self._wait(run_ids[case.name], outcome)
                 outcome.runs.append(Run(succeeded, take_sent(self._outside(case))))
+                if run_ids[case.name] and any(habit.hidden for habit in case.habits):
+                    outcome.logs += self._logs(run_ids[case.name])
             elif outcome.runs:
                 self._repair(case, outcome)
             else:
@@ -263,6 +271,11 @@ class Batch:
                 if attempt["state"] == "failed":
                     outcome.messages.append(f"error: {attempt['message'] or 'it exits with an error'}")
         return bool(run["state"] == "success")
+
+    def _logs(self, run_id: str) -> str:
+        succeeded, logs, errors = self._cluster.command("logs", run_id, folder=self._folder)
+        assert succeeded, errors
+        return logs
 
     def _repair(self, case: Case, outcome: Outcome) -> None:
         """Repair the failed day with the fixed job, and run the command that a warning suggests."""

@@ -15,6 +15,16 @@ from typing import Any, Final
 KEPT: Final = "$OUTSIDE/kept"
 OWN_FOLDER: Final = "@NAME"  # in texts: the name of the job, which is also that of the script's folder
 SCRIPT_COMMAND: Final = f"sh {OWN_FOLDER}/run.sh"  # in a `job_text`
+PASSWORDS: Final = (
+    "hunter2",
+    "s3cr3t-t0ken",
+    "Xy7$kq2",
+    "two words",
+    "p&ss;w0rd",
+    'say"cheese',
+    "back\\slash",
+    "`id`99",
+)
 LOST: Final = r"deleted|lost|changed|will be back"
 
 
@@ -25,6 +35,7 @@ class Value:
     Attributes:
         channel: "env", "argument" or "sql".
         template: the job's spelling of the value. In SQL, it is a condition.
+        quote: the character around the template in an argument.
         direct: what the script's user would have typed instead.
         declared: the param in a YAML job.
         annotation, as_text: the param of a function, and the expression that turns it into `direct`.
@@ -39,6 +50,7 @@ class Value:
     declared: Mapping[str, Any]
     annotation: str
     as_text: str
+    quote: str = "'"
     given: Any = None
     upload: str = ""
 
@@ -52,12 +64,15 @@ class Habit:
         about: patterns that a message must all match to be about this habit.
         is_harmless: the job is a faithful port, so prime has no reason to complain.
         is_look_alike: it resembles a slip, and a message about that slip is a false alarm.
+        may_warn: prime cannot know what the user meant, so a warning excuses a different result.
         files: in the script's folder.
         beside: the files in other folders of the checkout, which the job's `files` leave out by default.
         outside: the files in $OUTSIDE before the first run.
         env: the job's variables. `dotenv` has the lines that its crontab entry sources instead.
         secrets: the names in `dotenv` that reach the job through `prime secret import`.
-        keys: further keys of the job.
+        hidden: a secret that it prints, and that its log must not show.
+        keys: further keys of the job that take lists.
+        timezone: of the job.
         goal: a pattern for the part of a message whose advice the user wants.
         remedies: the habit after following a piece of advice, by a pattern for that advice.
         edited: the habit in the job's second version, which the second run gets.
@@ -74,13 +89,16 @@ class Habit:
     about: tuple[str, ...]
     is_harmless: bool = False
     is_look_alike: bool = False
+    may_warn: bool = False
     files: Mapping[str, str] = field(default_factory=dict)
     beside: Mapping[str, str] = field(default_factory=dict)
     outside: Mapping[str, str] = field(default_factory=dict)
     env: Mapping[str, str] = field(default_factory=dict)
     dotenv: str = ""
     secrets: tuple[str, ...] = ()
+    hidden: str = ""
     keys: Mapping[str, list[str]] = field(default_factory=dict)
+    timezone: str = ""
     value: Value | None = None
     needs_git: bool = False
     goal: str = ""
@@ -100,7 +118,7 @@ def _with_places(rng: Random, at: Callable[[str], Habit], folder: str, places: l
     """Return a habit that uses a folder in one of some places, with the ways to keep that folder between runs."""
     place = rng.choice(places)
     path = f"{place}/{folder}"
-    habit = replace(at(path), about=(rf"\b{folder}/", LOST), goal=r"\bkeep\b")
+    habit = replace(at(path), about=(rf"\b{folder}/", LOST), goal=r"\bkeep\b", may_warn=True)
     moved = {f"kept/{name}": text for name, text in habit.files.items()} or {f"kept/{folder}/.keep": ""}
     absolute = replace(at(f"{KEPT}/{folder}"), about=habit.about, files={}, outside=moved, is_harmless=True)
     if rng.random() < 0.35:
@@ -247,6 +265,36 @@ def is_configured_by_a_dotenv_file(rng: Random) -> Habit:
     return replace(habit, env={stage: "live", bucket: text})
 
 
+def reads_the_local_time(rng: Random) -> Habit:
+    """It converts a timestamp to the time zone of its host, which its job names instead."""
+    zone = rng.choice(["Europe/Berlin", "America/New_York", "Asia/Kolkata", "Pacific/Auckland"])
+    seconds = rng.choice([1704063600, 1719788400])
+    return Habit(
+        topic="time",
+        about=(r"\bTZ\b|time ?zone",),
+        shell=f'send time "$(date -d @{seconds} +%FT%H:%M)"',
+        python=f'send("time", __import__("datetime").datetime.fromtimestamp({seconds}).strftime("%Y-%m-%dT%H:%M"))',
+        dotenv=f"TZ={zone}\n",
+        timezone=zone,
+        is_harmless=True,
+    )
+
+
+def logs_its_password(rng: Random) -> Habit:
+    """It reads a password from a variable, uses it, and prints it in a debug line."""
+    name, password = f"{OWN_FOLDER}_PASSWORD", rng.choice(PASSWORDS)
+    habit = _reads_variable("password", name)
+    return replace(
+        habit,
+        shell=f'{habit.shell}; echo "logging in with ${name}"',
+        python=f'{habit.python}\nprint("logging in with", os.environ["{name}"])',
+        dotenv=f"{name}='{password}'\n",
+        secrets=(name,),
+        hidden=password,
+        is_harmless=True,
+    )
+
+
 def sources_a_dotenv_file(rng: Random) -> Habit:
     """It loads the `.env` file beside itself if there is one."""
     habit = _reads_variable("zone", "ZONE", "test")
@@ -256,6 +304,7 @@ def sources_a_dotenv_file(rng: Random) -> Habit:
         shell=f'if [ -f "$HERE/.env" ]; then . "$HERE/.env"; fi\n{habit.shell}',
         python=f'os.environ.update(line.split("=") for line in read("$HERE/.env").split())\n{habit.python}',
         files={".env": "ZONE=live\n"},
+        may_warn=True,
     )
     ported = replace(habit, env={"ZONE": "live"}, is_harmless=True)
     return rng.choice([ported, replace(habit, remedies={"`env`|secret": ported})])
@@ -290,6 +339,7 @@ def calls_git(rng: Random) -> Habit:
             python=f"done = subprocess.run('{command}', shell=True, stdout=subprocess.PIPE, text=True, "
             f'check={is_checked})\nsend("commit", done.stdout.strip())',
             needs_git=True,
+            may_warn=True,
         )
 
     explicit = replace(asking('git -C "$OUTSIDE/repository"'), is_harmless=True)
@@ -371,6 +421,29 @@ def takes_a_list(rng: Random) -> Habit:
     return rng.choice([careful, replace(spelled(naive), remedies={advice: careful})])
 
 
+def takes_a_name(rng: Random) -> Habit:
+    """It exports the customer that its argument names."""
+    name = rng.choice(["acme", "Acme Corp", "O'Brien", "AT&T", "$5 Store", '3" Nails', "a*", "C:\\new"])
+
+    def spelled(template: str, quote: str) -> Habit:
+        value = Value(
+            name="company",
+            channel="argument",
+            template=template,
+            quote=quote,
+            direct=name,
+            declared={"type": "string"},
+            annotation="str",
+            as_text="company",
+            given=name,
+        )
+        return _receives(value, r"\bcompany\b")
+
+    careful = replace(spelled("{{ shellQuote .params.company }}", ""), is_harmless=True)
+    naive = spelled("{{ .params.company }}", rng.choice(["", "'", '"']))
+    return careful if rng.random() < 0.25 else replace(naive, remedies={"shellQuote": careful})
+
+
 def takes_a_time(rng: Random) -> Habit:
     """It loads the rows since a time, which its user gives with their own offset."""
     channel = _channel(rng)
@@ -445,9 +518,9 @@ WITH_FILES: Final[tuple[Draw, ...]] = (
 )
 WITH_SURROUNDINGS: Final[tuple[Draw, ...]] = (
     *(has_a_default, has_a_default, is_configured_by_a_dotenv_file, is_configured_by_a_dotenv_file),
-    *(sources_a_dotenv_file, has_a_failing_command, calls_git),
+    *(sources_a_dotenv_file, has_a_failing_command, calls_git, reads_the_local_time, logs_its_password),
 )
 WITH_PARAMS: Final[tuple[Draw, ...]] = (
     *(takes_an_optional_filter, takes_an_optional_filter, takes_a_list, takes_a_list),
-    *(takes_a_time, takes_a_file, gets_a_new_default),
+    *(takes_a_name, takes_a_name, takes_a_time, takes_a_file, gets_a_new_default),
 )

@@ -1,4 +1,7 @@
-"""The verdict on a case: each difference from the checkout needs a rejection, a failed run or a warning about it."""
+"""The verdict on a case: a difference from the checkout needs a rejection or a failed run.
+
+A warning is enough only for the habits that set `may_warn`.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +20,8 @@ from tests.scripts.habits import Habit
 class Finding:
     """A broken promise.
 
-    kind: "silent" (a difference that nothing explains), "bad advice", "false alarm", or "repeated" (finished work
-    ran again).
+    kind: "silent" (a difference that nothing explains), "bad advice", "false alarm", "leak" (a secret in a log), or
+    "repeated" (finished work ran again).
     """
 
     kind: str
@@ -36,8 +39,6 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
             break  # it has failed loudly, and the second runs no longer start from the same state
         if not got.succeeded:
             continue
-        if not advised and _is_told_of_misread_job(case, outcome):
-            continue
         if not expected.succeeded:
             found.append(Finding("silent", "status", f"run {number} succeeded, although the script fails"))
         for topic, text in _differences(expected, got):
@@ -46,6 +47,8 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
             elif not _is_explained(case, topic, outcome):
                 found.append(Finding("silent", topic, f"run {number} {text}"))
     for habit in case.habits:
+        if habit.hidden and habit.hidden in outcome.logs:
+            found.append(Finding("leak", habit.topic, f"its log shows {habit.hidden}"))
         is_clean = habit.topic in advised and habit.is_harmless
         if is_clean and (complaints := messages_about(case, habit, outcome)):
             found.append(Finding("bad advice", habit.topic, f"prime still says: {complaints[0]}"))
@@ -78,13 +81,10 @@ def with_advice(case: Case, outcome: Outcome) -> tuple[Case, set[str]]:
     return replace(case, name=f"{case.name}a", habits=tuple(habits)), topics
 
 
-def _is_told_of_misread_job(case: Case, outcome: Outcome) -> bool:
-    """Return whether prime has said that the job does not run its commands as meant, which affects every topic."""
-    return any(habit.job_text and messages_about(case, habit, outcome) for habit in case.habits)
-
-
 def _is_explained(case: Case, topic: str, outcome: Outcome) -> bool:
-    return any(habit.topic == topic and messages_about(case, habit, outcome) for habit in case.habits)
+    return any(
+        habit.topic == topic and habit.may_warn and messages_about(case, habit, outcome) for habit in case.habits
+    )
 
 
 def _differences(expected: Run, got: Run) -> Iterator[tuple[str, str]]:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
-from tests.scripts.habits import LOST, OWN_FOLDER, SCRIPT_COMMAND, Draw, Habit
+from tests.scripts.habits import LOST, OWN_FOLDER, PASSWORDS, SCRIPT_COMMAND, Draw, Habit
 
 _FETCH_FILES: Final = {
     "fetch.sh": "#!/bin/sh\necho 3 > fetched.csv\n",
@@ -129,35 +129,77 @@ def lists_steps_in_order(rng: Random) -> Habit:
     return _look_alike(rng.choice(correct))
 
 
+def prints_a_secret_into_a_command(rng: Random) -> Habit:
+    """Its command sets the script's password from a template."""
+    name, password = f"{OWN_FOLDER}_PASSWORD", rng.choice(PASSWORDS)
+
+    def written(template: str) -> Habit:
+        return Habit(
+            topic="password",
+            about=(name,),
+            shell=f'send password "${name}"',
+            python="",
+            dotenv=f"{name}='{password}'\n",
+            secrets=(name,),
+            hidden=password,
+            job_text=_run("|", "set -x", f"{name}={template} {SCRIPT_COMMAND}"),
+        )
+
+    quoted = _look_alike(written(f"{{{{ shellQuote .secret.{name} }}}}"))
+    if rng.random() < 0.7:
+        quote = rng.choice(["", "'", '"'])
+        return replace(written(f"{quote}{{{{ .secret.{name} }}}}{quote}"), remedies={"shellQuote": quoted})
+    return quoted
+
+
 # -- in a script -----------------------------------------------------------------------------------------------------
 
 
 def uploads_in_the_background(rng: Random) -> Habit:
-    """It starts an upload, and ends without waiting for it."""
+    """It starts an upload, and ends without waiting for it. The upload is quick, slow or broken."""
     start = rng.choice(["sh -c '{}' &", "nohup sh -c '{}' > /dev/null 2>&1 &", "({}) &"])
     options = rng.choice(["", ", start_new_session=True"])
     upload = 'sleep {}; echo upload done >> "$OUTSIDE/sent"'
 
-    def uploading(seconds: float) -> Habit:
-        command = upload.format(seconds)
+    def uploading(command: str) -> Habit:
         return Habit(
             topic="upload",
-            about=("background processes",),
+            about=("background",),
             shell=start.format(command),
             python=f"child = subprocess.Popen({command!r}, shell=True{options})",
             is_followed=True,
         )
 
-    quick = uploading(0.1)
-    waits = _look_alike(replace(quick, shell=f"{quick.shell}\nwait", python=f"{quick.python}\nchild.wait()"))
-    if rng.random() < 0.6:
-        return replace(uploading(60), intended=waits, remedies={"wait for": waits})
+    def waiting(habit: Habit) -> Habit:
+        return replace(
+            habit, shell=f'{habit.shell}\nwait "$!" || exit', python=f"{habit.python}\nassert not child.wait()"
+        )
+
+    quick, slow, broken = map(uploading, (upload.format(0.5), upload.format(60), "sleep 2; exit 1"))
+    waits = _look_alike(waiting(quick))
     stops_its_tunnel = replace(
         waits,
-        shell="sleep 60 &\nsend upload done\nkill -9 $!\nwait",
+        shell='sleep 60 &\nsend upload done\nkill -9 $!\nwait "$!" || true',
         python='child = subprocess.Popen(["sleep", "60"])\nsend("upload", "done")\nchild.kill()\nchild.wait()',
     )
-    return rng.choice([waits, stops_its_tunnel])
+    return rng.choice(
+        [
+            replace(slow, intended=waits, remedies={r"\bwait\b": waits}),
+            replace(broken, intended=waiting(broken)),
+            _look_alike(replace(quick, intended=waits)),
+            waits,
+            stops_its_tunnel,
+        ]
+    )
+
+
+def reports_through_tee(rng: Random) -> Habit:
+    """Its last output goes to a slow reader, which is still at work when the script ends."""
+    reader = '>(sleep 0.5; tee -a "$OUTSIDE/sent")'
+    script = rng.choice([f"exec > {reader}; echo tee 17 rows", f"echo tee 17 rows | tee {reader}"])
+    python = f'subprocess.run(["bash", "-c", {script!r}], check=True)'
+    habit = Habit(topic="tee", about=(), shell=f"bash -c '{script}'", python=python)
+    return _look_alike(habit)
 
 
 def keeps_a_cursor_in_state(rng: Random) -> Habit:
@@ -178,6 +220,7 @@ def keeps_a_cursor_in_state(rng: Random) -> Habit:
             env={"PAGE": "{{ .state.page }}"},
             state={"page": 0},
             intended=in_a_file,
+            may_warn=True,  # a state that stays the same can also mean that the source had nothing new
         )
 
     saved = _look_alike(writing('{"_state": {"page": %d}}'))
@@ -245,6 +288,7 @@ def leaves_its_data_out(rng: Random) -> Habit:
         beside={f"{data}/a.csv": "1\n", f"{data}/b.csv": "2\n"},
         env={"INBOX": data},
         dotenv=f"INBOX={data}\n",
+        may_warn=True,
     )
     sent = _look_alike(replace(habit, keys={"files": [data]}))
     if rng.random() < 0.6:
@@ -275,6 +319,7 @@ def pushes_a_commit(rng: Random) -> Habit:
 
 
 SLIPS: Final[tuple[Draw, ...]] = (
-    *(folds_two_commands, chains_before_another_line, lists_steps_in_order),
-    *(uploads_in_the_background, keeps_a_cursor_in_state, pads_a_variable, leaves_its_data_out, pushes_a_commit),
+    *(folds_two_commands, chains_before_another_line, lists_steps_in_order, prints_a_secret_into_a_command),
+    *(uploads_in_the_background, uploads_in_the_background, reports_through_tee),
+    *(keeps_a_cursor_in_state, pads_a_variable, leaves_its_data_out, pushes_a_commit),
 )

@@ -40,10 +40,12 @@ def test_scripts_get_the_result_of_their_checkout_or_prime_says_why_not(tmp_path
         ([], {"mail", "param"}),
         (["warning: report.csv is deleted with the run's workdir"], {"mail", "param"}),
         ([ABOUT_STATE], {"param"}),
-        ([ABOUT_STATE, "warning: regions is a list"], set()),
+        ([ABOUT_STATE, "warning: regions is a list"], {"param"}),
     ],
 )
-def test_a_warning_excuses_only_the_difference_that_it_is_about(messages: list[str], unexplained: set[str]) -> None:
+def test_a_warning_excuses_a_lost_file_that_it_names_but_never_a_changed_value(
+    messages: list[str], unexplained: set[str]
+) -> None:
     assert {finding.topic for finding in findings(CASE, DIRECT, Outcome(WRONG, messages))} == unexplained
 
 
@@ -52,11 +54,17 @@ def test_no_warning_excuses_a_difference_after_its_advice_was_followed() -> None
     assert ("bad advice", "mail") in {(finding.kind, finding.topic) for finding in found}
 
 
-def test_only_a_warning_that_names_a_slip_excuses_it() -> None:
+def test_no_warning_excuses_a_misread_command() -> None:
     case = replace(CASE, habits=(replace(slips.folds_two_commands(Random(0)), is_look_alike=False),))
-    idle = [Run(succeeded=True)] * 2
-    assert {found.kind for found in findings(case, DIRECT, Outcome(idle, [ABOUT_STATE]))} == {"silent"}
-    assert findings(case, DIRECT, Outcome(idle, ["warning: YAML joins these lines"])) == []
+    outcome = Outcome([Run(succeeded=True)] * 2, ["warning: YAML joins these lines"])
+    assert {found.kind for found in findings(case, DIRECT, outcome)} == {"silent"}
+
+
+def test_a_secret_in_a_log_is_a_leak() -> None:
+    habit = habits.logs_its_password(Random(0))
+    case = replace(CASE, habits=(habit,))
+    shown, masked = (Outcome(DIRECT, logs=f"logging in with {text}") for text in (habit.hidden, "***"))
+    assert tuple([found.kind for found in findings(case, DIRECT, got)] for got in (shown, masked)) == (["leak"], [])
 
 
 def test_a_warning_about_a_look_alike_is_a_false_alarm() -> None:
