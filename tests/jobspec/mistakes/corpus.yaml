@@ -476,3 +476,20 @@ a hook that writes its own files:
     hooks:
       - {name: shell, instance: keep, hooktype: fail, config: {SCRIPT: dmesg > host.log}, artifacts: ["*.log"]}
       - {name: shell, instance: first, hooktype: pre, config: {SCRIPT: "true"}, artifacts: ["*.log"]}
+
+# dlt_folder, dlt_cursor
+dlt in its default folder:
+  job: {task: {name: python}}
+  assets: {main.py: "import dlt\ndlt.pipeline('shop').run([])"}
+  errors: [dlt_folder]
+dlt in its default folder, one run at a time:
+  job: {task: {name: python}, behavior: {max_active_runs: 1}}
+  assets: {main.py: "import dlt\ndlt.pipeline('shop').run([])"}
+dlt with a cursor that nothing keeps:
+  job: {task: {name: python}}
+  assets:
+    main.py: |
+      import dlt
+      pipeline = dlt.pipeline("shop", pipelines_dir=".tmp/dlt", destination=dlt.destination(print))
+      pipeline.run([], incremental=dlt.sources.incremental("id"))
+  errors: [dlt_cursor]
