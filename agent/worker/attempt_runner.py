@@ -53,7 +53,7 @@ from agent.worker.run_state import RunStates
 from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.start.confinement import user_refusal
 from agent.worker.start.inputs import HistoryBehind, InputFiles
-from agent.worker.start.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
+from agent.worker.start.preparation import STOP_GRACE_S, Blocked, ChangedValue, Preparer, Settings
 from agent.worker.start.value_delivery import deliver, deliver_uploads
 from agent.worker.start.wanted import NoInput
 from agent.worker.workspaces import WorkspaceLost, Workspaces
@@ -240,7 +240,9 @@ class AttemptRunner:
             reason = Reason.BLOCKED if isinstance(error, Blocked) else Reason.WORKSPACE_LOST
             return await self._records.refuse(attempt, reason, str(error))
         except UNPREPARED as error:
-            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, message_in(error))
+            note = await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, message_in(error))
+            is_final = isinstance(error, ChangedValue)  # an unknown result is never retried
+            return msgspec.structs.replace(note, facts={"result": "unknown"}) if is_final else note
         if prepared is None:
             return await self._records.refuse(attempt, Reason.CANCELLED, "it was stopped while the disk was full")
         spec, compiled = prepared

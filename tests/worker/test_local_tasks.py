@@ -161,7 +161,7 @@ async def test_a_value_that_the_shell_would_change_fails_its_task_without_a_retr
         agent.service.context.renderer.external.path = tmp_path / "secrets.toml"
         await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [{"path": "j", "yaml": job}]})
         run = await agent.ended((await agent.submit(sent={"params": {"name": "Acme Corp"}}))["id"])
-        assert shown(run) == [(1, "failed", "executor_error")]
+        assert (run["state"], shown(run)) == ("failed", [(1, "failed", "executor_error")])
         assert "changed_value" in str(run)
         assert "kq2" not in str(run)
 
