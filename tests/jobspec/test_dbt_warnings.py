@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.job_checks import check_job
+from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Severity
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.resources import job_resources
@@ -45,6 +46,15 @@ def test_the_apply_warns_of_what_has_no_effect(needs: str, config: dict[str, str
     bundle = Bundle(job=dbt_job(needs, config), project="shop", namespace="n", plugins={})
     found = job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((EVENTS,)))})
     assert [problem.key.removeprefix("task.config.") for problem in found.problems] == warned
+
+
+def test_a_job_is_rejected_if_its_backfills_would_build_todays_batches() -> None:
+    spec = dbt_job("all", {})
+    bundle = Bundle(job=spec, project="shop", namespace="n", plugins={})
+    found = job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((EVENTS,)))})
+    [problem] = review(spec, found.problems)
+    assert (problem.severity, problem.check) == (Severity.ERROR, "lost_ticks")
+    assert "--event-time-start {{ .DSTART }}" in problem.hint
 
 
 def test_event_times_can_come_from_env() -> None:

@@ -23,7 +23,7 @@ from agent.jobspec.render import for_each
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, raw_config, render_instance, spec_file
 from agent.jobspec.render.declared_tables import Named, declared_tables, declares_tables
 from agent.jobspec.tables import dbt_models
-from agent.jobspec.tables.dbt_warnings import incremental_warnings
+from agent.jobspec.tables.dbt_warnings import incremental_warnings, unbuilt_days
 from agent.jobspec.tables.sql_drivers import bigquery_name, driver_dialect
 from agent.jobspec.template import Budget
 from agent.jobspec.template.errors import ValueRefused
@@ -309,9 +309,10 @@ def _about_incremental(bundle: Bundle, graph: dbt_models.Graph) -> tuple[Problem
     tasks = _dbt_tasks(bundle)
     if not tasks:
         return ()
-    needs_all = not past_kind(bundle.job, bundle.preset).closes_earlier
-    found = incremental_warnings(bundle.job, tasks, graph, needs_all=needs_all)
-    return tuple(_warning(bundle, key, text) for key, text in found)
+    found = [_warning(bundle, key, text) for key, text in incremental_warnings(bundle.job, tasks, graph)]
+    if not past_kind(bundle.job, bundle.preset).closes_earlier:
+        found += unbuilt_days(bundle.job, tasks, graph)
+    return tuple(found)
 
 
 def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:

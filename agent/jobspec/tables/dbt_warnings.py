@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.environment import written_config
+from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_path
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, TaskSpec
 from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, KEY, MICROBATCH, MODE_KEY, Graph, Incremental, mode_of
@@ -22,9 +24,7 @@ def keeps_ledger(job: JobSpec) -> bool:
     return is_scheduled and job.behavior.needs_ticks is NeedsTicks.LATEST and not job.state
 
 
-def incremental_warnings(
-    job: JobSpec, tasks: Mapping[str, TaskSpec], graph: Graph, *, needs_all: bool
-) -> Iterator[tuple[str, str]]:
+def incremental_warnings(job: JobSpec, tasks: Mapping[str, TaskSpec], graph: Graph) -> Iterator[tuple[str, str]]:
     """Yield the key and the text of each warning. tasks: those that run dbt, by name. graph: their models."""
     for name, task in tasks.items():
         config = f"{task_path(task)}.config"
@@ -37,11 +37,17 @@ def incremental_warnings(
             if model.instance == name and model.late_rows_period and model.looks_back is None:
                 wrong = f"expected a period such as 3d, or true, got {model.late_rows_period!r}"
                 yield f"{config}.{KEY}", f"`{EXEMPTION_KEY}` has no effect on model {model.name}: {wrong}"
+
+
+def unbuilt_days(job: JobSpec, tasks: Mapping[str, TaskSpec], graph: Graph) -> Iterator[Problem]:
+    """Yield a problem for each task that builds today's batches for every tick of a job that needs all its ticks."""
+    for name, task in tasks.items():
         microbatch = [model.name for model in graph.models if model.instance == name and model.kind == MICROBATCH]
-        if microbatch and needs_all and not _has_event_times(job, task):
+        if microbatch and not _has_event_times(job, task):
             text = f"dbt always builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)}"
             cure = f"set `needs_ticks: latest` and `{MODE_KEY}: repair`, or add {_EVENT_TIMES}"
-            yield f"{config}.ARGS", f"{text}, so a repair or backfill does not build the requested days; {cure}"
+            message = f"{text}, so a repair or backfill does not build the requested days"
+            yield warning_of(Check.LOST_TICKS, f"{task_path(task)}.config.ARGS", message, cure)
 
 
 def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:

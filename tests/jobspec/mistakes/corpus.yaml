@@ -452,6 +452,7 @@ Git in Python:
   warnings: [missing_repository]
 Git in another folder from Python: {job: *python, files: {a.py: "subprocess.run(['git', 'describe'], cwd=checkout)"}}
 Git with a checkout on the host: {run: "git -C /srv/shop log -1; echo run git pull first"}
+Git that only compares two files: {run: git diff --quiet --no-index old.csv new.csv}
 Git after changing to a checkout: {run: cd /srv/shop && git pull}
 Git after a clone:
   job:

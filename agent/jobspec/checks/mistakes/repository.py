@@ -17,7 +17,7 @@ from agent.jobspec.workdir import supports_workdir
 
 _NEEDS_REPOSITORY: Final = re.compile(
     r"(?:^|[;&|(`!]|\b(?:if|then|do|else))[ \t]{0,40}git\s+"
-    r"(log|describe|rev-parse|rev-list|show|status|diff|ls-files|branch|add|commit|push|pull|fetch|tag)\b",
+    r"(log|describe|rev-parse|rev-list|show|status|diff(?!.{0,200}--no-index)|ls-files|branch|add|commit|push|pull|fetch|tag)\b",
     re.MULTILINE,
 )
 _FINDS_REPOSITORY: Final = re.compile(
