@@ -92,7 +92,8 @@ def read_secrets(reader: Reader) -> dict[str, Secret]:
     secrets: dict[str, Secret] = {}
     for name in reader.names():
         if not isinstance(reader.find(name), MappingNode):
-            secrets[name] = reader.required(name, "a string, or {env: NAME}")
+            is_empty = reader.is_blank(name) and not reader.string(name, "")
+            secrets[name] = "" if is_empty else reader.required(name, "a string, or {env: NAME}")
             continue
         variable = reader.child(name)
         secrets[name] = EnvironmentVariable(variable.required("env", "an environment variable name"))

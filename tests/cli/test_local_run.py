@@ -189,6 +189,13 @@ def test_secrets_come_from_the_environments_file_and_then_from_variables(project
     assert "from-" not in done.out
 
 
+def test_an_environment_can_give_a_secret_an_empty_value(project: Project) -> None:
+    project.add(shell_job("reader", 'printf "[$API_TOKEN]" > $OUT/ran', "secrets: [API_TOKEN]\n"))
+    project.add({"environments.yaml": 'dev: {secrets: {API_TOKEN: ""}}'})
+    done = project.run("reader")
+    assert (done.code, project.written()) == (0, {"ran": "[]"}), done.err
+
+
 def test_a_missing_secret_names_its_variable(project: Project) -> None:
     project.add(shell_job("reader", "touch $OUT/ran", "secrets: [API_TOKEN]\n"))
     done = project.run("reader", API_TOKEN="")

@@ -67,6 +67,12 @@ def test_a_container_keeps_artifacts_from_its_workdir_or_else_from_out(agent: Ag
         assert [[file["path"] for file in found[key]] for key in ("files", "omitted")] == [paths, ["link.txt"]]
 
 
+def test_a_container_waits_for_background_work_and_fails_if_it_does_not_end(agent: AgentProcess, host: Path) -> None:
+    finished = run_container(agent, "archive:/archive", "(sleep 1; touch /archive/late) & sleep 1000 &")
+    assert (finished["state"], (host / "archive/late").exists()) == ("success", True)
+    assert run_container(agent, "archive:/archive", "while :; do sleep 1; done &")["state"] == "failed"
+
+
 def test_containers_of_any_user_share_the_workdir_with_processes(
     agent: AgentProcess, host: Path, tmp_path: Path
 ) -> None:

@@ -338,7 +338,8 @@ def failed_day(project: Project, keys: str) -> Path:
     ],
 )
 def test_changed_code_is_repaired_in_a_new_folder(project: Project, keys: str, is_fixed: bool, expected: str) -> None:
-    before = "  fetch: {task: shell, config: {SCRIPT: 'true'}}\n"  # without the rule, its success keeps the folder
+    # Without the rule, this step's success keeps the folder.
+    before = "  fetch: {task: shell, after: [], config: {SCRIPT: 'true'}}\n"
     seen = failed_day(project, before + keys)
     if is_fixed:
         project.apply({"split.sh": "touch part-acme\n"})

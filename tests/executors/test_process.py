@@ -127,21 +127,15 @@ class TestTheTask:
                 "0o22",
             ]
 
-    @pytest.mark.parametrize(
-        ("script", "count"), [("sleep 300 & sleep 301 &", "2"), ("sleep 300 &", "1"), ("true", "")]
-    )
+    @pytest.mark.parametrize("script", ["sleep 300 & sleep 301 &", "tail -f /dev/null &"])
     @in_loop
-    async def test_processes_that_it_leaves_behind_are_counted(
-        self, processes: Processes, script: str, count: str
+    async def test_known_helpers_that_it_leaves_behind_are_not_reported(
+        self, processes: Processes, script: str
     ) -> None:
         async with processes.executor() as executor:
-            sleeps = (
-                'until [ "$(cat /proc/$!/comm)" = sleep ]; do :; done'  # a child has the name of its shell at first
-            )
-            outcome = await run(executor, processes.spec(f"{script}\n{sleeps if count else ''}"))
+            outcome = await run(executor, processes.spec(script))
             assert outcome.succeeded
-            assert outcome.message.partition(" ")[0] == count
-            assert ("sleep" in outcome.message) is bool(count)
+            assert (outcome.message, "killed_processes" in outcome.facts) == ("", False)
 
     @in_loop
     async def test_an_entrypoint_stands_before_the_command(self, processes: Processes) -> None:

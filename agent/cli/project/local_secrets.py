@@ -23,13 +23,14 @@ _NAMED: Final = re.compile(r"\.(partition_)?secret\.(\w+)")
 
 
 def secret_values(index: JobIndex, jobs: Iterable[str], environment: Environment) -> dict[str, str]:
-    """Return the secrets that these jobs read, omitting those that are unset. No other variable becomes a secret."""
+    """Return the secrets that these jobs read, omitting those without a value. No other variable becomes a secret."""
     names = {name for job in jobs for name in _names_read(index.folder, index.job(job))}
     values = {}
     for name in sorted(names):
         source = _source(name, environment)
-        value = source if isinstance(source, str) else os.environ.get(source.name)
-        if value is not None:
+        if isinstance(source, str):
+            values[name] = source
+        elif value := os.environ.get(source.name):  # CI systems pass a secret that they lack as an empty variable
             values[name] = value
     return values
 
@@ -47,8 +48,8 @@ def _advised(problem: Mapping[str, Any], environment: Environment) -> Mapping[st
     variable = source.name if isinstance(source, EnvironmentVariable) else problem["name"]
     return {
         **problem,
-        "message": f"secret {problem['name']} is missing",
-        "hint": f"set the {variable} environment variable",
+        "message": f"secret {problem['name']} is missing or empty",
+        "hint": f'set the {variable} environment variable, or write "" in the `secrets` of environments.yaml',
     }
 
 
