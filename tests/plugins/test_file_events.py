@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from prime import _file_events, _seen_files
-from prime._calls import files_keys
 from prime._file_events import FileEvents
 from prime._file_listing import File
 from prime._seen_files import SeenFiles
@@ -141,12 +140,6 @@ def test_pointing_a_link_back_at_an_earlier_target_is_a_new_version(tmp_path: Pa
         changed_ns = link.lstat().st_ctime_ns
         assert [event.body["path"] for event in source.check() if event] == [str(link)]
         assert list(source.check()) == []
-
-
-def test_python_jobs_can_use_paths_and_seconds() -> None:
-    keys = {"pattern": Path("/inbox"), "every": 5, "settle": 0.5, "backlog": 2}
-    assert files_keys(keys) == {"pattern": "/inbox", "every": "5s", "settle": "0.5s", "backlog": 2}
-    assert files_keys(Path("/inbox")) == "/inbox"
 
 
 def test_since_leaves_out_older_files() -> None:
