@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import binascii
 import contextlib
+import html
 import json
 import re
 from collections.abc import Iterator
@@ -27,10 +28,11 @@ def credentials_in(value: str) -> Iterator[str]:
 
 
 def encodings_of(text: str) -> Iterator[str]:
-    """Yield a text as it appears in a URL, in JSON, in Python's `repr`, in a shell's trace and in base64."""
+    """Yield a text as it appears in a URL, in JSON, CSV or HTML, in Python's `repr`, in a shell's trace and in base64."""
     data = text.encode(errors="replace")
     yield from (quote(data), quote(data, safe=""), quote_plus(data))
     yield from (json.dumps(text)[1:-1], json.dumps(text, ensure_ascii=False)[1:-1])
+    yield from (text.replace('"', '""'), html.escape(text), html.escape(text, quote=False))
     yield from (repr(text)[1:-1], repr(data)[2:-1], text.replace("'", r"'\''"))
     yield _base64(data)
     for before in range(3):  # inside a longer text, such as `user:password`, the place decides the encoding

@@ -40,7 +40,7 @@ def may_have_inner_failure(bundle: Bundle) -> bool:
 
 
 def may_change_a_value(bundle: Bundle) -> bool:
-    """Return whether a job has a script among its assets, or prints free text into a command without `shellQuote`."""
+    """Return whether a job has a script among its assets, or may print a value into a command with the wrong quotes."""
     if is_allowed(bundle.job, Check.CHANGED_VALUE):
         return False
     assets = {path: "#!" for path in bundle.assets if posixpath.splitext(path)[1] in (".sh", ".bash", "")}
@@ -55,7 +55,9 @@ def _prints_free_text(bundle: Bundle, text: str) -> bool:
     if "{{" not in text:
         return False
     in_quotes = "'" in text or '"' in text or "<<" in text or "`" in text
-    actions = printed(parse_or_empty(text, "", Budget()).trees, "", () if in_quotes else ("shellQuote",))
+    if in_quotes and "shellQuote" in text:
+        return True
+    actions = printed(parse_or_empty(text, "", Budget()).trees, "", ("shellQuote",))
     return any(_is_free_text(bundle, path) for action in actions for path in action.paths)
 
 

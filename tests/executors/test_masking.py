@@ -191,3 +191,8 @@ def test_an_endless_run_of_a_secret_is_not_kept_p12() -> None:
     assert b"".join(masker.feed(b"a" * 50_000) for _ in range(40)) == b"***"
     assert len(masker._tail) < 65_536
     assert masker.feed(b"\n") + masker.finish() == b"\n"
+
+
+@pytest.mark.parametrize("escaped", ['Xy7 ""a""&<b', "Xy7 &quot;a&quot;&amp;&lt;b", 'Xy7 "a"&amp;&lt;b'])
+def test_a_secret_is_masked_in_csv_and_html(escaped: str) -> None:
+    assert mask_text(f"1,{escaped},2", ['Xy7 "a"&<b']) == "1,***,2"

@@ -98,6 +98,24 @@ def test_shell_quote_passes_any_value(tmp_path, script):
         assert output(bundle, tmp_path) == f"[{value}]"
 
 
+@pytest.mark.parametrize("script", [SCRIPTS[1], SCRIPTS[2], SCRIPTS[7], SCRIPTS[8]])
+def test_shell_quote_is_refused_where_its_quotes_would_arrive_too(script):
+    assert refusals(bundle_of({"run": script.replace("@", "{{ shellQuote .item }}"), "for_each": ["eu"]}), item='"eu"')
+
+
+@pytest.mark.parametrize("quote", ["'", '"'])
+@pytest.mark.parametrize("action", [VALUE, "{{ shellQuote .params.value }}"])
+def test_the_advice_for_a_value_in_a_longer_text_keeps_that_text_one_argument(tmp_path, quote, action):
+    value = 'O\'Neil "$5"'
+    written = f"{quote}before {action} after{quote}"
+    for keys in ({"run": f"echo {written}"}, {"task": {"name": "python", "config": {"ARGS": written}}}):
+        [problem] = refusals(bundle_of(keys, value))
+        advised = problem.hint.partition("as in ")[2].partition(", or ")[0]
+        assert output(bundle_of({"run": f"printf '[%s]' {advised}"}, value), tmp_path) == f"[before {value} after]"
+        arguments = compiled(bundle_of({"task": {"name": "python", "config": {"ARGS": advised}}}, value))
+        assert shlex.split(arguments.environment["ARGS"]) == [f"before {value} after"]
+
+
 @pytest.mark.parametrize("written", ["@", '"@"', "'@'", "--a=(@)"])
 def test_arguments_are_refused_exactly_if_splitting_would_change_the_value(written):
     for value in VALUES:
@@ -128,6 +146,10 @@ def test_arguments_are_refused_exactly_if_splitting_would_change_the_value(writt
         ('psql -c "select {{ sqlQuote .params.value }}"', "O'Brien", False),
         ('ssh db "echo {{ shellQuote .params.value }}"', "a b", False),
         ('ssh db "echo {{ shellQuote .params.value }}"', "a$b", True),
+        ("bash <<END\necho {{ shellQuote .params.value }}\nEND", "a b", False),
+        ('sh load.sh "dir/{{ shellQuote .params.value }}.csv"', "eu", True),
+        ('at now <<< "load {{ print (shellQuote .params.value) }}"', "eu", False),
+        ("true # {{ shellQuote .params.value }}", "eu", False),
         ("{{ range .params.value }}echo {{ . }}\n{{ end }}", ["a", "b c"], True),
         ("{{ $a := .params.value }}echo {{ $a }}", "a b", True),
         ('echo "${A:-{{ .params.value }}}"', "a}b", True),

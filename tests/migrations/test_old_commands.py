@@ -42,7 +42,7 @@ def container(command):
         (shell("echo {{ .params.school }}"), {"values_as_written"}),
         (shell("echo '{{ toJson .params }}'"), {"values_as_written"}),
         (shell('echo "{{ .secret.TOKEN }}"'), {"values_as_written"}),
-        (shell('echo "{{ shellQuote .params.text }}"'), {"values_as_written"}),
+        (shell('echo "{{ shellQuote .params.region }}"'), {"values_as_written"}),
         (shell("echo {{ .params.text }}") | {"allow": ["changed_value"]}, set()),
         (shell("echo {{ shellQuote .params.text }} {{ .params.limit }} {{ .params.region }} {{ .DSTART }}"), set()),
         ({"task": {"name": "python", "config": {"ARGS": "{{ .params.text }}"}}}, {"values_as_written"}),

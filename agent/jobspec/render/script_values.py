@@ -28,6 +28,8 @@ _AS_CODE: Final = "print"
 _COMBINES: Final = ("join", "printf")  # their first argument is the author's text
 _STAND_IN: Final = "_"
 _UNQUOTED: Final = (Quoting.NONE, Quoting.ASSIGNMENT)
+_STARTS_A_SHELL: Final = re.compile(r"\b(ssh|su|eval)\s|(?<![\w.])(ba|da|z)?sh\s+[-<]")
+"""A command that hands text to another shell, which removes the quotes of `shellQuote`."""
 
 
 class Reader(Enum):
@@ -74,7 +76,7 @@ def changed_value(
     if not values:
         return None
     if reader is Reader.ARGUMENTS:
-        return _in_arguments(text, [value for value in values if not value.is_quoted])
+        return _in_arguments(text, values)
     return _in_script(text, values) if is_shell_script(text.lstrip("\ufeff \t\r\n")) else None
 
 
@@ -127,11 +129,15 @@ def _with_stand_ins(text: str, values: Sequence[_Value], stand_in: str) -> list[
 
 def _in_script(text: str, values: Sequence[_Value]) -> ChangedValue | None:
     parts = _with_stand_ins(text, values, _STAND_IN)
-    found = list(spans("".join(parts)))
+    script = "".join(parts)
+    found = list(spans(script))
     starts = [span.start for span in found]
+    has_inner_shell = _STARTS_A_SHELL.search(script) is not None
     for value, position in zip(values, list(accumulate(map(len, parts)))[::2], strict=False):
         context = found[bisect_right(starts, position) - 1].context
         is_protected = value.is_quoted and context.quoting in _UNQUOTED
+        if value.is_quoted and not (is_protected or has_inner_shell or context.quoting is Quoting.COMMENT):
+            return _described(value, "the shell would keep the quotes in", _script_hint(value, context))
         rules = context._replace(quoting=Quoting.LITERAL_DOCUMENT) if is_protected else context
         before, after = text[value.start - 1 : value.start], text[value.end : value.end + 1]
         if rules.changes(before, text[value.start : value.end], after):
@@ -141,15 +147,24 @@ def _in_script(text: str, values: Sequence[_Value]) -> ChangedValue | None:
 
 def _script_hint(value: _Value, context: Context) -> str:
     if context.delimiter or context.quoting is Quoting.COMMENT:
-        return 'pass the value in `env` and write "$NAME" here'
+        hint = "pass the value in `env`, and write ${NAME} here"
+        return f"{hint}, after a delimiter without quotes" if context.quoting is Quoting.LITERAL_DOCUMENT else hint
     if context.closers:
         return f'assign it first, as in name={{{{ {_QUOTE} VALUE }}}}, and write "$name" here'
-    if value.is_quoted:
-        return f"{_QUOTE} adds its own quotes, so remove the surrounding ones"
-    return _quoting_hint(value, "shell code")
+    quote = "" if context.quoting in _UNQUOTED else '"' if context.quoting is Quoting.DOUBLE else "'"
+    return _quoting_hint(value, quote, "shell code")
 
 
-def _in_arguments(text: str, values: Sequence[_Value]) -> ChangedValue | None:
+def _in_arguments(text: str, all_values: Sequence[_Value]) -> ChangedValue | None:
+    quotes = dict(zip((value.start for value in all_values), _open_quotes(text, all_values), strict=False))
+
+    def described(value: _Value, harm: str) -> ChangedValue:
+        return _described(value, harm, _quoting_hint(value, quotes.get(value.start, ""), "several arguments"))
+
+    if stray := next((value for value in all_values if value.is_quoted and quotes.get(value.start)), None):
+        return described(stray, "reading ARGS would keep the quotes in")
+    values = [value for value in all_values if not value.is_quoted]
+
     def changes_one_of_first(count: int) -> bool:
         actual = _with_stand_ins(text, values, _STAND_IN)
         actual[1 : 2 * count : 2] = [text[value.start : value.end] for value in values[:count]]
@@ -161,10 +176,14 @@ def _in_arguments(text: str, values: Sequence[_Value]) -> ChangedValue | None:
     if len(unquoted_parts) != len(values) + 1:  # the text itself cannot be split, which the task reports
         return None
     first = bisect_left(range(1, len(values) + 1), x=True, key=changes_one_of_first)
-    if first == len(values):
-        return None
-    hint = _quoting_hint(values[first], "several arguments")
-    return _described(values[first], "reading ARGS would split or unquote", hint)
+    return described(values[first], "reading ARGS would split or unquote") if first < len(values) else None
+
+
+def _open_quotes(text: str, values: Sequence[_Value]) -> list[str]:
+    """Return the quote that encloses each value in ARGS, or "". The list is empty if the text cannot be split."""
+    probe = "\0" + r"\\\ " + "\0"  # each kind of quoting keeps another number of its backslashes
+    results = _words("".join(_with_stand_ins(text, values, probe))).split("\0")[1::2]
+    return [("", '"', "'")[result.count("\\") - 1] for result in results]
 
 
 def _words(text: str) -> str:
@@ -175,14 +194,19 @@ def _words(text: str) -> str:
         return ""
 
 
-def _quoting_hint(value: _Value, meaning: str) -> str:
+def _quoting_hint(value: _Value, quote: str, meaning: str) -> str:
+    """Return what to write instead. quote: the one that encloses the value, or ""."""
     assert value.piece.action is not None
     pipeline = value.piece.action.pipeline
     operand = f"({pipeline})" if " " in str(pipeline) else str(pipeline)
-    quoted = f"{{{{ {_QUOTE} {operand} }}}} without quotes around it"
+    action = f"{{{{ {pipeline} }}}}" if value.is_quoted else f"{{{{ {_QUOTE} {operand} }}}}"
     if str(pipeline.commands[-1].arguments[0]) == "join":
-        quoted = f"{{{{ {_QUOTE} LIST }}}} for one word per element"
-    return f"write {quoted}, or {{{{ {_AS_CODE} {operand} }}}} if it is meant as {meaning}"
+        advice = f"{{{{ {_QUOTE} LIST }}}} for one word per element"
+    elif quote:
+        advice = f"it outside the quotes, as in {quote}before {quote}{action}{quote} after{quote}"
+    else:
+        advice = action
+    return f"write {advice}, or {{{{ {_AS_CODE} {operand} }}}} if it is meant as {meaning}"
 
 
 def _described(value: _Value, harm: str, hint: str) -> ChangedValue:

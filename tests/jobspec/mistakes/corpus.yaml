@@ -317,6 +317,7 @@ a chain in a here-document: {run: "ssh db <<END\npython a.py && python b.py\nech
 an exported substitution: {run: "export DAY=$(./day.sh)\n./load.sh", errors: [ignored_failure]}
 an exported substitution in backticks: {run: "export DAY=`./day.sh`", errors: [ignored_failure]}
 an exported date and folder: {run: "export STAMP=$(date +%s) HERE=\"$(cd \"$(dirname \"$0\")\" && pwd)\""}
+exported facts about the host: {run: "export HOST=$(hostname) JOBS=$(nproc)"}
 an exported substitution with a fallback: {run: "export DAY=$(./day.sh || echo today)"}
 a substitution that is exported later: {run: "DAY=$(./day.sh)\nexport DAY"}
 a loop over a program's output: {run: "while read -r a; do echo $a; done < <(./list.sh)", errors: [ignored_failure]}

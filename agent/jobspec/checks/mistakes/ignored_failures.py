@@ -27,6 +27,7 @@ _WORK: Final = re.compile(
 _JUMPS: Final = frozenset({"exit", "break", "continue", "return"})
 _RARELY_FAILS: Final = frozenset({
     *("date", "pwd", "dirname", "basename", "echo", "printf", "sort", "mktemp", "sleep", "seq", "yes"),
+    *("hostname", "id", "nproc", "uname", "whoami"),
     *("", ":", "true", "cd", "for", "case", "local", "export", "set", "shift", "return", "exit"),
 })  # fmt: skip
 _SEARCHES: Final = frozenset({"grep", "egrep"})  # as the input of a loop, finding nothing is an ordinary result
