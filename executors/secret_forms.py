@@ -28,7 +28,7 @@ def credentials_in(value: str) -> Iterator[str]:
 
 
 def encodings_of(text: str) -> Iterator[str]:
-    """Yield a text as it appears in a URL, in JSON, CSV or HTML, in Python's `repr`, in a shell's trace and in base64."""
+    """Yield a text as it appears in a URL, JSON, CSV, HTML, Python's `repr`, a shell's trace and base64."""
     data = text.encode(errors="replace")
     yield from (quote(data), quote(data, safe=""), quote_plus(data))
     yield from (json.dumps(text)[1:-1], json.dumps(text, ensure_ascii=False)[1:-1])
