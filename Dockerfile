@@ -1,14 +1,9 @@
 # prime in a container, as an agent unless another command is given: docs/docker.md.
-ARG BASE=debian:bookworm-slim
+ARG BASE=python:3.15-slim-trixie
 FROM ${BASE} AS base
-# Debian's Python is built with optimisations, which saves CPU time. A base that has a Python keeps it.
 # uv and `dbt deps` need git for packages from repositories.
-RUN command -v python3 \
- || { apt-get update \
-   && apt-get install --yes --no-install-recommends python3-venv ca-certificates netbase tzdata git \
-   && rm -r /var/lib/apt/lists/*; }
-# `python` and `pip` for tasks, and for images that extend this one.
-RUN command -v pip || python3 -m venv --system-site-packages /usr/local
+RUN command -v git \
+ || { apt-get update && apt-get install --yes --no-install-recommends git && rm -r /var/lib/apt/lists/*; }
 
 FROM base AS build
 ARG EXTRAS=postgresql,archive-s3

@@ -74,7 +74,7 @@ def check(url: URL) -> None:
     """Raise ReservedAddress if the host of a URL is a reserved address. A name is checked when it is resolved."""
     try:  # as the resolver reads it, for which 2852039166 is an address too
         found = socket.getaddrinfo((url.host or "").partition("%")[0].rstrip("."), None, flags=socket.AI_NUMERICHOST)
-    except (OSError, UnicodeError):  # a name
+    except OSError, UnicodeError:  # a name
         return
     if any(reserved(str(at[0])) for *_, at in found):
         raise ReservedAddress("a reserved address")

@@ -70,7 +70,7 @@ class Log:
         """Return whether the entry at `index` exists and has that term (paper, 5.3)."""
         try:
             return self.term(index) == term
-        except (Compacted, Unavailable):
+        except Compacted, Unavailable:
             return False
 
     def up_to_date(self, index: int, term: int) -> bool:
@@ -86,7 +86,7 @@ class Log:
         while index > 0:
             try:
                 entry_term = self.term(index)
-            except (Compacted, Unavailable):
+            except Compacted, Unavailable:
                 return index, 0
             if entry_term <= term:
                 return index, entry_term

@@ -452,7 +452,7 @@ class DockerExecutor:
         since_ns: int = 0,
         *,
         follow: bool = False,
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         """Yield the lines with the engine's times, in the engine's order. Times never go back.
 
         A second call with since_ns = the last time seen returns the lines of that time again, in the same order, and
@@ -491,7 +491,7 @@ class DockerExecutor:
 
     async def _unread(
         self, name: str, position: ReadPosition, need: int | None, total: int
-    ) -> AsyncGenerator[list[LogLine], None]:
+    ) -> AsyncGenerator[list[LogLine]]:
         """Read the log once, from `position` to its present end, in batches.
 
         The engine reads the whole file to find `since`, but finds the last n records at once. `need` is about the
@@ -512,7 +512,7 @@ class DockerExecutor:
                 else:
                     return
 
-    async def _read(self, name: str, since_ns: int, tail: int | None) -> AsyncGenerator[list[LogLine], None]:
+    async def _read(self, name: str, since_ns: int, tail: int | None) -> AsyncGenerator[list[LogLine]]:
         response: requests.Response = await self._call(self._client.logs, name, since_ns, tail)
         try:
             frames = Frames()

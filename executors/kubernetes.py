@@ -529,7 +529,7 @@ class KubernetesExecutor:
         since_ns: int = 0,
         *,
         follow: bool = False,
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         """See `PodLogs.lines`."""
         return self._logs.lines(name, since_ns, follow=follow)
 
@@ -584,14 +584,14 @@ class KubernetesExecutor:
                 await asyncio.sleep(error.after_s)
 
 
-def _once_open(part: T | None) -> T:
+def _once_open[T](part: T | None) -> T:
     """Return a part of the executor that `open` makes. Raises EngineUnreachable."""
     if part is None:
         raise EngineUnreachable("the API server has not responded since this agent started")
     return part
 
 
-def _where_allowed(namespaces: Sequence[str], read: Callable[[str], T]) -> dict[str, T]:
+def _where_allowed[T](namespaces: Sequence[str], read: Callable[[str], T]) -> dict[str, T]:
     """Return what is read in each namespace that does not deny it. Blocks; raises Denied if all do."""
     found = {}
     for namespace in namespaces:

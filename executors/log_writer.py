@@ -40,7 +40,7 @@ def _make_folder(directory: Path, tries: int = 5) -> None:
     """Make the folder of a log. The agent may meanwhile remove the empty folders above it, one after the other."""
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except (FileNotFoundError, FileExistsError):  # the second: it existed, and was gone at the look after that
+    except FileNotFoundError, FileExistsError:  # the second: it existed, and was gone at the look after that
         if tries == 1:
             raise
         _make_folder(directory, tries - 1)

@@ -115,6 +115,6 @@ def noted_task(state: Path) -> tuple[int, int] | None:
     """Return (pid, start ticks) of the task; None = unknown."""
     try:
         pid, ticks = map(int, (state / LOCK).read_bytes().split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return pid, ticks

@@ -100,7 +100,7 @@ def _look(pid: int) -> _Process | None:
     """Return the process; None if it does not exist or only waits to be reaped."""
     try:
         text = Path(f"/proc/{pid}/stat").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     fields = text.rpartition(b")")[2].split()  # from the third on
     threads = int(fields[17])

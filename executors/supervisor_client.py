@@ -62,7 +62,7 @@ class SupervisorClient:
         assert self._control is not None
         try:
             socket.send_fds(self._control, [b"\0"], [sock.fileno()])
-        except (BrokenPipeError, ConnectionResetError):  # it has died: try a new one, once
+        except BrokenPipeError, ConnectionResetError:  # it has died: try a new one, once
             self._start()
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the caller then gets no response
                 socket.send_fds(self._control, [b"\0"], [sock.fileno()])

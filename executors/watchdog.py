@@ -444,7 +444,7 @@ def holder(directory: Path) -> tuple[int, int] | None:
     try:
         pid, ticks, boot = (directory / LOCK).read_text(encoding="ascii").split()
         process = int(pid), int(ticks)
-    except (FileNotFoundError, ValueError):  # there was none yet, or it was killed or is slow while writing this
+    except FileNotFoundError, ValueError:  # there was none yet, or it was killed or is slow while writing this
         return None
     return process if boot == boot_id() and start_ticks(process[0]) == process[1] else None
 

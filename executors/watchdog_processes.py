@@ -100,7 +100,7 @@ def _record(state: Path, boot_id: str) -> dict[str, Any]:
         numbers = [record[name] for name in ("pid", "start_ticks", "task_pid", "task_start_ticks")]
         known = record["boot_id"] == boot_id and all(type(number) is int for number in numbers)
         known = known and record.get("format", 1) <= FORMAT
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         return {}
     return dict(record) if known else {}
 

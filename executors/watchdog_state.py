@@ -209,7 +209,7 @@ class StateFile:
                     boot_id = line["boot_id"]
                 else:
                     self.watched.take(line)
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 self.damaged += 1  # the agent repeats what it knows
         if boot_id != self._boot_id:
             before, self.watched = self.watched, Watched()

@@ -80,7 +80,7 @@ async def batches(
     stream: Stream | None = None,
     tail: int | None = None,
     after: LogCursor | None = None,
-) -> AsyncGenerator[list[Marked], None]:
+) -> AsyncGenerator[list[Marked]]:
     """Yield existing and new records until the log has ended. The caller must close the generator.
 
     Args:

@@ -102,7 +102,7 @@ class RemoteLogs:
 
     async def batches(
         self, agent: Agent, selection: OutputSelection, *, follow: bool, first: Part | None = None
-    ) -> AsyncGenerator[list[Marked], None]:
+    ) -> AsyncGenerator[list[Marked]]:
         """Yield records like `log_tail.batches`, but from another agent. Raises Refusal like `part`.
 
         first: a part that was already received.

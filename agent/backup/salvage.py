@@ -153,7 +153,7 @@ def _missing_blobs(root: Path, rows: TableImage) -> set[str]:
         for kind, digest in snapshot.named_by_rows(rows):
             try:
                 lacking |= {name for name in blob_references(kind, blobs.get(digest)) if not blobs.has(name)}
-            except (BlobMissing, BlobDamaged, ValueError):  # a name that no blob can have must not stop a recovery
+            except BlobMissing, BlobDamaged, ValueError:  # a name that no blob can have must not stop a recovery
                 lacking.add(digest)
     return lacking
 
@@ -176,7 +176,7 @@ def recover(data_dir: Path, now_ms: int) -> NewCluster:
     return NewCluster(load_identity(data_dir), table, sorted(_missing_blobs(data_dir / "blobs", table.rows)))
 
 
-def steps(data_dir: Path, now_ms: int) -> Generator[None, None, None]:
+def steps(data_dir: Path, now_ms: int) -> Generator[None]:
     """Do what `recover` does, and yield after each change on disk. A crash at any of these points loses nothing."""
     with _alone(data_dir):
         if not is_unfinished(data_dir):
@@ -198,7 +198,7 @@ def _alone(data_dir: Path) -> Iterator[None]:
         disk.close(lock)
 
 
-def _make(data_dir: Path, survivor: Survivor, now_ms: int) -> Generator[None, None, None]:
+def _make(data_dir: Path, survivor: Survivor, now_ms: int) -> Generator[None]:
     """Create all new parts beside the old ones."""
     staging = data_dir / MAKING
     for leftover in (staging, data_dir / MADE):
@@ -254,7 +254,7 @@ def _apply_outcomes(table: Table, agent: str, ended: list[JournalEntry], now_ms:
     return finished
 
 
-def _put_in_place(data_dir: Path) -> Generator[None, None, None]:
+def _put_in_place(data_dir: Path) -> Generator[None]:
     """Move the new parts to their places. It can be restarted at any point."""
     staged = data_dir / MADE
     log = next(path for path in (staged / intact.LOG, data_dir / intact.LOG) if path.is_dir())

@@ -388,7 +388,7 @@ class Saver:
         try:
             await self._read_back(path, sent)
             await self._call(self._store.write_receipt, path, sent, lacking)
-        except (BackupStoreAway, SnapshotError):
+        except BackupStoreAway, SnapshotError:
             with suppress(BackupStoreAway):  # else each further try would add a snapshot that does not count
                 await self._call(self._store.delete, path)
             raise

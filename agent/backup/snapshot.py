@@ -59,7 +59,7 @@ def named_by_rows(rows: TableImage) -> Iterator[Root]:
         yield from named_by_run(run)
 
 
-def stream(context: Context, version: str, *, history: bool) -> AsyncGenerator[bytes, None]:
+def stream(context: Context, version: str, *, history: bool) -> AsyncGenerator[bytes]:
     """Return the bytes of a snapshot of this agent's current table, piece by piece. See `Saving`."""
     return Saving(context, version, history=history).pieces()
 
@@ -104,7 +104,7 @@ class Saving:
         self._thread = ThreadPoolExecutor(1, "snapshot")  # with a pool, each of its threads would keep freed buffers
         self._pin(digest for _kind, digest in self._roots)
 
-    async def pieces(self) -> AsyncGenerator[bytes, None]:
+    async def pieces(self) -> AsyncGenerator[bytes]:
         """Yield the bytes of the snapshot, once. Long work runs in a thread. Raises HistoryError for a damaged run."""
         try:
             async with aclosing(self._records()) as records:
@@ -116,7 +116,7 @@ class Saving:
     async def _in_thread(self, work: Callable[..., T], *arguments: object, **options: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, partial(work, *arguments, **options))
 
-    async def _records(self) -> AsyncGenerator[bytes, None]:
+    async def _records(self) -> AsyncGenerator[bytes]:
         yield self._out.struct(self.header)
         rows = iter(self._image)
         while record := await self._in_thread(self._table_record, rows):

@@ -18,7 +18,7 @@ import hashlib
 import struct
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from crc32c import crc32c
@@ -100,7 +100,6 @@ class End(msgspec.Struct, array_like=True, frozen=True):
 
 
 AnyBody = Header | Runs | MissingRuns | End
-StructT = TypeVar("StructT", bound=AnyBody)
 _KINDS: Final = {Header: Kind.HEADER, Runs: Kind.RUNS, MissingRuns: Kind.MISSING_RUNS, End: Kind.END}
 
 
@@ -203,7 +202,7 @@ def records(pieces: Iterable[bytes]) -> Iterator[Record]:
     reader.finish()
 
 
-def decode(body: bytes, kind: type[StructT]) -> StructT:
+def decode[StructT: AnyBody](body: bytes, kind: type[StructT]) -> StructT:
     """Return the struct in a record. Raises SnapshotError, also for a header of a later format."""
     try:
         found = msgspec.msgpack.decode(body, type=kind)

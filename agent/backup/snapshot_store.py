@@ -153,7 +153,7 @@ class SnapshotStore(UrlStore):
                 data = self._fs.cat_file(self._at(path + RECEIPT), start=0, end=_RECEIPT_BYTES_MAX)
                 receipt = msgspec.json.decode(data, type=Receipt)
                 return receipt if self._fs.size(self._at(path)) == receipt.size else None
-            except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
+            except FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError:
                 return None
 
     # -- writing -----------------------------------------------------------------------------------------------------

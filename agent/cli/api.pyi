@@ -2,7 +2,7 @@
 
 # fmt: off
 # ruff: noqa
-# mypy: disable-error-code="override"
+# mypy: disable-error-code="override,performance-limit"
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Generic, Literal, NotRequired, TypeAlias, TypeVar, Unpack, overload

@@ -36,22 +36,21 @@ START: Final = "prime.start"
 AWAITS_RENAME: Final = "prime.awaits_rename"  # `prime dev` holds a job back, so an apply is the wrong advice
 TARGET: Final = "prime.target"
 UNAUTHORIZED: Final = 401
-T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def format_option(command: F) -> F:
+def format_option[F: Callable[..., Any]](command: F) -> F:
     """Add `-o table|wide|json|yaml`."""
     return _format_option(("table", "wide", "json", "yaml"), "wide: all columns and exact times.")(command)
 
 
-def plan_format_option(command: F) -> F:
+def plan_format_option[F: Callable[..., Any]](command: F) -> F:
     """Add `-o` as `format_option` does, with `markdown`."""
     text = "wide: exact times; markdown: for a pull request."
     return _format_option(("table", "wide", "markdown", "json", "yaml"), text)(command)
 
 
-def list_format_option(command: F) -> F:
+def list_format_option[F: Callable[..., Any]](command: F) -> F:
     """Add `-o` as `format_option` does, with `name`."""
     text = "wide: all columns and exact times; name: only the first column."
     return _format_option(("table", "wide", "name", "json", "yaml"), text)(command)
@@ -81,17 +80,17 @@ def limit_option(*aliases: str, default: int, maximum: int | None = None) -> Cal
     return click.option(*aliases, "--limit", default=default, show_default=True, type=allowed, help=text)
 
 
-def reason_option(command: F) -> F:
+def reason_option[F: Callable[..., Any]](command: F) -> F:
     """Add `--reason TEXT`."""
     return click.option("--reason", default="", help="Reason, for the audit log.", metavar="TEXT")(command)
 
 
-def with_reason(body: T, reason: str) -> T:
+def with_reason[T](body: T, reason: str) -> T:
     """Return the body of a request with the reason, if one is given."""
     return cast("T", {**cast("Any", body), "reason": reason}) if reason else body
 
 
-def online(command: F) -> F:
+def online[F: Callable[..., Any]](command: F) -> F:
     """Mark a command that needs an agent. It gets a `client`, and client errors become exit codes 3 and 4."""
 
     @functools.wraps(command)
@@ -103,7 +102,7 @@ def online(command: F) -> F:
     return agent_options(cast("F", wrapped))
 
 
-def agent_options(command: F) -> F:
+def agent_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options that select an agent."""
     command.__dict__.setdefault("__click_params__", []).extend(reversed(shared_options()))
     return command
@@ -295,7 +294,7 @@ def _has_only_namespaces(project: str) -> bool:
 
     try:
         return own_namespaces(make_client(), project) is not None
-    except (Refused, Unreachable):
+    except Refused, Unreachable:
         return False
 
 
@@ -366,7 +365,7 @@ def user_name() -> str:
     """Return the user's login name, or the user id if there is none."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return str(os.getuid())
 
 
@@ -463,7 +462,7 @@ def project_name(name: str | None) -> str:
     return checked(folder).valid_project.name
 
 
-def project_option(command: F) -> F:
+def project_option[F: Callable[..., Any]](command: F) -> F:
     """Add `--project`, which is needed outside a project folder."""
     return click.option("-p", "--project", help="Project. Default: from the project file.")(command)
 

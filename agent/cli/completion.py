@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, MutableMapping
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from agent.client.errors import ClientError
 
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
     from agent.cli import api
 
-T = TypeVar("T")
 LIMIT_S: Final = 2.0  # a user does not wait longer for a completion
 RUNS: Final = 100  # number of latest runs that are searched
 BREAK: Final = re.compile(r"[:=]+")
@@ -109,7 +108,7 @@ def replay_ids(ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
     return [replay["id"] for replay in replays if replay["id"].startswith(incomplete.lower())]
 
 
-def _get_or_none(request: Callable[[api.Client], T]) -> T | None:
+def _get_or_none[T](request: Callable[[api.Client], T]) -> T | None:
     """Return an agent's response, or None on an error: a message would appear in the middle of the user's typing."""
     from agent.cli.common import make_client
 
@@ -118,5 +117,5 @@ def _get_or_none(request: Callable[[api.Client], T]) -> T | None:
         client.limit_s = LIMIT_S
         client.known = None  # no time to look for other agents
         return request(client)
-    except (ClientError, SystemExit):
+    except ClientError, SystemExit:
         return None

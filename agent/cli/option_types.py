@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -19,7 +19,6 @@ NOW: Final = "prime.now"  # keys in the context that all commands share
 NOTED: Final = "prime.noted_days"
 _AGE_MAX: Final = datetime.max - datetime.min  # noqa: DTZ901  only the difference
 _END_OF_DAY: Final = time(23, 59, 59, 999_000)
-T = TypeVar("T", bound="date | None")
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +28,9 @@ class RelativeDay:
     word: str
 
 
-Day: TypeAlias = date | RelativeDay
-Time: TypeAlias = datetime | Day
-Zones: TypeAlias = Callable[[], Collection[str]]
+type Day = date | RelativeDay
+type Time = datetime | Day
+type Zones = Callable[[], Collection[str]]
 """Returns the time zones in which a command reads dates. It may ask an agent, so it is only called if needed."""
 
 
@@ -124,7 +123,7 @@ SECONDS: Final = ParsedType("seconds", _seconds)  # a duration whose unit is opt
 WHOLE_SECONDS: Final = ParsedType("seconds", _whole_seconds)
 
 
-def resolved(value: T | RelativeDay, zones: Zones = tuple) -> T | date:
+def resolved[T: "date | None"](value: T | RelativeDay, zones: Zones = tuple) -> T | date:
     """Return a relative day as a date, and print it. Other values stay as they are. The default zone is UTC.
 
     Exits with code 2 if the zones are on different dates at the moment.

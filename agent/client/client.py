@@ -326,7 +326,7 @@ class Client:
         if host not in self._too_old:
             try:
                 cluster = self._request("GET", host + CLUSTER_PATH, None, {}, PASS_OVER_S, stream=False).data
-            except (urllib3.exceptions.HTTPError, OSError):  # the next request reports a host that is away
+            except urllib3.exceptions.HTTPError, OSError:  # the next request reports a host that is away
                 return
             self._too_old[host] = why_too_old(cluster)
         if self._too_old[host]:
@@ -496,7 +496,7 @@ def _code(response: urllib3.BaseHTTPResponse) -> str:
     """Return the code of an agent's problem, "" for any other response."""
     try:
         return str(json.loads(response.data)["code"])
-    except (ValueError, KeyError, TypeError, urllib3.exceptions.HTTPError, OSError):
+    except ValueError, KeyError, TypeError, urllib3.exceptions.HTTPError, OSError:
         return ""
 
 
@@ -538,7 +538,7 @@ def _raise_problem(response: urllib3.BaseHTTPResponse, host: str) -> None:
             problem.get("project", ""),
             problem.get("hint", ""),
         )
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         text = f"HTTP {response.status} {response.reason} from {host}, sent by a proxy or another server, not an agent"
         advice = PROXY_ADVICE.get(response.status)
         raise Refused(response.status, "http_error", f"{text}: {advice}" if advice else text) from None

@@ -58,7 +58,7 @@ def _resolve(address: str) -> list[Endpoint]:
     try:
         parts = urlsplit(f"//{address}")
         found = socket.getaddrinfo(parts.hostname, parts.port, type=socket.SOCK_STREAM)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
     return [(str(info[4][0]), int(info[4][1])) for info in found]
 

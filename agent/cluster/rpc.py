@@ -258,7 +258,7 @@ class Calls:
                 future.set_exception(Refusal("no_answer", "the agent is stopping", 504))
 
 
-def _read_response(reply: _ResponseEnvelope, response: type[ResponseT]) -> ResponseT:
+def _read_response[ResponseT: Response](reply: _ResponseEnvelope, response: type[ResponseT]) -> ResponseT:
     if reply.refused is not None:
         refused = reply.refused
         raise Refusal(

@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import MISSING, dataclass, field, fields
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agent.config import election_time, offered_volumes
 from agent.config import types as kinds
@@ -22,8 +22,6 @@ from agent.config.types import Kind
 from agent.errors import ConfigError
 from agent.util import docker_volumes, logging, pod_templates, proxies
 from executors.base import PULL_POLICIES
-
-T = TypeVar("T")
 
 _REQUIRED: Final[Any] = MISSING  # as a default: there is none
 
@@ -110,7 +108,7 @@ class SettingsError(ConfigError):
         self.faults = faults
 
 
-def _setting(default: T, kind: Kind, help: str, *, example: str = "", hidden: bool = False) -> T:  # noqa: A002  click's word
+def _setting[T](default: T, kind: Kind, help: str, *, example: str = "", hidden: bool = False) -> T:  # noqa: A002  click's word
     """Return a field of `AgentConfig` with everything in `Setting` but its name."""
     return field(default=default, metadata={"kind": kind, "help": help, "example": example, "hidden": hidden})
 

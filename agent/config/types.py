@@ -81,7 +81,7 @@ def _number(text: str) -> int:
 def _size(text: str) -> int:
     try:
         found = size_bytes(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         found = None
     if found is None or found <= 0:
         raise ValueError("expected a size, such as 512Mi or 20Gi")

@@ -67,4 +67,4 @@ class _Finder:
         source = self._sources.get(name)
         if source is None or source.is_installed():
             return None
-        return spec_from_file_location(name, source.path, loader=source)
+        return spec_from_file_location(name, source.path, loader=source)  # type: ignore[arg-type]  # wants load_module

@@ -18,7 +18,7 @@ from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agent import __version__
 from agent.api.access_policy import Access
@@ -49,7 +49,6 @@ from executors.errors import ExecutorError
 from executors.host import boot_id
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 THREADS: Final = 32
 SWITCH_S: Final = 0.001  # how long a thread that computes keeps the event loop waiting; Python's default is 0.005
@@ -101,7 +100,7 @@ async def serve(
             )
 
 
-async def _until(ending: asyncio.Event, work: Coroutine[Any, Any, T]) -> T | None:
+async def _until[T](ending: asyncio.Event, work: Coroutine[Any, Any, T]) -> T | None:
     """Return the result of the work. None: the agent must stop before that. Raises what the work raises."""
     task = asyncio.ensure_future(work)
     end = asyncio.ensure_future(ending.wait())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from agent.jobspec.jobspec import JobSpec
 from agent.lineage.job_keys import job_of
@@ -14,10 +14,8 @@ from agent.util.pacing import in_slices
 
 BATCH: Final = 100  # specs before other requests get their turn
 
-T = TypeVar("T")
 
-
-class SpecFacts(Generic[T]):
+class SpecFacts[T]:
     """The result of `derive` for each job, cached until the job's spec or its project's window presets change."""
 
     def __init__(self, catalog: Catalog, derive: Callable[[str, JobSpec, Presets], T]) -> None:

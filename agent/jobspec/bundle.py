@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from graphlib import CycleError, TopologicalSorter
 from heapq import heappop, heappush
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -41,8 +41,6 @@ DEFAULT_EXECUTOR: Final = "docker"
 NO_DOCKER: Final = "runs in a container, but Docker is not available"
 WITHOUT_DOCKER: Final = "start Docker, or select an environment with `executor: process` to run without the image"
 EXECUTOR_KEY: Final = "executor"  # key in a project's config
-
-T = TypeVar("T")
 
 
 class Place(StrEnum):
@@ -75,12 +73,12 @@ def variables_of(
     return with_upper_case({**config, **scope_config, **variables, **scope_variables})
 
 
-def with_upper_case(named: Mapping[str, T]) -> dict[str, T]:
+def with_upper_case[T](named: Mapping[str, T]) -> dict[str, T]:
     """Return values by their names, and also by these names in upper case. A name as written takes precedence."""
     return {**{name.upper(): value for name, value in named.items()}, **named}
 
 
-def find_preset(presets: Mapping[str, T], name: str) -> T | None:
+def find_preset[T](presets: Mapping[str, T], name: str) -> T | None:
     """Return the preset with this name, or None. As in Optimus, case and a leading @ do not matter."""
     folded = {known.removeprefix("@").lower(): preset for known, preset in presets.items()}
     return presets.get(name) or folded.get(name.removeprefix("@").lower())

@@ -186,7 +186,7 @@ def data_of(windows: DataWindows | None, first_ms: int, last_ms: int | None = No
     """Return `DataWindows.data`, and None also if the windows are unknown or cannot be computed."""
     try:
         return None if windows is None else windows.data(first_ms, last_ms)
-    except (ValueError, OverflowError):  # a run with this window fails with the reason
+    except ValueError, OverflowError:  # a run with this window fails with the reason
         return None
 
 

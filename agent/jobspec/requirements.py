@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from posixpath import basename
-from typing import Final, TypeVar
+from typing import Final
 
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
@@ -17,8 +17,6 @@ from agent.jobspec.package_assets import CONSTRAINTS_ASSET, PINS_ASSET, PIPENV, 
 
 _PREFIX: Final = f"{REQUIREMENTS_FOLDER}/"
 _SUFFIX: Final = ".d"  # uv would try to read a folder named pyproject.toml
-
-T = TypeVar("T")
 
 
 def entry_for(path: str) -> str:
@@ -40,12 +38,12 @@ def requirements_keys(job: JobSpec) -> dict[str, str]:
     return keys
 
 
-def without_requirements(archives: Mapping[str, T]) -> dict[str, T]:
+def without_requirements[T](archives: Mapping[str, T]) -> dict[str, T]:
     """Return only the archives of a job's `files`."""
     return {entry: archive for entry, archive in archives.items() if not requirements_in(entry)}
 
 
-def archives_for(spec: TaskSpec | HookSpec, archives: Mapping[str, T]) -> dict[str, T]:
+def archives_for[T](spec: TaskSpec | HookSpec, archives: Mapping[str, T]) -> dict[str, T]:
     """Return the archives that an instance gets: the job's `files`, and its own requirements."""
     return {entry: one for entry, one in archives.items() if requirements_in(entry) in ("", spec.requirements)}
 

@@ -121,7 +121,7 @@ def shown_value(tree: bytes, *, tagged: bool) -> object:
 
     try:
         value: object = shown(msgspec.json.decode(tree))
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except ValueError, LookupError, TypeError, RecursionError:
         raise OutputsRefused("cannot be read as JSON") from None
     if (problem := value_problem(value)) is not None:
         raise OutputsRefused(problem)

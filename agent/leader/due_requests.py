@@ -9,11 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Hashable, Iterable
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from agent.replication.replica import Replica
 
-Key = TypeVar("Key", bound=Hashable)
 Send = Callable[[int], Coroutine[Any, Any, None]]
 """Sends one request and proposes its result, in the given term."""
 
@@ -25,7 +24,7 @@ PAUSE_S: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Busy(Generic[Key]):
+class Busy[Key: Hashable]:
     """What must not be sent now. keys: those in flight. slow: there is no place for keys that may hang."""
 
     keys: Collection[Key]
@@ -33,7 +32,7 @@ class Busy(Generic[Key]):
 
 
 @dataclass(slots=True)
-class DueRequests(Generic[Key]):
+class DueRequests[Key: Hashable]:
     """The sender of due requests, active while this agent leads.
 
     Args:

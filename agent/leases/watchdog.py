@@ -190,7 +190,7 @@ class Watchdog:
         """Connect to the running watchdog, or start a new one. Raises OSError, NoWatchdog."""
         try:
             reader, state = await self._connect()
-        except (OSError, NoWatchdog, TimeoutError, ValueError):
+        except OSError, NoWatchdog, TimeoutError, ValueError:
             self._disconnect()
             await self._end_stuck()
             await self._start()

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from agent.jobspec.tables.dbt_models import Model
 from agent.lineage.ledger_rows import Origins, OutdatedCause, weightier
 from agent.lineage.model_flow import Flow
 
 _MIXED: Final = "mixed"  # in place of an ancestry: no single version of the project gives the table's rows
-T = TypeVar("T")
 _UNKNOWN: Final = ""  # in place of a hash that a listing of 0.25.0 lacks
 
 
@@ -203,7 +202,7 @@ def not_as_applied(built_with: Mapping[str, str], flow: Flow) -> list[str]:
     return [table for table, known in built_with.items() if known != applied.get(table, known)]
 
 
-def tables_by_cause(causes: Mapping[str, T]) -> dict[T, list[str]]:
+def tables_by_cause[T](causes: Mapping[str, T]) -> dict[T, list[str]]:
     """Return the tables that have each cause, so that one walk through the graph serves them all."""
     found = defaultdict(list)
     for table, cause in causes.items():

@@ -78,7 +78,7 @@ class LogKeep:
         """Return the setting of the job. If it cannot be read, keep the output for now."""
         try:
             seconds = load_job(self._blobs.get(digest)).job.behavior.keep_logs_s
-        except (BlobError, msgspec.DecodeError):
+        except BlobError, msgspec.DecodeError:
             return FOREVER_MS
         return None if seconds is None else round(seconds * 1000)
 

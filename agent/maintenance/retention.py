@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agent.maintenance.log_retention import LogKeep
 from agent.maintenance.log_sweep import LogSweep
@@ -44,7 +44,6 @@ LOG_INODES_SHARE: Final = 0.5  # of the disk
 
 LEAF: Final = "outputs"  # a kind of blob without references to others
 
-T = TypeVar("T")
 Fetch = Callable[[str, str], Awaitable[None]]
 
 
@@ -382,7 +381,7 @@ class Housekeeper:
         return failure
 
 
-async def _despite_failure(step: Awaitable[T]) -> T | None:
+async def _despite_failure[T](step: Awaitable[T]) -> T | None:
     """Run a step of a sweep. A failure is logged, because the other steps may free the space that this one lacks."""
     try:
         return await step

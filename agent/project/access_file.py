@@ -197,7 +197,7 @@ def _check_redirect(url: str) -> None:
 def _is_pem(text: str) -> bool:
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
-    except (ssl.SSLError, TypeError, ValueError):
+    except ssl.SSLError, TypeError, ValueError:
         return False
     return True
 

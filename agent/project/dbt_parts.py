@@ -36,7 +36,7 @@ def unsent_parts(packer: Packer, job: str, packed: Mapping[str, Packed]) -> Iter
         base, place = packer.start(job, entry)
         try:
             settings = yaml.safe_load((base / place).read_bytes())
-        except (OSError, yaml.YAMLError):  # dbt reports it
+        except OSError, yaml.YAMLError:  # dbt reports it
             continue
         sent = [f"{path}/" for archive in packed.values() for path in archive.listing.files]
         parts = parts_of(settings) if isinstance(settings, dict) else []

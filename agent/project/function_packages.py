@@ -205,7 +205,7 @@ class PackageFinder:
         folder = dirname(name)
         try:
             paths = local_packages(self._root / folder, document, is_locked=join(folder, UV_LOCK) in texts)
-        except (AttributeError, TypeError):  # a value has the wrong type, which uv reports with its line
+        except AttributeError, TypeError:  # a value has the wrong type, which uv reports with its line
             paths = []
         paths = [normpath(join(folder, path)) for path in paths]
         notes = list(_unpublished(document, texts, name))

@@ -69,7 +69,7 @@ class KeptImports:
             return None
         try:
             found = Found(**json.loads((self._folder / _hash((self._common, key))).read_bytes()))
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return None
         prefixes = tuple(f"{job['spec']['name']}." for job in found.result["jobs"])
         is_named = any(f"{name}.".startswith(prefixes) for name in self._named)  # a job, or one of its members
@@ -127,6 +127,6 @@ def _stamp(path: str) -> tuple[str, int]:
             return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}", status.st_ctime_ns
         if path.endswith("/"):
             return _hash(sorted({*os.listdir(path)} - {"__pycache__"})), status.st_ctime_ns
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "", 0
     return "folder", 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from agent.client.errors import Refused
 from agent.jobspec.errors import Problem, has_errors
@@ -14,7 +14,6 @@ from agent.project.folder import Folder, FolderJob, JobOnDisk, entries_of
 from agent.project.job_digests import job_digest
 from agent.project.sent_files import Packed
 
-T = TypeVar("T")
 FILES: Final = "files"
 JOBS_MAX: Final = 10_000  # in one request
 APPLY_S: Final = 300.0  # for the response to such a request
@@ -79,7 +78,7 @@ def _refuse(file: JobOnDisk, problems: Sequence[Problem]) -> NoReturn:
     raise Refused(422, "spec_invalid", text, [asdict(problem) for problem in problems])
 
 
-def send_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:
+def send_jobs[T](post: Callable[[Any], T], body: dict[str, Any]) -> T:
     """Send a request whose `spec` or `specs` are from `job_body`, and return the response. Raises what `post` raises.
 
     The request names archives by their hashes. If the agent lacks some, it is repeated with these.

@@ -46,7 +46,7 @@ class Watch:
     def _stamp(self, path: str) -> _Stamp:
         try:
             status = os.stat(path)  # noqa: PTH116  much faster
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         if (status.st_dev, status.st_ino) in self._own_files:
             return None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -19,8 +19,6 @@ from consensus.errors import ConfigError
 from consensus.messages import NO_LIMIT, NONE, TRANSFER, Message, MessageType
 from consensus.snapshot_chunks import Chunk, ChunkAnswer
 from transport.frames import Frame, Kind, Lane
-
-ValueT = TypeVar("ValueT")
 
 _BULK: Final = frozenset({MessageType.APPEND, MessageType.PROPOSE, MessageType.SNAPSHOT})
 _NO_TERM: Final = frozenset({MessageType.PROPOSE, MessageType.READ_INDEX})
@@ -89,7 +87,7 @@ def decode_chunk_answer(frame: Frame) -> ChunkAnswer:
     return answer
 
 
-def _decode(frame: Frame, kind: Kind, decode: Callable[[bytes], ValueT]) -> ValueT:
+def _decode[ValueT](frame: Frame, kind: Kind, decode: Callable[[bytes], ValueT]) -> ValueT:
     _require(frame.kind is kind, f"unexpected frame of kind {frame.kind.name}")
     try:
         return decode(frame.payload)

@@ -109,7 +109,7 @@ def decode(data: bytes) -> AnyCommand | None:
     """
     try:
         command = _decoder.decode(data if data and data[0] >= _NO_LEVEL else memoryview(data)[1:])
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):  # a ValidationError is a DecodeError
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:  # a ValidationError is a DecodeError
         return None
     return command if LEVELS[type(command)] == level_of(data) else None  # as in a program that knows no higher level
 

@@ -185,13 +185,13 @@ class Table:
         """Whether `size_steps` or `graph_steps` have work."""
         return bool(self._graph_changes) or len(self._unsized) > UNSIZED_MAX
 
-    def size_steps(self) -> Generator[None, None, None]:
+    def size_steps(self) -> Generator[None]:
         """Encode the runs that a large command has changed, one with each step. The table may change in between."""
         while len(self._unsized) > UNSIZED_MAX:
             self._count_size(*self._unsized.popitem())
             yield
 
-    def graph_steps(self) -> Generator[None, None, None]:
+    def graph_steps(self) -> Generator[None]:
         """Bring the graph up to date, a few jobs with each step. The table may change between the steps."""
         while self._graph_changes:
             self._update_graph(GRAPH_STEP)
@@ -835,5 +835,5 @@ def unpack_run(record: bytes) -> Run | None:
     """Return the run in a record, or None if the bytes are not a record."""
     try:
         return _run_decoder.decode(record)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):  # a ValidationError is a DecodeError
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:  # a ValidationError is a DecodeError
         return None

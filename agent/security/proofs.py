@@ -106,5 +106,5 @@ def _unchecked(proof: str) -> dict[str, Any]:
 
     try:
         return jwt.decode_complete(proof, options={"verify_signature": False})
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         raise ProofError("expected a JWT: three base64url parts separated by dots") from None

@@ -14,7 +14,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, urlencode
 
 import aiohttp
@@ -42,7 +42,6 @@ KEYS_KEPT_S: Final = 24 * 3600.0  # for how long keys are used while the provide
 REQUESTS_MAX: Final = 16  # at a time (P12)
 RESPONSE_BYTES_MAX: Final = 1024 * 1024
 _WRONG_CLIENT: Final = ("invalid_client", "unauthorized_client")
-T = TypeVar("T")
 
 
 class ProviderError(Exception):
@@ -84,7 +83,7 @@ class Code:
     iss: str = ""
 
 
-class _Cache(Generic[T]):
+class _Cache[T]:
     """A value from the provider. Callers share one request, and its failure."""
 
     def __init__(self, read: Callable[[], Awaitable[T]], clock: Callable[[], float]) -> None:
@@ -234,7 +233,7 @@ class Provider:
         failure = _Refused if status in {400, 401, 403} else ProviderError
         try:
             document = msgspec.json.decode(body, type=dict[str, Any])
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise failure(f"{url}: the response (HTTP {status}) is not a JSON object") from None
         if status == 200:
             return document

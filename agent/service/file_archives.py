@@ -55,7 +55,7 @@ class FileArchives:
                 continue
             try:
                 listing = await self._receive(project, digest, sent.get(digest), store=store)
-            except (BlobMissing, BlobDamaged):
+            except BlobMissing, BlobDamaged:
                 continue
             except ArchiveTooLarge as error:
                 raise Refusal("too_large", f"{where}: {error}", 413) from error

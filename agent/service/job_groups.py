@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -16,7 +16,6 @@ from agent.util.text import listed
 
 KEYS_NAMED: Final = 3
 GROUPS_MAX: Final = 10
-T = TypeVar("T")
 
 
 class KeyCounts(msgspec.Struct, frozen=True):
@@ -48,7 +47,7 @@ def membership(table: Table, key: JobKey) -> tuple[str, str] | tuple[None, None]
     return (family, key[1].removeprefix(f"{family}.")) if family else (None, None)
 
 
-def by_family(table: Table, items: Iterable[T], key_of: Callable[[T], JobKey]) -> dict[JobKey, list[T]]:
+def by_family[T](table: Table, items: Iterable[T], key_of: Callable[[T], JobKey]) -> dict[JobKey, list[T]]:
     """Group items by their job's family, or by the job itself if it has none."""
     groups: dict[JobKey, list[T]] = {}
     for item in items:

@@ -185,7 +185,7 @@ class RunLabels:
             for digest in left:
                 try:
                     await self._context.load(digest)
-                except (BlobError, Refusal):
+                except BlobError, Refusal:
                     self._missing_until_s.put(digest, loop_time() + MISSING_S)
 
         with suppress(TimeoutError):

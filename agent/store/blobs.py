@@ -207,7 +207,7 @@ class BlobStore:
             for digest in names:
                 try:
                     data = self.get(digest)
-                except (BlobMissing, BlobDamaged):
+                except BlobMissing, BlobDamaged:
                     lacking.append(digest)
                     continue
                 if self.path(digest).exists():

@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
-from typing import Final, TypeVar
+from typing import Final
 
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
@@ -120,9 +120,6 @@ class Folder:
     def scope(self) -> Scope:
         """Its project and namespace."""
         return self.project, self.namespace
-
-
-Item = TypeVar("Item", Held, Folder)
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,7 +383,7 @@ def _without(values: Iterable[Held], removed: Iterable[Held]) -> list[Held]:
     return [held for held in values if held.id not in ids]
 
 
-def _enough(items: Iterable[Item], size: int) -> list[Item]:
+def _enough[Item: (Held, Folder)](items: Iterable[Item], size: int) -> list[Item]:
     """Return the first items that have a size together, or all of them."""
     found = []
     for item in items:

@@ -109,7 +109,7 @@ class FinishedBlobs:
             return START
         try:
             progress = msgspec.msgpack.decode(stored, type=_Progress)
-        except (msgspec.DecodeError, UnicodeDecodeError, TypeError):
+        except msgspec.DecodeError, UnicodeDecodeError, TypeError:
             return None
         pruned = self._history.pruned()
         is_same = progress.last <= pruned or self._run_at(progress.last) == progress.run_id

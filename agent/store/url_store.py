@@ -94,7 +94,7 @@ class UrlStore(ABC):
             return False
         try:
             self._fs.call_s3("list_objects_v2", Bucket=bucket, Prefix=f"{prefix}/", Delimiter="/", MaxKeys=1)
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             return False
         return True
 

@@ -157,7 +157,7 @@ class CaseChecks:
         """Return the names of a job's instances, None if the job has errors."""
         try:
             return names_of(self._index.instances(name))
-        except (SpecError, PluginError):
+        except SpecError, PluginError:
             return None
 
     def _awaited(self, case: Case, names: Iterable[str]) -> Iterator[Problem]:

@@ -85,7 +85,7 @@ def on_scale(text: str, scale: Scale) -> bool:
 def _read(text: str, scale: Scale) -> Any:
     try:
         return scale(text.strip())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -53,7 +53,7 @@ def coverage_of(index: JobIndex, cases: Iterable[Case], outcomes: Iterable[Outco
     for name in sorted(tested):
         try:
             instances = index.instances(name)
-        except (SpecError, PluginError):
+        except SpecError, PluginError:
             continue
         names = {
             index.in_job(name, address.name)

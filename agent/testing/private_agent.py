@@ -96,7 +96,7 @@ class PrivateAgent:
                 client = client or Client([json.loads(file.read_text())["http"]], limit_s=ANSWER_S)
                 client.get("/readyz")
                 [self._url] = client.hosts
-            except (OSError, ValueError, ClientError):
+            except OSError, ValueError, ClientError:
                 time.sleep(LOOK_S)
         return self._url
 

@@ -151,7 +151,7 @@ class RunResults:
         file = Path(self._folder, name)
         try:
             return file.read_text(errors="replace")
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except OSError as error:
             raise ValueError(f"cannot read {FILE}{name}: {error.strerror}") from error

@@ -62,7 +62,7 @@ class Runner:
     plain: bool = False
     kept: PrivateAgent | None = None  # a private agent that keeps running, because a test has failed
 
-    def run(self, cases: Sequence[Case]) -> Generator[Outcome, None, None]:
+    def run(self, cases: Sequence[Case]) -> Generator[Outcome]:
         """Yield the result of each test as soon as it has ended. Closing the iterator ends the tests that run.
 
         Raises ClientError if there is no agent, or if it runs no tests.
@@ -125,6 +125,6 @@ class Runner:
                 for address in (address for address, one in given.items() if one is World.REAL):
                     name = self.index.in_job(address.job, address.name)
                     found |= {one.executor for one in self.index.instances(address.job) if one.name == name}
-            except (SpecError, PluginError):
+            except SpecError, PluginError:
                 continue  # an error of the test, which tells it
         return found

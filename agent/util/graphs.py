@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def breadth_first(starts: Iterable[T], edges: Callable[[T], Iterable[T]]) -> Iterator[T]:
+def breadth_first[T](starts: Iterable[T], edges: Callable[[T], Iterable[T]]) -> Iterator[T]:
     """Yield the starting nodes and then every node reachable from them, each once and nearest first."""
     queue = list(dict.fromkeys(starts))
     seen = set(queue)
@@ -20,7 +17,7 @@ def breadth_first(starts: Iterable[T], edges: Callable[[T], Iterable[T]]) -> Ite
                 queue.append(neighbour)
 
 
-def circle(edges: Callable[[T], Iterable[T]], starts: Iterable[T]) -> list[T] | None:
+def circle[T](edges: Callable[[T], Iterable[T]], starts: Iterable[T]) -> list[T] | None:
     """Return a circle that can be reached from `starts`, with the same node first and last, or None."""
     done: set[T] = set()
     for start in starts:

@@ -46,7 +46,7 @@ class LastingThread:
             del call  # it may hold a large buffer
 
 
-def _complete(work: Callable[[], T], result: Future[T]) -> None:
+def _complete[T](work: Callable[[], T], result: Future[T]) -> None:
     if not result.set_running_or_notify_cancel():
         return
     try:

@@ -5,18 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Generator, Iterable
 from itertools import islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from agent.util.clock import loop_clock
 
 SLICE_S: Final = 0.004  # before other work gets its turn
 
-T = TypeVar("T")
-Steps: TypeAlias = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A computation that can be interrupted at each `yield`. The run table may change there."""
 
 
-async def paced(steps: Steps[T]) -> T:
+async def paced[T](steps: Steps[T]) -> T:
     """Return the result of a computation, and let the event loop work in between."""
     now_s = loop_clock()
     until_s = now_s() + SLICE_S
@@ -31,7 +30,7 @@ async def paced(steps: Steps[T]) -> T:
         return result
 
 
-async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
+async def in_slices[T](items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items of a long loop, and let the event loop work in between. The run table may change there."""
     now_s = loop_clock()
     until_s = now_s() + SLICE_S
@@ -42,7 +41,7 @@ async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
             until_s = now_s() + SLICE_S
 
 
-async def in_batches(items: Iterable[T], size: int = 500) -> AsyncIterator[list[T]]:
+async def in_batches[T](items: Iterable[T], size: int = 500) -> AsyncIterator[list[T]]:
     """Yield the items in lists of at most `size`, like `in_slices`. Their collection must not change meanwhile."""
     left = iter(items)
     while batch := list(islice(left, size)):

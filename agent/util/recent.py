@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-class Recent(Generic[K, V]):
+class Recent[K, V]:
     """The cache. None is no value."""
 
     def __init__(self, weight_max: int) -> None:

@@ -181,7 +181,7 @@ def items_in(header: Header, blob: bytes) -> list[dict[str, object]]:
     """Return the items of a split list, each with its position, label and hash. Any other value has none."""
     try:
         items = msgspec.json.decode(body_of(blob)[: header.tree], type=list[dict[str, object]]) if header.items else []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     return items if len(items) == len(header.items or ()) else []
 

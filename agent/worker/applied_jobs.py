@@ -52,7 +52,7 @@ class AppliedJobs:
         """Return the content of a blob."""
         try:
             return await asyncio.to_thread(self._blobs.get, digest)
-        except (BlobMissing, BlobDamaged):
+        except BlobMissing, BlobDamaged:
             if self._network is None:
                 raise
         await self._network.fetch_whole(kind, digest, read=True)

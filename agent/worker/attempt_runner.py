@@ -363,7 +363,7 @@ class AttemptRunner:
         """Prepare an attempt. Fetch its blobs from other agents if they are missing or damaged here."""
         try:
             return await prepare(attempt)
-        except (BlobMissing, BlobDamaged):
+        except BlobMissing, BlobDamaged:
             if self._reporter.network is None:
                 raise
         await self._fetch_blobs(attempt)

@@ -42,7 +42,7 @@ def is_sealed_for(capability: str, name: str, keyring: Keyring) -> bool:
     """Return whether an agent has made the capability for the attempt with this name, with one of these keys."""
     try:
         keyring.decrypt(_decode(capability.partition(".")[2]), context=_context(name))
-    except (SecretError, ValueError):
+    except SecretError, ValueError:
         return False
     return True
 

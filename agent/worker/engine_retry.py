@@ -7,7 +7,7 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from agent.runtable.views.explain import Unproven
 from agent.util.ids import AttemptKey
@@ -16,14 +16,13 @@ from executors.errors import ExecutorError, Unsettled
 log = logging.getLogger(__name__)
 
 
-T = TypeVar("T")
 ENGINE_WAIT_S: Final = 2.0  # between calls to an engine that does not answer
 FULL_WAIT_S: Final = 2.0  # between checks of a full disk
 STOP_WAIT_MAX_S: Final = 30.0  # at most, between stops of an attempt that does not end
 ERRORS: Final[Counter[str]] = Counter()  # unanswered calls by executor, for the whole process
 
 
-async def retry_until_answered(kind: str, call: Callable[[], Awaitable[T]]) -> T:
+async def retry_until_answered[T](kind: str, call: Callable[[], Awaitable[T]]) -> T:
     """Repeat a call until the engine answers: without an answer nothing may be decided (P3).
 
     kind: the name of the executor. Raises ExecutorError if another call would have the same result.

@@ -13,7 +13,7 @@ import stat
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from agent.jobspec.file_archive import Member
 from agent.util.files import closing_fd, open_if
@@ -36,7 +36,7 @@ class FileState(NamedTuple):
         return earlier is None or (self.size, self.written_ns) != (earlier.size, earlier.written_ns)
 
 
-Listing: TypeAlias = dict[str, FileState | None]
+type Listing = dict[str, FileState | None]
 """The entries of a folder by relative path. Folders and links have no state."""
 
 

@@ -56,7 +56,7 @@ class WorkdirListing:
         try:
             saved = json.loads(_file(folder, name).read_text())
             is_last, entries, beside = msgspec.convert(saved, tuple[bool, Listing, Listing])
-        except (OSError, ValueError, msgspec.ValidationError):
+        except OSError, ValueError, msgspec.ValidationError:
             return None
         return cls(folder, name, deployed, is_last, entries, beside)
 

@@ -48,7 +48,7 @@ class WorkspaceDisk:
     def _noted(self, name: str, file: str) -> str:
         try:
             return (self._root / name / file).read_text(errors="replace")
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return ""
 
     def exists(self, name: str) -> bool:

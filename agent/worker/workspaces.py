@@ -291,7 +291,7 @@ class Workspaces:
         try:
             async with asyncio.timeout(ANNOUNCE_S):
                 await self.replica.propose(c.EvictWorkspaces(self.replica.clock_ms(), self.agent_id, tuple(names)))
-        except (Refusal, AgentStopped, TimeoutError):
+        except Refusal, AgentStopped, TimeoutError:
             return False
         return True
 

@@ -153,7 +153,7 @@ class Incoming:
             self._progress = SlotFile.open(self._disk, self._directory / PROGRESS_NAME, PROGRESS_MAGIC, self._log_id)
             self._file = self._disk.open(self.path)
             progress = msgspec.msgpack.decode(self._progress.value, type=_Progress)
-        except (FileNotFoundError, LogDamaged, msgspec.MsgspecError):
+        except FileNotFoundError, LogDamaged, msgspec.MsgspecError:
             # A crash may leave one file without the other. Nothing here was acknowledged as stored.
             self.drop()
             return

@@ -90,7 +90,7 @@ def _is_plain(disk: LogDisk, directory: Path, files: Inspection) -> bool:
             SnapshotReader(disk, files.snapshots[0].path).close()
         else:
             return False  # the log is empty
-    except (NotOurs, NewerVersion, LogDamaged):
+    except NotOurs, NewerVersion, LogDamaged:
         return True
     raise LogDamaged(directory / IDENTITY_NAME, 0, "a Raft log exists, but the identity and vote files are missing")
 

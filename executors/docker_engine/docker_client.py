@@ -581,5 +581,5 @@ def _status(error: ExecutorError) -> int | None:
 def _error_message(response: requests.Response) -> str:
     try:
         return str(response.json()["message"])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return response.text.strip() or f"HTTP status {response.status_code}"

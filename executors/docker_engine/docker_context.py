@@ -26,7 +26,7 @@ def adopt_context(environment: MutableMapping[str, str], *, only_without_default
         name = environment.get("DOCKER_CONTEXT") or json.loads((folder / "config.json").read_bytes())["currentContext"]
         meta = folder / "contexts" / "meta" / hashlib.sha256(name.encode()).hexdigest() / "meta.json"
         url = json.loads(meta.read_bytes())["Endpoints"]["docker"]["Host"]
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):  # there is none, or it is the default one
+    except OSError, ValueError, KeyError, TypeError, AttributeError:  # there is none, or it is the default one
         return
     if isinstance(url, str) and url.startswith("unix://"):
         environment["DOCKER_HOST"] = url

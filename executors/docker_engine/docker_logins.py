@@ -81,7 +81,7 @@ def _ask_helper(program: str, registry: str) -> dict[str, str]:
         response = json.loads(output)
         user = response["Username"]
         secret = response["Secret"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise RegistryAway(f"the credential helper {program} has not printed JSON with Username and Secret") from None
     if not (user or secret):
         return {}

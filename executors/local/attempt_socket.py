@@ -71,7 +71,7 @@ class AttemptSocket:
             message = peer.recv(_MESSAGE_BYTES_MAX)
             if message:
                 return float(message)
-        except (OSError, ValueError):  # not an agent
+        except OSError, ValueError:  # not an agent
             pass
         self._poll.unregister(fd)
         self._peers.pop(fd).close()

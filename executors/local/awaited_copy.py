@@ -46,7 +46,7 @@ class AwaitedCopy:
             return int(self.line.recv(32, socket.MSG_DONTWAIT))
         except BlockingIOError:
             self._server.end(f"the fork server has not responded within {WAIT_S:g} s", PAUSE_S)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass
         raise Cold(self._server.why_ended or "the copy of the fork server has ended before its start")
 

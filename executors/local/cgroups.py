@@ -132,7 +132,7 @@ def _systemd_release() -> int | None:
 
     try:
         done = subprocess.run(["systemctl", "--version"], capture_output=True, timeout=_SYSTEMCTL_S, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     found = re.match(rb"systemd (\d+)", done.stdout)
     return int(found[1]) if found else None

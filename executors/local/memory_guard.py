@@ -104,7 +104,7 @@ def explained(outcome: Outcome, state: Path) -> Outcome:
         return outcome
     try:
         note = json.loads((state / GUARDED).read_bytes())
-    except (FileNotFoundError, ValueError):  # the latter: torn by a power cut
+    except FileNotFoundError, ValueError:  # the latter: torn by a power cut
         return outcome
     message = (
         f"out of memory: memory-guard killed this task, the largest at {note['used_bytes'] >> 20}Mi, because "

@@ -508,7 +508,7 @@ class SupervisedAttempt:
                 if (self._state / EXIT).exists():  # by an agent that has given up this process
                     return
                 write_json(self._state / EXIT, end)
-            except (FileNotFoundError, FileExistsError, NotADirectoryError):
+            except FileNotFoundError, FileExistsError, NotADirectoryError:
                 return  # the directory above is gone, and with it the agent's data: the result has no reader
             except OSError as error:  # the end counts only once it is recorded, so wait for space
                 if error.errno in NO_SPACE:

@@ -35,7 +35,7 @@ def connection(state: Path) -> Iterator[socket.socket | None]:
         try:
             with address(state) as place:
                 sock.connect(place)
-        except (FileNotFoundError, NotADirectoryError, ConnectionRefusedError):
+        except FileNotFoundError, NotADirectoryError, ConnectionRefusedError:
             yield None
         else:
             yield sock

@@ -28,7 +28,7 @@ def _processes() -> list[_Process] | None:
     """Return the running processes, or None if they cannot be listed."""
     try:
         table = subprocess.run(_PS, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_S, check=True).stdout
-    except (OSError, subprocess.SubprocessError):  # small images have no ps
+    except OSError, subprocess.SubprocessError:  # small images have no ps
         return None
     rows = (line.decode(errors="replace").split() for line in table.splitlines())
     return [_Process(int(row[0]), int(row[1]), int(row[2]), row[4:]) for row in rows if not row[3].startswith("Z")]
@@ -66,7 +66,7 @@ def signal_groups(groups: set[int], number: int) -> set[int]:
     for group in groups:
         try:
             os.killpg(group, number)
-        except (ProcessLookupError, PermissionError):  # the second is from macOS, for a group of zombies
+        except ProcessLookupError, PermissionError:  # the second is from macOS, for a group of zombies
             continue
         reached.add(group)
     return reached

@@ -45,13 +45,13 @@ _SIGNALED: Final = ("agent_lost", "it was stopped, because its keeper got a sign
 class Keeper:
     """One attempt, from its record to the record of its end."""
 
-    def __init__(self, order: Order, agent: socket.socket, lease: bytes, sentinel: int) -> None:
-        """Record the start. Raises OSError: then there is none. sentinel: the pipe to its standard input."""
+    def __init__(self, order: Order, agent: socket.socket, lease: bytes, sentinel_fd: int) -> None:
+        """Record the start. Raises OSError: then there is none. sentinel_fd: the sentinel's standard input."""
         self._order = order
         self._agent = agent
         self._state = Path(order.state)
         _, self._until_s, self._grace_s = MESSAGE.unpack(lease)
-        self._sentinel = sentinel
+        self._sentinel = sentinel_fd
         self._received = b""
         self._signals = _signal_pipe()
         self._streams: dict[int, Stream] = {}
@@ -234,10 +234,10 @@ def main() -> None:
     if order is None or len(lease) < MESSAGE.size:
         return
     # The sentinel kills the task if this process dies, and holds the lock until then.
-    with subprocess.Popen(_SENTINEL, stdin=subprocess.PIPE, start_new_session=True) as sentinel:
-        assert sentinel.stdin is not None
+    with subprocess.Popen(_SENTINEL, stdin=subprocess.PIPE, start_new_session=True) as process:
+        assert process.stdin is not None
         try:
-            keeper = Keeper(order, agent, lease, sentinel.stdin.fileno())
+            keeper = Keeper(order, agent, lease, process.stdin.fileno())
         except OSError as error:
             agent.sendall(DISK_FULL if error.errno in NO_SPACE else f"{error}\n".encode(errors="replace"))
             return
@@ -245,6 +245,6 @@ def main() -> None:
             with contextlib.suppress(OSError):  # `follow` notices that the agent has ended
                 agent.sendall(b"\n")
             keeper.follow(task)
-        sentinel.kill()
+        process.kill()
     if task is not None:
         keeper.finish(task.returncode)

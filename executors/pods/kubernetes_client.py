@@ -445,6 +445,6 @@ def _status_of(data: bytes) -> tuple[str | None, str]:
         found = json.loads(data)
         if found["kind"] == "Status":
             return str(found.get("reason") or ""), str(found.get("message") or "")
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         pass
     return None, data[:500].decode(errors="replace").strip()

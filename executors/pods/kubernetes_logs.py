@@ -122,7 +122,7 @@ class PodLogs:
             copy.wake_up.set()
             await pause(copy.caught_up, CATCH_UP_S)
 
-    async def lines(self, name: str, since_ns: int, *, follow: bool) -> AsyncGenerator[LogLine, None]:
+    async def lines(self, name: str, since_ns: int, *, follow: bool) -> AsyncGenerator[LogLine]:
         """Yield the lines of an attempt with the node's times, all as stdout: Kubernetes does not separate the streams.
 
         A second call with since_ns = the last time seen returns the lines of that time again, in the same order, and
@@ -198,7 +198,7 @@ class PodLogs:
         async with self._followed if streams else self._reads:
             yield streams
 
-    async def _read(self, pod: Pod, copy: _Copy, *, may_stream: bool) -> AsyncGenerator[LogLine, None]:
+    async def _read(self, pod: Pod, copy: _Copy, *, may_stream: bool) -> AsyncGenerator[LogLine]:
         """Read the log once to its end, if the pod has one. Raises Unsettled if the read ends early."""
         if not pod.running and pod.end is None:
             return

@@ -121,7 +121,7 @@ class QuotaQueue:
             line.try_at_s = time.monotonic() + line.pause_s
             try:
                 await self._try_pod(line.namespace, line.manifest)
-            except (NoRoom, Unsettled):
+            except NoRoom, Unsettled:
                 await asyncio.sleep(TRY_S_MIN)
             except ExecutorError as error:  # the next attempts will report it
                 _log.info("room in a quota cannot be checked", extra={"namespace": line.namespace, "error": str(error)})

@@ -76,7 +76,7 @@ ON_REQUEST = {
 P = ParamSpec("P")
 
 
-def in_loop(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
+def in_loop[**P](test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
     """Run a coroutine test in an event loop of its own, with an end."""
     return in_loop_for(TEST_TIMEOUT_S)(test)
 

@@ -417,7 +417,7 @@ def may_start(directory: Path) -> bool:
             closing(History.open(directory / "history.db")) as history,
         ):
             history.check_covers(durable.snapshot_meta().index, durable.storage.last_index())
-    except (ConfigError, LogError, StoreError):
+    except ConfigError, LogError, StoreError:
         return False
     return True
 

@@ -335,7 +335,7 @@ class SimulatedExecutor:
         """Nothing to let go of."""
 
 
-def _done(future: asyncio.Future[T], result: T) -> None:
+def _done[T](future: asyncio.Future[T], result: T) -> None:
     if not future.done():
         future.set_result(result)
 

@@ -9,15 +9,13 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from itertools import islice
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 UNITS: Final = {"s": 1, "m": 60, "h": 3600}
 LIFE: Final = 40  # seeds until a process is replaced: what asyncio keeps of killed processes goes with it
 
 
-def many(run: Callable[[int], T], seeds: Iterator[int], budget_s: float, jobs: int) -> Iterator[T]:
+def many[T](run: Callable[[int], T], seeds: Iterator[int], budget_s: float, jobs: int) -> Iterator[T]:
     """Yield the results of seeds as they end, until the budget or the seeds are used up."""
     until = time.monotonic() + budget_s
     with ProcessPoolExecutor(jobs, max_tasks_per_child=LIFE) as pool:

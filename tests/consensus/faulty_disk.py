@@ -162,7 +162,7 @@ class FaultyDisk:
         try:
             self._step(f"write {path.name}")
             self._reserve(node, offset + len(data))
-        except (PowerLoss, OSError):  # a part of it may have got there all the same
+        except PowerLoss, OSError:  # a part of it may have got there all the same
             self._write(node, bytes(data[: self._random.randrange(len(data) + 1)]), offset)
             raise
         self._write(node, bytes(data), offset)

@@ -208,7 +208,7 @@ def try_submit(agent: AgentProcess, name: str, key: str) -> str | None:
     """A run's id, or None where it is not known whether it was accepted."""
     try:
         return agent.submit(name, key)
-    except (Unreachable, FileNotFoundError, KeyError):
+    except Unreachable, FileNotFoundError, KeyError:
         return None
 
 

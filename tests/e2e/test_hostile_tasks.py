@@ -25,7 +25,7 @@ def alive(pid: int) -> bool:
     """Whether the process is there, and more than an entry that nobody has collected yet."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return text.rpartition(")")[2].split()[0] not in "ZX"
 
@@ -77,7 +77,7 @@ def nothing_is_left(tmp_path: Path) -> Iterator[None]:
         try:
             if mark in (process / "environ").read_bytes():
                 left.append(int(process.name))
-        except (FileNotFoundError, ProcessLookupError, PermissionError):
+        except FileNotFoundError, ProcessLookupError, PermissionError:
             continue  # it has ended since it was listed, or is none of ours
     for pid in left:
         os.kill(pid, signal.SIGKILL)

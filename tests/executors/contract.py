@@ -22,7 +22,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, ParamSpec, Protocol
+from typing import Any, Protocol
 
 import pytest
 
@@ -33,10 +33,9 @@ from executors.log_segments import Gap, read
 
 TEST_TIMEOUT_S = 180
 MIB = 1024 * 1024
-P = ParamSpec("P")
 
 
-def in_loop(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
+def in_loop[**P](test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
     """Run a coroutine test in an event loop of its own, with an end."""
 
     @functools.wraps(test)

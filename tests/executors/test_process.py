@@ -189,7 +189,7 @@ class TestTheTask:
             for process in Path("/proc").glob("[0-9]*"):
                 try:
                     arguments.append((process / "cmdline").read_bytes())
-                except (FileNotFoundError, ProcessLookupError):
+                except FileNotFoundError, ProcessLookupError:
                     continue  # it has ended since it was listed
             assert not any(secret.encode() in argument for argument in arguments)
             assert not any(secret in file.read_text() for file in state_of(spec).iterdir() if file.is_file())

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import os
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def effort(*, short: T, long: T) -> T:
+def effort[T](*, short: T, long: T) -> T:
     """Return `long` where LONG=1, else `short`. A file that calls it is run by `make long`."""
     return long if os.environ.get("LONG") == "1" else short
 

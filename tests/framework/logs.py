@@ -19,7 +19,7 @@ Record = LogLine | Gap
 
 async def follow(
     logs: LogStore, run: str, instance: str, attempt: int, *, ended: Callable[[], bool], **wanted: Any
-) -> AsyncGenerator[Record, None]:
+) -> AsyncGenerator[Record]:
     """What there is, and what comes until `ended()`. wanted: see `log_tail.batches`."""
     async with (
         logs.opened((run, instance, attempt)) as here,

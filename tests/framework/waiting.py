@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from agent.client.client import ClientError
-
-T = TypeVar("T")
 
 WAIT_S: Final = 90.0  # for what takes a second or ten on a machine that has nothing else to do
 PAUSE_MAX_S: Final = 0.3
@@ -22,7 +20,7 @@ def pauses(first_s: float) -> Iterator[float]:
         yield max(first_s, min((time.monotonic() - begin_s) / 8, PAUSE_MAX_S))
 
 
-def until(
+def until[T](
     look: Callable[[], T | None], what: str = "the condition", timeout_s: float = WAIT_S, *, every_s: float = 0.05
 ) -> T:
     """The first thing that `look` gives that is neither None nor false. Agents that do not answer are asked again."""

@@ -22,7 +22,7 @@ def starts(argument: str = "", **environment: str) -> bool:
     """Whether a real program can be started with these."""
     try:
         subprocess.run(["/bin/true", argument], env=environment, check=True)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import string
 from collections.abc import Callable, Sequence
 from datetime import date, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -53,8 +53,6 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.yaml_document import Problems, compose
-
-T = TypeVar("T")
 
 # --- any text --------------------------------------------------------------------------------------------------------
 
@@ -157,7 +155,7 @@ executors = st.sampled_from(["", "docker", "process", "slurm-2"])
 plain_int = st.integers(0, 1000)
 
 
-def tuples(
+def tuples[T](
     of: st.SearchStrategy[T], *, unique_by: Callable[[T], Any] | None = None
 ) -> st.SearchStrategy[tuple[T, ...]]:
     return st.lists(of, max_size=2, unique_by=unique_by).map(tuple)

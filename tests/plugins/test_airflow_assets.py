@@ -55,7 +55,7 @@ def test_only_a_condition_with_and_needs_its_producers() -> None:
 
     conditions = {"one": ["all", "a"], "either": ["any", "a", "b"], "nested": ["any", "c", ["all", "a", "b"]]}
     found = consumers_of(
-        [dag("writes", None, "a"), dag("other", None, "z"), *map(dag, *zip(*conditions.items(), strict=True))]
+        [dag("writes", None, "a"), dag("other", None, "z"), *(dag(*one) for one in conditions.items())]
     )
     assert {name: one.producers for name, one in found.items()} == {
         "one": (),

@@ -110,6 +110,23 @@ def test_dbt_gets_a_python_on_which_it_runs(version, pin, python, tmp_path):
         assert request_of({"PYTHON": "3.15"}, packages, None).python == "3.15"
 
 
+@pytest.mark.parametrize(
+    ("file", "text", "python"),
+    [
+        ("requirements.txt", "pandas\napache-airflow[postgres]==2.11.2", ">=3.10,<3.13"),
+        ("requirements.txt", "apache-airflow>=2.10,<3", ">=3.10,<3.13"),
+        ("requirements.txt", "apache-airflow>=3,<3.4", ">=3.10,<3.15"),
+        ("requirements.txt", "apache-airflow-client==2.10.0", ""),
+        ("requirements.txt", "dbt-core==1.10.23", ">=3.10,<3.14"),
+        ("pyproject.toml", '[project]\nrequires-python = ">=3.11"\ndependencies = ["apache-airflow"]', ">=3.11,<3.15"),
+    ],
+)
+def test_a_file_of_packages_gets_a_python_that_airflow_and_dbt_support(file, text, python, tmp_path, monkeypatch):
+    write(tmp_path, {file: text})
+    monkeypatch.chdir(tmp_path)
+    assert request_of({"REQUIREMENTS": file}, (), None).python == python
+
+
 @pytest.mark.system
 def test_a_local_package_is_built_from_its_sources_and_the_task_still_gets_its_build_folder(tmp_path):
     files = {

@@ -13,7 +13,7 @@ from contextlib import closing
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path, PureWindowsPath
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
 import numpy as np
@@ -29,7 +29,6 @@ from prime._contract import IDLE, ITEMS_BYTES_MAX
 from tests.plugins.attempts import write
 
 BERLIN = ZoneInfo("Europe/Berlin")
-T = TypeVar("T")
 CALLS = []
 
 
@@ -61,7 +60,7 @@ class Counted:
         self.rows, self.half = self.rows * 2, self.rows
 
 
-class Page(pydantic.BaseModel, Generic[T], extra="allow"):
+class Page[T](pydantic.BaseModel, extra="allow"):
     rows: list[T] = pydantic.Field(alias="Rows")
     day: date = date(2026, 1, 1)
     _seen: int = 0

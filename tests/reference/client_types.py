@@ -36,7 +36,7 @@ _TYPES_HEAD: Final = '''\
 
 # fmt: off
 # ruff: noqa
-# mypy: disable-error-code="override"
+# mypy: disable-error-code="override,performance-limit"
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Generic, Literal, NotRequired, TypeAlias, TypeVar, Unpack, overload

@@ -78,7 +78,6 @@ pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover]
 def root(tmp_path: Path, request: pytest.FixtureRequest) -> Path:
     """All that the release has left."""
     with tarfile.open(Path(__file__).parent / request.param / "data.tar.gz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(tmp_path)
     return tmp_path
 

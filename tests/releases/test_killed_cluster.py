@@ -26,7 +26,6 @@ pytestmark = [pytest.mark.system, pytest.mark.e2e, pytest.mark.no_cover, pytest.
 @pytest.fixture(params=RECORDS, ids=lambda record: record.parent.name)
 def manifest(tmp_path, request):
     with tarfile.open(request.param) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(tmp_path)
     return json.loads((tmp_path / "MANIFEST.json").read_text())
 

@@ -30,18 +30,6 @@ def test_the_paths_of_the_architecture_exist() -> None:
     assert folders <= set(re.findall(r"\*\*`(\w+)/`\*\*", text))
 
 
-def test_nothing_is_raised_inside_except_star() -> None:
-    """Before Python 3.11.4 it comes out wrapped in a group of its own: catch ExceptionGroup instead."""
-    found = [
-        f"{path.relative_to(ROOT)}:{number}"
-        for package in PACKAGES
-        for path in sorted((ROOT / package).rglob("*.py"))
-        for number, line in enumerate(path.read_text().splitlines(), 1)
-        if line.strip().startswith("except*")
-    ]
-    assert found == []
-
-
 def test_no_files_import_each_other_in_a_circle() -> None:
     """Imports inside functions and for type checkers count too."""
     files = {

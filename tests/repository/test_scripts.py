@@ -49,22 +49,6 @@ def test_the_image_is_made_of_the_program_and_not_of_the_packages_hook(tmp_path:
         assert made.getmember("./bin/sh").linkname == "busybox"
 
 
-def test_a_python_that_was_built_with_optimisations_is_preferred(tmp_path: Path) -> None:
-    builds = {"plain": ("/opt", ""), "fast": ("/opt", "--enable-optimizations"), "system": ("/usr", "")}
-    for name, (prefix, arguments) in builds.items():
-        program(tmp_path / name / "sysconfig.py", f"def get_config_var(name): return {arguments!r}\n")
-        program(tmp_path / name / "ensurepip.py", f"import sys; sys.base_prefix = {prefix!r}\n")
-        program(tmp_path / name / "python", f'#!/bin/sh\nPYTHONPATH={tmp_path / name} exec {sys.executable} -S "$@"\n')
-
-    def chosen(*names: str) -> str:
-        command = [SCRIPT.with_name("fast-python"), *(tmp_path / name / "python" for name in names)]
-        return Path(subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()).parent.name
-
-    assert chosen("plain", "missing", "fast", "system") == "fast"
-    assert chosen("plain", "system") == "system"
-    assert chosen("plain", "missing") == "plain"
-
-
 def test_the_totals_count_each_batch_and_give_the_reasons_of_skips(tmp_path: Path) -> None:
     def totals(exit_code: int) -> list[str]:
         command = [sys.executable, SCRIPT.with_name("totals"), tmp_path, str(exit_code)]

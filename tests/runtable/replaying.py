@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -19,8 +19,6 @@ from agent.runtable.rows.model import InstancePlan, Origin, Reason
 from agent.runtable.rows.replay_rows import Replay, ReplayJob, ReplayPlan, Reprocess
 from agent.runtable.runs.namespace_room import room_of_replayed
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
-
-T = TypeVar("T")
 
 STEP_MS = 60_000
 FIRST_MS = START_MS - START_MS % STEP_MS - 100 * STEP_MS
@@ -168,7 +166,7 @@ class Replaying(Driver):
         return self.say(c.CancelReplay(self.now_ms, replay_id, "me", "a1", assume))
 
 
-def at_once(coroutine: Coroutine[Any, Any, T]) -> T:
+def at_once[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """What a coroutine returns that waits for nothing."""
     try:
         coroutine.send(None)

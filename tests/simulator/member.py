@@ -136,7 +136,7 @@ class Member:
         assert self.node is not None
         try:
             self.node.step(message)
-        except (ProposalDropped, UnknownPeer):
+        except ProposalDropped, UnknownPeer:
             return  # nothing has changed, and whoever asked asks again
         self.world.observer.look(self)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeVar
 
 from consensus.configuration import Configuration
 from consensus.messages import NO_LIMIT, EntryKind
@@ -12,21 +11,19 @@ from tests.simulator.invariants import Observer, Violation
 from tests.simulator.machine import Command, Kind
 from tests.simulator.member import Member
 
-AnyMember = TypeVar("AnyMember", bound=Member)
 
-
-def running(members: Mapping[int, AnyMember]) -> list[AnyMember]:
+def running[AnyMember: Member](members: Mapping[int, AnyMember]) -> list[AnyMember]:
     """Those that run."""
     return [one for one in members.values() if one.node is not None]
 
 
-def leader(members: Mapping[int, AnyMember]) -> AnyMember | None:
+def leader[AnyMember: Member](members: Mapping[int, AnyMember]) -> AnyMember | None:
     """The leader of the highest term, if there is one."""
     leaders = [one for one in running(members) if one.raft.role is Role.LEADER]
     return max(leaders, key=lambda one: one.raft.term, default=None)
 
 
-def at_rest(members: Mapping[int, AnyMember]) -> list[AnyMember]:
+def at_rest[AnyMember: Member](members: Mapping[int, AnyMember]) -> list[AnyMember]:
     """The members, if one leads all of them, nothing is left to do and all have the same log applied; else nobody.
 
     Those whose disks are lost do not count: they never come back.
@@ -48,7 +45,7 @@ def at_rest(members: Mapping[int, AnyMember]) -> list[AnyMember]:
     return present
 
 
-def settled(members: Mapping[int, AnyMember], observer: Observer) -> Configuration | None:
+def settled[AnyMember: Member](members: Mapping[int, AnyMember], observer: Observer) -> Configuration | None:
     """The configuration, if every member has it, durably, and no change is on its way."""
     leading = leader(members)
     if leading is None or leading.node is None:

@@ -7,26 +7,25 @@ not grow with the table; the time to compare all of it does.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from transport.gossip.messages import MARKS_MAX, size
 
-K = TypeVar("K", int, bytes)
-ItemT = TypeVar("ItemT", bound=msgspec.Struct)
-
 Version = tuple[int, int]
 NOTHING: Final[Version] = (-1, -1)  # older than any version
 
 
-def page(versions: Mapping[K, Version], first: K) -> tuple[list[K], K | None]:
+def page[K: (int, bytes)](versions: Mapping[K, Version], first: K) -> tuple[list[K], K | None]:
     """Return the next keys from `first` on, in order, and the key after them; None = there is none."""
     keys = sorted(key for key in versions if key >= first)
     return keys[:MARKS_MAX], keys[MARKS_MAX] if len(keys) > MARKS_MAX else None
 
 
-def newer(versions: Mapping[K, Version], theirs: Mapping[K, Version], first: K, until: K | None) -> list[K]:
+def newer[K: (int, bytes)](
+    versions: Mapping[K, Version], theirs: Mapping[K, Version], first: K, until: K | None
+) -> list[K]:
     """Return, in order, the keys from `first` up to `until` of which the other side has an older version or none.
 
     theirs: the versions on the other side's page.
@@ -38,7 +37,9 @@ def newer(versions: Mapping[K, Version], theirs: Mapping[K, Version], first: K, 
     )
 
 
-def fitting(keys: Iterable[K], item: Callable[[K], ItemT], room: int) -> tuple[list[ItemT], K | None, int]:
+def fitting[K: (int, bytes), ItemT: msgspec.Struct](
+    keys: Iterable[K], item: Callable[[K], ItemT], room: int
+) -> tuple[list[ItemT], K | None, int]:
     """Return the items of the first keys that fit into `room` bytes, the first key that does not, and the room left."""
     items: list[ItemT] = []
     for key in keys:

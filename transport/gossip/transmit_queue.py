@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-KeyT = TypeVar("KeyT", bound=Hashable)
-ItemT = TypeVar("ItemT")
 
 
-class Retransmits(Generic[KeyT, ItemT]):
+class Retransmits[KeyT: Hashable, ItemT]:
     """Items by key, in levels by how often each was sent. The owner bounds the number of keys (P12)."""
 
     def __init__(self) -> None:

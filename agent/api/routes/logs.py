@@ -206,13 +206,13 @@ async def _await_attempt(output: _Output, watchers: RowWatchers, idle: Callable[
             await idle()
 
 
-def _batches(output: _Output) -> AsyncGenerator[list[Marked], None]:
+def _batches(output: _Output) -> AsyncGenerator[list[Marked]]:
     if output.query.before is None:
         return _read(output)
     return _last(_until(output), EARLIER_LINES if output.query.tail is None else output.query.tail)
 
 
-def _read(output: _Output) -> AsyncGenerator[list[Marked], None]:
+def _read(output: _Output) -> AsyncGenerator[list[Marked]]:
     context = output.context
     follow = output.query.follow
     source = output.source
@@ -239,7 +239,7 @@ def _read(output: _Output) -> AsyncGenerator[list[Marked], None]:
     )
 
 
-async def _until(output: _Output) -> AsyncGenerator[list[Marked], None]:
+async def _until(output: _Output) -> AsyncGenerator[list[Marked]]:
     """Yield the records up to the place that `before` and `skip` give, or all."""
     before = output.query.before
     skip = output.query.skip
@@ -265,7 +265,7 @@ async def _until(output: _Output) -> AsyncGenerator[list[Marked], None]:
                 return
 
 
-async def _last(batches: AsyncGenerator[list[Marked], None], count: int) -> AsyncGenerator[list[Marked], None]:
+async def _last(batches: AsyncGenerator[list[Marked]], count: int) -> AsyncGenerator[list[Marked]]:
     """Yield the last records as one batch."""
     found: deque[Marked] = deque(maxlen=count)
     async with aclosing(batches):
@@ -292,7 +292,7 @@ async def last_lines(
     return b"".join(pieces).decode(errors="replace")
 
 
-async def _pump(batches: AsyncGenerator[list[Marked], None], take: Take, idle: Callable[[], Awaitable[None]]) -> None:
+async def _pump(batches: AsyncGenerator[list[Marked]], take: Take, idle: Callable[[], Awaitable[None]]) -> None:
     """Pass on each batch as it arrives. Call `idle` regularly while there is none."""
     async with aclosing(batches):
         coming = asyncio.ensure_future(anext(batches, None))

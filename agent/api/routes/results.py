@@ -124,7 +124,7 @@ async def _of_function(context: ApiContext, name: str, blob: bytes) -> bytes | _
         if size == data_offset and not encoded.startswith(b'{"$":"file"'):
             return msgspec.json.encode(await asyncio.to_thread(shown_value, encoded, tagged=True))
         file = msgspec.json.decode(encoded, type=_File)
-    except (OutputsRefused, msgspec.DecodeError, RecursionError):
+    except OutputsRefused, msgspec.DecodeError, RecursionError:
         raise Refusal("not_json", not_json, 409) from None
     if data_offset + sum(file.at) > size:
         raise ValueGone("its data is incomplete")

@@ -97,9 +97,8 @@ class Listener:
 async def accept_no_more(listening: socket.socket) -> None:
     """Stop accepting connections and let the server take over those already accepted. The socket can be closed then.
 
-    Before Python 3.13, a connection that is accepted right before the close is forgotten but stays open. Its client
-    would wait for a response forever (python/cpython#109564). A connection whose handler has not begun misses the
-    shutdown of aiohttp: its request is dropped, and the shutdown waits for it until its time-out.
+    A connection whose handler has not begun misses the shutdown of aiohttp: its request is dropped, and the shutdown
+    waits for it until its time-out.
     """
     asyncio.get_running_loop().remove_reader(listening)
     for _ in range(TAKE_OVER_TURNS):

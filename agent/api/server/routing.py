@@ -38,7 +38,6 @@ LATE_BODY_S: Final = 1.0  # if a body takes longer, the token is checked again
 LATE_BODY: Final = web.AppKey[Callable[[web.Request], Awaitable[None]]]("late_body")
 MIN_INDEX_WAIT_S: Final = 5.0
 CATCH_UP_S: Final = 5.0
-BodyT = TypeVar("BodyT", bound=msgspec.Struct)
 Handler = Callable[[web.Request], Awaitable[object]] | Callable[[web.Request, Any], Awaitable[object]]
 HandlerT = TypeVar("HandlerT", bound=Handler)
 
@@ -314,7 +313,9 @@ async def catch_up(replica: Replica) -> None:
         raise Refusal("no_leader", text, 503, retry_after_s=1) from error
 
 
-async def _body(request: web.Request, kind: type[BodyT], bytes_max: int, *, optional: bool) -> BodyT:
+async def _body[BodyT: msgspec.Struct](
+    request: web.Request, kind: type[BodyT], bytes_max: int, *, optional: bool
+) -> BodyT:
     """Read and decode the JSON body. With `optional`, an empty body means `{}`.
 
     Raises Refusal: "bad_json", "invalid", "too_large", "media_type", "body_timeout".
@@ -325,7 +326,7 @@ async def _body(request: web.Request, kind: type[BodyT], bytes_max: int, *, opti
     return decode(await receive(request, bytes_max) or (b"{}" if optional else b""), kind)
 
 
-def decode(data: bytes, kind: type[BodyT]) -> BodyT:
+def decode[BodyT: msgspec.Struct](data: bytes, kind: type[BodyT]) -> BodyT:
     """Decode a JSON text. Raises Refusal("bad_json", "invalid") that names the place of the error."""
     try:
         return msgspec.json.decode(data, type=kind)

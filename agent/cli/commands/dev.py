@@ -136,7 +136,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
             _run_one(config, ready)
         else:
             _run_many(config, agents, host, port, ready, log_level)
-    except (Exception, SystemExit):
+    except Exception, SystemExit:
         if plain:
             words = ["dev", "--http", PUBLISHED, "--data-dir", f"{DATA}/dev", "--agents", str(agents)]
             words += ["--environment", environment_name()] if environment_name() else []

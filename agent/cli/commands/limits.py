@@ -103,7 +103,7 @@ def _change(text: str) -> tuple[str, int]:
         if is_time:
             return name, int(duration.parse(value).total_seconds())
         return name, (quantity.size_bytes(value) or 0) if is_size else int(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         fail(f"{text!r}: expected {expected}", USAGE)
 
 

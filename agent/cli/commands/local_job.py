@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from agent.cli.commands.submission import assets_of, config_of, interval_of, local_params
 from agent.cli.commands.uploads import files_of
@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from agent.jobspec.bundle import Bundle
     from agent.jobspec.files.job import JobSpec
     from agent.project.folder import Folder, FolderJob
-
-T = TypeVar("T")
 
 
 def local_run(
@@ -135,7 +133,7 @@ def _with_ticks(folder: Folder, spec: JobSpec) -> JobSpec:
     return checked(folder, lambda: JobIndex(folder).with_ticks(spec))
 
 
-def checked(folder: Folder, work: Callable[[], T]) -> T:
+def checked[T](folder: Folder, work: Callable[[], T]) -> T:
     """Run `work`, which uses a spec. If the spec has errors, print them and exit with code 1."""
     from agent.jobspec.errors import Severity, SpecError
     from agent.project.checks.offline_checks import folder_problems

@@ -152,7 +152,7 @@ def _reached(index: JobIndex, edges: Callable[[JobKey], Sequence[JobKey]], name:
 def _is_valid(index: JobIndex, name: str) -> bool:
     try:
         index.instances(name)
-    except (SpecError, PluginError):
+    except SpecError, PluginError:
         return False
     return True
 

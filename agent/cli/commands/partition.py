@@ -5,7 +5,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
-from typing import IO, Any, Final, TypeVar
+from typing import IO, Any, Final
 
 import click
 
@@ -32,13 +32,11 @@ from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
 from agent.project.requests import APPLY_S
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 _set_argument = click.argument("name", metavar="SET")
 _namespace_option = click.option("--namespace", help="The set's namespace. Default: looked up by name.")
 
 
-def _key_options(command: F) -> F:
+def _key_options[F: Callable[..., Any]](command: F) -> F:
     """Add the arguments and options that give the keys. The command passes them to `_read_keys`."""
     no_header = "The first line of --file is a key, even if it looks like a header."
     column = "The column of --file that contains the keys. Default: key."

@@ -460,7 +460,7 @@ def _on_clock(text: str, zone: str) -> str:
     at = datetime.fromisoformat(text)
     try:
         return f"{at.astimezone(ZoneInfo(zone)):%a %Y-%m-%d %H:%M}"
-    except (ZoneInfoNotFoundError, ValueError):
+    except ZoneInfoNotFoundError, ValueError:
         return f"{at:%a %Y-%m-%d %H:%M} UTC"
 
 

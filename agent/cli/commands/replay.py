@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
 
     Progress = api.ReplayView | api.RepairView | api.ReplayedJobView
 
-Whole = TypeVar("Whole", bound="api.ReplayView | api.RepairView")
 LISTED_MAX: Final = 1000  # more than a cluster keeps
 PART_JOBS: Final = 200  # of a backfill or repair in one replay
 IDS: Final = "An id can be shortened to its first 6 or more characters."
@@ -374,7 +373,7 @@ def _status(replay: api.ReplayView | api.RepairView) -> str:
     return f"{replay['made']} started{executions}; {replay['why']}" if executions else replay["why"]
 
 
-def until_ended(client: api.Client, replay: Whole) -> Whole:
+def until_ended[Whole: "api.ReplayView | api.RepairView"](client: api.Client, replay: Whole) -> Whole:
     """Wait for the end of a replay or a whole repair, and return it. Shows its progress. Ctrl-C leaves it running."""
     replay_id = replay["id"]
     is_repair = "replays" in replay

@@ -126,7 +126,9 @@ def selection_of(options: tuple[str, ...], *, full_refresh: bool, is_alone: bool
     return {key: value for key, value in body.items() if value}  # other routes do not accept these keys
 
 
-def submit_once(send: Callable[[str], Accepted], request_id: str | None, kind: str = "run") -> Accepted:
+def submit_once[
+    Accepted: "api.AcceptedAnswer | api.AcceptedPipelineAnswer | api.AcceptedReplayAnswer | api.StartedRepairAnswer"
+](send: Callable[[str], Accepted], request_id: str | None, kind: str = "run") -> Accepted:
     """Submit a run, pipeline or replay, and print its warnings and notes. A repeated request returns the same one (P2).
 
     send: posts the request with an idempotency key. kind: what is submitted, for the note that it exists already.

@@ -96,6 +96,6 @@ def _stored() -> dict[str, Any]:
     """Return {host: {cluster, agents}}. Empty if nothing can be read: it is only a help."""
     try:
         stored = json.loads(_file().read_text())
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}
     return stored if isinstance(stored, dict) else {}

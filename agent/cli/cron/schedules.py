@@ -139,7 +139,7 @@ def _read_schedule(text: str) -> CronSchedule:
     days, weekdays = _restrictions(words, all_days, frozenset(day % 7 for day in all_weekdays))
 
     values = (minutes, hours, days, months, weekdays)
-    expression = text if text in _MACROS else " ".join(map(_for_prime, words, ranges, values))
+    expression = text if text in _MACROS else " ".join(map(_for_prime, words, ranges, values, strict=True))
     try:
         cron.parse(expression)
     except ValueError:

@@ -30,7 +30,7 @@ WAYS_TO_INSTALL: Final = (
     "  install dist/prime /usr/local/bin/prime    # the standalone binary\n"
     "  python3 -m venv /opt/prime && /opt/prime/bin/pip install prime_engine-*.whl && "
     "ln -s /opt/prime/bin/prime /usr/local/bin\n"
-    "  UV_TOOL_DIR=/opt/prime UV_TOOL_BIN_DIR=/usr/local/bin uv tool install --python /usr/bin/python3 "
+    "  UV_TOOL_DIR=/opt/prime UV_TOOL_BIN_DIR=/usr/local/bin uv tool install --python python3.15 "
     "prime_engine-*.whl"
 )
 KEEP_OR_REMOVE: Final = (

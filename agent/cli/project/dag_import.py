@@ -87,7 +87,7 @@ def _run(client: api.Client, project: str, order: DagImport, secrets: dict[str, 
     try:
         packed = bytes(ord(letter) - FACTS_OFFSET for letter in outputs[-1]["outputs"][FACTS])
         return zlib.decompressobj().decompress(packed, FACTS_BYTES_MAX)
-    except (LookupError, TypeError, ValueError, zlib.error):
+    except LookupError, TypeError, ValueError, zlib.error:
         raise ChildFailed(f"the DAG import on the agent returned no result; see `prime run show {run['id']}`") from None
 
 

@@ -124,7 +124,7 @@ class DbtPackages:
         found = self._written([core, *others], is_unchanged=is_unchanged)
         if self._python:
             found.config["PYTHON"] = self._python
-        elif "REQUIREMENTS" in found.config and sys.version_info >= (3, 14):  # dbt before 1.12 fails there
+        elif "REQUIREMENTS" in found.config:  # dbt before 1.12 fails on a newer one
             found.config["PYTHON"] = ">=3.10,<3.14"
         return found
 

@@ -132,7 +132,7 @@ def git_output(folder: Path, *words: str) -> str:
 
     try:
         return subprocess.run(("git", "-C", folder, *words), capture_output=True, text=True, check=True).stdout.strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         raise ValueError("Git cannot read your prime checkout") from None
 
 

@@ -46,7 +46,7 @@ def wait_for_dev(client: api.Client) -> None:
     except TimeoutError:
         formatting.note(f"note: `prime dev` did not apply the saved files within {WAIT_S:g} s")
         return
-    except (OSError, ValueError):  # it watches no folder, or it ends
+    except OSError, ValueError:  # it watches no folder, or it ends
         return
     for text in answer["notes"]:
         formatting.note(f"note: {text}")

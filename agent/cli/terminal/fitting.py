@@ -57,7 +57,7 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
             if excess > 0 and (wraps_names or _has_texts(columns[number][1:])):
                 room = max(floor, widths[number] - excess)
                 widths[number] = min(widths[number], max(_width(lines(text, room)) for text in columns[number]))
-    wrapped = (map(lines, row, widths) for row in zip(*columns, strict=True))
+    wrapped = (map(lines, row, widths, strict=True) for row in zip(*columns, strict=True))
     return [list(line) for cells in wrapped for line in zip_longest(*cells, fillvalue="")]
 
 

@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -48,7 +48,6 @@ MOMENT: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 FRACTION: Final = re.compile(r"\.\d+Z$")
 PLACES_MAX: Final = 5  # further places shown for a repeated warning
 PREFIX_COLOURS: Final = ("cyan", "magenta", "blue", "yellow", "green")
-T = TypeVar("T")
 
 
 def coloured(text: str, colour: str | None, stream: Any = None) -> str:
@@ -59,7 +58,7 @@ def coloured(text: str, colour: str | None, stream: Any = None) -> str:
     return click.style(text, fg=colour)
 
 
-def output(document: T, text: str | Callable[[T], None]) -> None:
+def output[T](document: T, text: str | Callable[[T], None]) -> None:
     """Print the result of a command: the document with `-o json` or `-o yaml`, else the text.
 
     text: a line, or a function that prints the document for people.

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from agent.cli import api
 
 KEYS_WIDTH: Final = 14  # characters; longer lists of keys are only counted
-T = TypeVar("T")
 
 
 def label(member: str, keys: Sequence[str | None]) -> str:
@@ -21,7 +20,7 @@ def label(member: str, keys: Sequence[str | None]) -> str:
     return f"{member.removesuffix(f'.{keys[0]}')} ({names if len(names) <= KEYS_WIDTH else f'{len(distinct)} keys'})"
 
 
-def grouped(entries: Iterable[T], likeness: Callable[[T], Hashable]) -> list[list[T]]:
+def grouped[T](entries: Iterable[T], likeness: Callable[[T], Hashable]) -> list[list[T]]:
     """Group entries in the order of their first occurrence."""
     groups: dict[Hashable, list[T]] = {}
     for entry in entries:

@@ -232,7 +232,7 @@ def ending() -> Iterator[None]:
         file = error.filename or ("the current folder" if isinstance(error, FileNotFoundError) else "")
         click.echo(f"error: {file}{file and ': '}{error.strerror or error}", err=True)
         raise SystemExit(USAGE) from None
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         with suppress(OSError):
             click.echo(err=True)  # ends the line in which the terminal shows ^C
         raise SystemExit(INTERRUPTED) from None

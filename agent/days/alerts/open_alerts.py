@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Final, Generic
+from typing import Final
 
 from msgspec.structs import replace
 
-from agent.days.alerts.source import F, Source
+from agent.days.alerts.source import Finding, Source
 from agent.lineage.job_keys import applied_job, job_of
 from agent.runtable.rows.notification_rows import Announcement, Told
 from agent.runtable.table import Table
@@ -23,7 +23,7 @@ RANGES_MAX: Final = 8  # stored for one set of days (P12)
 
 
 @dataclass(slots=True)
-class OpenAlert(Generic[F]):
+class OpenAlert[F: Finding]:
     """An announcement with its current days, and the findings that it covers.
 
     Attributes:
@@ -37,7 +37,7 @@ class OpenAlert(Generic[F]):
     is_in_repair: bool = False
 
 
-class Comparison(Generic[F]):
+class Comparison[F: Finding]:
     """Matches the announcements of a namespace with its findings."""
 
     def __init__(self, table: Table, source: Source[F]) -> None:
@@ -115,7 +115,7 @@ class Comparison(Generic[F]):
         return _bounded(replace(told, named=named.get((told.root, told.job), ())) for told in covered)
 
 
-def told_of(findings: Iterable[F]) -> list[Told]:
+def told_of[F: Finding](findings: Iterable[F]) -> list[Told]:
     """Return the parts of an alert that covers some findings."""
     return [Told(one.cause, one.root, job, days) for one in findings for job, days in one.wrong.items()]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from agent.runtable.rows.notification_rows import Announcement, NamedJobs, ProblemFacts, Told
 from agent.service.job_groups import JobGroup
@@ -44,9 +44,6 @@ class Finding:
     is_expired: bool = False
 
 
-F = TypeVar("F", bound=Finding)
-
-
 class Draft(NamedTuple):
     """A message, as the fields of `Announcement` with these names. `facts.key` is the key for a new alert."""
 
@@ -56,7 +53,7 @@ class Draft(NamedTuple):
     root_ms: int
 
 
-class Source(ABC, Generic[F]):
+class Source[F: Finding](ABC):
     """One event's view of one namespace at one moment. Its coroutines raise Refusal and StoreError."""
 
     findings: Sequence[F]

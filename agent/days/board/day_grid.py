@@ -249,7 +249,7 @@ class DayGrids:
         key = row.project, row.job
         try:
             held = await builds.of(key)
-        except (ValueError, BlobError, Refusal):  # the cause can be a text of another team's job (P8)
+        except ValueError, BlobError, Refusal:  # the cause can be a text of another team's job (P8)
             return msgspec.structs.replace(row, note="cannot determine the days of its sources or models")
         if not held:  # it has just been changed or deleted
             return row

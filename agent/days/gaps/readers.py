@@ -63,7 +63,7 @@ class GapReaders:
         self._finder = finder
         self._first_reads = Recent[tuple[DataWindows, Periods, Gaps], int](SEARCHES_KEPT)
 
-    async def below(self, path: str, gaps: Gaps) -> AsyncGenerator[Affected, None]:
+    async def below(self, path: str, gaps: Gaps) -> AsyncGenerator[Affected]:
         """Yield the jobs that lack data because of the gaps of the job `path`, the nearest first."""
         table = self._catalog.table
         queue = [job_of(path)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -12,8 +11,6 @@ from agent.days.problems.scopes import JOBS_MAX
 from agent.lineage.job_keys import job_of, path_of
 from agent.lineage.partitions import family_key
 from agent.runtable.table import Table
-
-View = TypeVar("View", DoubtfulTickView, UncoveredView)
 
 
 def family_of(table: Table, path: str) -> str:
@@ -33,7 +30,7 @@ def names_in_command(table: Table, paths: Collection[str]) -> list[str]:
     return sorted(paths if len(paths) <= JOBS_MAX else {family_of(table, path) or path for path in paths})
 
 
-def shared_by(table: Table, view: View, paths: Sequence[str]) -> View:
+def shared_by[View: (DoubtfulTickView, UncoveredView)](table: Table, view: View, paths: Sequence[str]) -> View:
     """Return a member's entry under its family's name, if several members share it."""
     if len(paths) <= 1:
         return view

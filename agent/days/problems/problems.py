@@ -7,7 +7,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from agent.days.gaps.finder import GapFinder
 from agent.days.problems.census.job_needs import JobNeeds
@@ -49,8 +49,6 @@ ACTION_PATIENCE_S: Final = 20.0  # the same for an action on a group, which need
 ROUNDS_MAX: Final = 3  # the cause of one run can lead to another run
 SURVEYS_MAX: Final = 50  # in memory, one for each reach (P12)
 
-T = TypeVar("T")
-
 
 class Basis(NamedTuple):
     """What a result is computed from: the run table at a log index, and the causes of failures read by then."""
@@ -67,7 +65,7 @@ class Matches(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Kept(Generic[T]):
+class Kept[T]:
     """A result to use again.
 
     Attributes:

@@ -42,7 +42,7 @@ class BatchTicks:
         try:
             at = datetime.fromisoformat(when)
             at_ms = milliseconds(at if at.tzinfo else at.replace(tzinfo=self._zone))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return None
         return bisect_right(self._starts_ms, at_ms) - 1 if self._starts_ms[0] <= at_ms < self._end_ms else None
 

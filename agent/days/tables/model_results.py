@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -36,8 +36,6 @@ _LETTER_OF_STATUS: Final = {  # dbt's own words. Any other is an error
     "fail": FAILED,
     "skipped": SKIPPED,
 }
-
-T = TypeVar("T")
 
 
 class Outputs(msgspec.Struct, frozen=True):
@@ -109,7 +107,7 @@ class Outcome:
         return self.results.failures.get(self.places.of[test.id])
 
 
-def _at(values: Sequence[T], position: int) -> T | None:
+def _at[T](values: Sequence[T], position: int) -> T | None:
     """Return the value at a position, or None if the list is shorter."""
     return values[position] if position < len(values) else None
 

@@ -219,7 +219,7 @@ class OutdatedModels:
                 if standing.mode is Incremental.SHOW:  # a repair runs the readers anyway
                     continue
                 groups = [await self._advised(group, entries_of(group), standing, readers) for group in groups]
-            except (BlobError, Refusal, ValueError):
+            except BlobError, Refusal, ValueError:
                 continue  # the list of models notes that this job cannot be checked
         return groups
 

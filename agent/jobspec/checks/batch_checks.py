@@ -45,7 +45,7 @@ def batch_window_problems(bundle: Bundle, file: str) -> list[Problem]:
         if not windows.has_length:
             return [Problem(file, 1, 1, KEY, 'combines the windows of several ticks; add a window, such as "1d"')]
         overlaps = windows_overlap(windows)
-    except (ValueError, OverflowError):  # other checks report an invalid window or schedule
+    except ValueError, OverflowError:  # other checks report an invalid window or schedule
         return []
     message = "cannot combine windows that overlap; match the window size to the schedule, and use `lookback`"
     return [Problem(file, 1, 1, KEY, message)] if overlaps else []

@@ -36,7 +36,7 @@ def compare_window_problems(bundle: Bundle, file: str) -> list[Problem]:
     try:
         endless = Timeline.of(replace(bundle.job.schedule, end_date=""))
         reason = _misfit(DataWindows.of(bundle, endless))
-    except (ValueError, OverflowError):  # other checks report an invalid window or schedule
+    except ValueError, OverflowError:  # other checks report an invalid window or schedule
         return []
     return [Problem(file, 1, 1, KEY, reason)] if reason else []
 

@@ -27,7 +27,7 @@ def lookback_problems(bundle: Bundle, file: str) -> list[Problem]:
     try:
         endless = Timeline.of(replace(bundle.job.schedule, end_date=""))
         found = _misfit(DataWindows.of(bundle, endless), text)
-    except (ValueError, OverflowError):  # other checks report an invalid window or schedule
+    except ValueError, OverflowError:  # other checks report an invalid window or schedule
         return []
     problems = [] if found is None else [Problem(file, 1, 1, KEY, *found)]
     if bundle.job.schedule.end_date:

@@ -30,7 +30,7 @@ def unknown_key_warnings(
     try:
         if any(_needs_no_warning(one, base, other, scripts) for one in working_instances(family) if one.name in tasks):
             return []
-    except (SpecError, PluginError):  # the trial reports what fails for a real key
+    except SpecError, PluginError:  # the trial reports what fails for a real key
         return []
     message = "the function cannot know its key, so every key would do the same work"
     advice = "add a `partition` argument, and set `partitions` in @prime.job"

@@ -160,5 +160,5 @@ def parsed_python(source: str) -> ast.Module | None:
     """Return the tree of a Python file, or None if it cannot be parsed."""
     try:
         return parse_python(source)
-    except (SyntaxError, ValueError, RecursionError, MemoryError):  # it may be for a newer Python
+    except SyntaxError, ValueError, RecursionError, MemoryError:  # it may be for a newer Python
         return None

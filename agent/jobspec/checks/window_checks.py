@@ -63,7 +63,7 @@ def _messages(
             return ()
         about_seams = _unusual_seam(windows, schedule, spec, begin, with_gaps=with_gaps)
         found = (_other_zone(schedule, version, spec, tick), about_seams)
-    except (ValueError, OverflowError):  # other checks report an invalid window or schedule
+    except ValueError, OverflowError:  # other checks report an invalid window or schedule
         return ()
     return tuple(filter(None, found))
 
@@ -83,7 +83,7 @@ def _coming_gap(schedule: ScheduleSpec, rule: WindowRule, today: date) -> tuple[
             return ()
         words = period_words(gap, cron.load_location(rule.spec.location or "UTC"))
         return (f"no run covers {words}; {cure_of(schedule, rule, gap)}; {IF_MEANT}",)
-    except (ValueError, OverflowError):  # other checks report an invalid window or schedule
+    except ValueError, OverflowError:  # other checks report an invalid window or schedule
         return ()
 
 

@@ -107,7 +107,7 @@ def _time(text: str, timezone: str) -> str:
         if at.tzinfo is None:
             zone = load_location(timezone)
             at = at.replace(tzinfo=zone).astimezone(UTC).astimezone(zone)  # moves a time that the clocks skip
-    except (dates.NoDate, OverflowError):
+    except dates.NoDate, OverflowError:
         raise ValueError(f"expected {_EXPECTED[ParamType.DATETIME]}, got {shorten(text)}") from None
     except ValueError as error:
         raise ValueError(f"{shorten(text)} is not a time: {error}") from None

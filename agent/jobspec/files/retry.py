@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TypeVar
 
 from msgspec import UNSET, UnsetType
 
@@ -20,8 +19,6 @@ from agent.jobspec.jobspec import (
     RetrySpec,
     StepSpec,
 )
-
-SpecT = TypeVar("SpecT", HookSpec, StepSpec)
 
 
 def read_job_retry(behavior: Reader) -> RetrySpec:
@@ -72,7 +69,7 @@ def inherits_count(spec: HookSpec | StepSpec) -> bool:
     return spec.retry is not UNSET and spec.retry.count is None
 
 
-def _without_retries(spec: SpecT) -> SpecT:
+def _without_retries[SpecT: (HookSpec, StepSpec)](spec: SpecT) -> SpecT:
     return replace(spec, retry=replace(spec.retry, count=0)) if spec.retry and inherits_count(spec) else spec
 
 

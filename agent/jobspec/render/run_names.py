@@ -43,7 +43,7 @@ def run_name(bundle: Bundle, scheduled_at: datetime) -> str | None:
         return None
     try:
         text = _rendered(bundle.unbatched, bundle.job.run_name, scheduled_at)
-    except (TemplateError, ValueError):
+    except TemplateError, ValueError:
         return None
     line = " ".join(printable(text).split())
     return f"{line[: CHARACTERS_MAX - 1]}…" if len(line) > CHARACTERS_MAX else line or None

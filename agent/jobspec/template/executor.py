@@ -38,7 +38,7 @@ DEPTH_MAX = 1_000
 _KEYS_A_STEP = 8  # keys of a map that can be sorted in the time of a step
 
 _Place = nodes.Node | nodes.Operand | nodes.Command
-_Walk = Generator["_Walk", None, None]
+_Walk = Generator["_Walk"]
 
 
 class _Missing:
@@ -255,7 +255,7 @@ class _Frame:
             yield self.walk(node.otherwise, dot)
         del self._variables[before:]
 
-    def _elements(self, node: nodes.Branch, value: Value) -> Generator[tuple[Value, Value], None, None]:
+    def _elements(self, node: nodes.Branch, value: Value) -> Generator[tuple[Value, Value]]:
         """Yield index and element for each turn of a loop."""
         try:
             if isinstance(value, int) and not isinstance(value, bool):

@@ -104,7 +104,7 @@ def _parse_float(text: str) -> float | None:
     if _HEX_FLOAT.fullmatch(text):
         try:
             return float.fromhex(spelling)
-        except (ValueError, OverflowError):  # no digits, or too large
+        except ValueError, OverflowError:  # no digits, or too large
             return None
     if not _DECIMAL_FLOAT.fullmatch(text):
         return None

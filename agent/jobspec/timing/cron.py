@@ -376,7 +376,7 @@ def _spans(zone: str, year: int) -> tuple[_Span, ...]:
         edges.append(day + timedelta(seconds=high))
         offsets.append(offset_at(edges[-1]))
     offsets = [offset_at(start - timedelta(seconds=1)), *offsets, offset_at(end)]
-    return tuple(map(_span, edges, [*edges[1:], end], offsets, offsets[1:], offsets[2:]))
+    return tuple(map(_span, edges, [*edges[1:], end], offsets, offsets[1:], offsets[2:], strict=False))
 
 
 def _span(start: datetime, end: datetime, before: timedelta, offset: timedelta, after: timedelta) -> _Span:

@@ -16,12 +16,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
-from typing import TypeVar
 
 _RESOLUTION = timedelta(microseconds=1)  # the resolution of datetime
 _MINUTES_OF_DAY = tuple(timedelta(minutes=number) for number in range(24 * 60))  # all expressions share these
 
-_T = TypeVar("_T")
 _LEAP_YEAR = 2000
 _SUNDAY_AGAIN = 7  # the second number of Sunday
 
@@ -173,7 +171,7 @@ class _Fault(ValueError):
     """The problem of one item of a field. `_read` adds its place."""
 
 
-def _given(values: set[_T], word: str, other: str, *, free: set[_T]) -> frozenset[_T] | None:
+def _given[T](values: set[T], word: str, other: str, *, free: set[T]) -> frozenset[T] | None:
     """Return the values of a day field, or None if the field does not restrict the day.
 
     A star does not restrict it. Neither does a range over everything if the other field's text has a star, as in
@@ -184,8 +182,8 @@ def _given(values: set[_T], word: str, other: str, *, free: set[_T]) -> frozense
     return frozenset(values)
 
 
-def _read(text: str, field: _Field, word: str, read_item: Callable[[str], Iterable[_T]]) -> set[_T]:
-    values: set[_T] = set()
+def _read[T](text: str, field: _Field, word: str, read_item: Callable[[str], Iterable[T]]) -> set[T]:
+    values: set[T] = set()
     for item in word.split(","):
         try:
             values.update(read_item(item))

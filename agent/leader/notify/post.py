@@ -115,5 +115,5 @@ def _wait_ms(text: str, date: str) -> int:
         return 1000 * int(text)
     try:
         return max(0, round(1000 * (parsedate_to_datetime(text) - parsedate_to_datetime(date)).total_seconds()))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0

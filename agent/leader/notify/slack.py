@@ -229,7 +229,7 @@ class SlackClient:
             status = msgspec.json.decode(body, type=_Status)
             if status.ok:
                 return msgspec.json.decode(body, type=shape)
-        except (ValueError, msgspec.DecodeError, RecursionError):
+        except ValueError, msgspec.DecodeError, RecursionError:
             error = f"Slack's {method}: the response is not from the Slack API; check the agents' slack-url and proxy"
             raise _Failure(error, final=False) from None
         code = status.error if _CODE.fullmatch(status.error) else "an unknown error"

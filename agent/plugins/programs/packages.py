@@ -26,7 +26,13 @@ _PATH_VALUES: Final = (  # in TOML: a text, or a list of texts
 )
 _DYNAMIC: Final = r"""(?m)^\s*dynamic\s*=\s*\[[^\]]*["']dependencies["']"""
 _DECLARES: Final = r"(?m)^\s*(\[\s*)?(project|tool\.uv\.workspace)\b"
-_OLDER_DBT: Final = r"(?mi)^dbt[-_]core\S*?(==1\.(\d|1[01])\b|~=1\.(\d|1[01])\.|<1\.(\d|1[012])\b)"
+_AIRFLOW: Final = r"""(?mi)(^|["'])apache[-_]airflow(?![\w-])"""
+_NEWEST_PYTHONS: Final = (
+    (12, rf"""{_AIRFLOW}(\[[^\]]*\])?("\nversion = "2\.|\s*[=~]=\s*2\.|\S*<3(\.0)*(?![.\d]))"""),
+    (13, r"(?mi)^dbt[-_]core\S*?(==1\.(\d|1[01])\b|~=1\.(\d|1[01])\.|<1\.(\d|1[012])\b)"),
+    (14, _AIRFLOW),
+)
+"""The last minor version of Python 3 on which Airflow 2, dbt before 1.12 and Airflow 3 run. uv ignores such limits."""
 _VARIABLE: Final = r"\$\{(\w+)\}"
 _INPUTS: Final = "/<in>"  # stands for the path of `in/`, which can have spaces
 _ARCHIVES: Final = (".whl", ".gz", ".zip")
@@ -83,7 +89,7 @@ def request_of(settings: Mapping[str, str], packages: Sequence[str], script: Pat
     required = re.search(_REQUIRES_PYTHON, declared.text)
     if required is None and script is not None:
         required = re.search(_REQUIRES_PYTHON, _block(script))
-    python = settings.get("PYTHON") or (required[1] if required else _python_for(declared))
+    python = settings.get("PYTHON") or _python_for(declared, required[1] if required else "")
     chosen = deciding_variables(settings)
     inputs = _Inputs(settings)
     inputs.add_declaration(declared.text, declared.folder, is_toml=declared.is_toml)
@@ -95,10 +101,12 @@ def request_of(settings: Mapping[str, str], packages: Sequence[str], script: Pat
     return Request(key, python, declared.install, declared.source, tuple(inputs.leftovers))
 
 
-def _python_for(declared: _Declared) -> str:
-    """Return the default Python. dbt before 1.12 can be installed on 3.14, but its import fails there."""
-    has_older_dbt = declared.source == TASK and re.search(_OLDER_DBT, declared.text)
-    return ">=3.10,<3.14" if has_older_dbt and sys.version_info >= (3, 14) else ""
+def _python_for(declared: _Declared, required: str) -> str:
+    """Return the range of Pythons for some packages, or "" if this one will do. required: their `requires-python`."""
+    newest = next((minor for minor, pattern in _NEWEST_PYTHONS if re.search(pattern, declared.text)), None)
+    if newest is None or sys.version_info[:2] <= (3, newest):
+        return required
+    return f"{required or '>=3.10'},<3.{newest + 1}"
 
 
 def unused(settings: Mapping[str, str], request: Request, script: Path | None) -> Iterator[str]:

@@ -53,7 +53,7 @@ def exported_keys(text: str) -> dict[str, str]:
 def _parsed(text: str) -> tuple[Any, list[tuple[int, str]]]:
     try:
         return json.loads(text), []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return read_yaml(text)
 
 

@@ -125,5 +125,5 @@ def _has_dlt(archive: bytes) -> bool:
 def _parsed(code: bytes) -> list[ast.stmt]:
     try:
         return parse_python(code).body
-    except (SyntaxError, ValueError, RecursionError, MemoryError):  # a template, or `python_syntax.py` reports it
+    except SyntaxError, ValueError, RecursionError, MemoryError:  # a template, or `python_syntax.py` reports it
         return []

@@ -57,7 +57,7 @@ def lacks_packages(config: Mapping[str, str], assets: Mapping[str, bytes], sent:
     path = posixpath.normpath(file)
     try:
         return _SCRIPT_BLOCK not in (assets[path] if path in assets else (sent[path] / path).read_bytes())
-    except (KeyError, OSError):  # the script is missing, which has its own warning, or a template names it
+    except KeyError, OSError:  # the script is missing, which has its own warning, or a template names it
         return False
 
 

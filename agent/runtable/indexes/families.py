@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Job
@@ -11,7 +10,6 @@ from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.partition_rows import Family
 
 Families = Mapping[str, Family]  # like `TableImage.families`
-T = TypeVar("T")
 
 
 def of_project(families: Families, project: str) -> dict[str, Family]:
@@ -58,7 +56,7 @@ def expanded(rows: TableImage, project: str, names: Iterable[str]) -> list[str]:
     return found
 
 
-def with_members(rows: TableImage, project: str, by_name: Mapping[str, T]) -> dict[str, T]:
+def with_members[T](rows: TableImage, project: str, by_name: Mapping[str, T]) -> dict[str, T]:
     """Return a mapping in which members also get their family's value."""
     inherited = {member: value for name, value in by_name.items() for member in members(rows, project, name)}
     return {**inherited, **by_name}

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from itertools import pairwise
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, Jobs, awaited_jobs
@@ -28,7 +28,6 @@ from agent.util.table_names import WILDCARD
 
 _Group = tuple[str, bool]  # of jobs: the project if it shares its resources with no other, else ""; whether scheduled
 Edge = tuple[JobKey, JobKey]  # a job, and one on which it depends
-_Keys = TypeVar("_Keys", bound=Sequence[JobKey])
 
 INFERRED_MAX: Final = 101  # P12: of one job; one more than the gates of a run, so that too many are refused there
 CIRCLE_EDGES_MAX: Final = 1000  # P12: among jobs in circles; with more, those that were added last do not count
@@ -438,7 +437,7 @@ def _single_reads(row: JobResources, match: _Match) -> list[JobResources]:
     return [JobResources(reads=(read,)) for read in row.reads]
 
 
-def _put(edges: dict[JobKey, _Keys], key: JobKey, others: _Keys) -> None:
+def _put[Keys: Sequence[JobKey]](edges: dict[JobKey, Keys], key: JobKey, others: Keys) -> None:
     """Set the edges of a job. A job without any needs no memory."""
     if others:
         edges[key] = others

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Iterator
-from typing import TypeAlias
 
 from agent.runtable.rows.model import Run
 
-Key: TypeAlias = tuple[int, str]
+type Key = tuple[int, str]
 """The place of a run in every list: (created_at_ms, run id)."""
 
-Scope: TypeAlias = tuple[str | None, ...]
+type Scope = tuple[str | None, ...]
 """What the runs of a list have in common: a state or None, then a scope as in `Listing.newest`."""
 
 

@@ -79,7 +79,7 @@ class Codes(FrozenRow, frozen=True):
 
     def spans(self) -> Iterator[CodeSpan]:
         """Yield the ranges, oldest first."""
-        return map(CodeSpan, (NEVER, *self.ends), self.ends, self.numbers)
+        return map(CodeSpan, (NEVER, *self.ends), self.ends, self.numbers, strict=False)
 
     def packed(self) -> bytes:
         """Return the bytes that a record stores. As objects, full records would take several times the memory."""

@@ -7,7 +7,7 @@ report, is shown as written.
 
 from __future__ import annotations
 
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from agent.runtable.rows.base_row import FrozenRow
 from agent.util.phrases import Phrase, Sentence
@@ -147,7 +147,7 @@ class MessageCode(FrozenRow, frozen=True):
         return self.sentence().key
 
 
-AnyMessage: TypeAlias = str | MessageCode
+type AnyMessage = str | MessageCode
 """A message on its way to a row, which stores `str(message)` and `code_of(message)`."""
 
 

@@ -142,7 +142,7 @@ class DagRuns:
         try:
             found = await (self.of_bundle(run) if run.bundle else self._of_report(run))
             timing = found.bundle or await self._catalog.timing(run.project, run.job)
-        except (Refusal, BlobError, TimeoutError):
+        except Refusal, BlobError, TimeoutError:
             return Inputs()
         try:
             return replace(found, window=interval_of(timing, moment(run.scheduled_at_ms)))

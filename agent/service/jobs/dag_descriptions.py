@@ -25,5 +25,5 @@ def decoded_description(data: bytes) -> DagDescription | None:
     """Return the description in the content of its asset, None if that is no description."""
     try:
         return msgspec.convert(described(msgspec.json.decode(data)), DagDescription)
-    except (msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError):  # a user has written the asset
+    except msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError:  # a user has written the asset
         return None

@@ -102,7 +102,7 @@ def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: date
     spec = blob.job
     try:
         found = tried_resources(scope.bundle(blob), trial_time(spec, now), scope.secrets, assets)
-    except (Refusal, PluginError):  # its plugin is not applied yet
+    except Refusal, PluginError:  # its plugin is not applied yet
         found = None
     job = Job(scope.namespace, "", "", "", spec.schedule.text, "", 0, dependency_rows(scope.project, spec))
     resources = resource_row(found) if found is not None else None

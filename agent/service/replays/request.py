@@ -141,7 +141,7 @@ def _moment(name: str, text: str, schedule: ScheduleSpec, *, last: bool) -> date
             return midnight - timedelta(milliseconds=int(last))
         if at.tzinfo is not None:
             return at.astimezone(UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass
     expected = "expected a time such as 2026-03-08T07:30:00Z or a date such as 2026-03-08"
     raise Refusal("invalid", f"{name} {text!r}: {expected}", 422)

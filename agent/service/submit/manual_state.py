@@ -76,7 +76,7 @@ class ManualState:
         try:
             saver = await self._queries.run(stored.run)
             saved_until_ms = _end_ms(await self._queries.bundle(saver), saver.scheduled_at_ms)
-        except (Refusal, BlobError):  # retention has deleted that run, so the time of its saving stands in
+        except Refusal, BlobError:  # retention has deleted that run, so the time of its saving stands in
             applied = await self._catalog.timing(bundle.project, bundle.job.name)
             saved_until_ms = _end_ms(applied, stored.at_ms)
         return _end_ms(bundle, at_ms) < saved_until_ms

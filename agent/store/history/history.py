@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -105,10 +105,10 @@ class HistoryBatch:
 
 _LAST: Position = end_of(2**62)
 
-_Runs: TypeAlias = list[HistoryRow]  # `list` means the method inside the class
-_Rows: TypeAlias = list[StoredRun]
-_Ids: TypeAlias = list[str]
-_Positions: TypeAlias = list[Position]
+type _Runs = list[HistoryRow]  # `list` means the method inside the class
+type _Rows = list[StoredRun]
+type _Ids = list[str]
+type _Positions = list[Position]
 
 
 class History(SummaryReader):

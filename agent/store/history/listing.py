@@ -8,7 +8,7 @@ import json
 import sqlite3
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from agent.store.errors import HistoryError
 from agent.store.history.rows import Position
@@ -19,7 +19,7 @@ AT_POSITIONS: Final = (
 )
 """The records at some positions, which are given as JSON."""
 
-Namespaces: TypeAlias = tuple[tuple[str, str], ...]
+type Namespaces = tuple[tuple[str, str], ...]
 """The namespaces that a caller may read: (project, namespace), with "" for all namespaces of the project."""
 
 

@@ -103,7 +103,7 @@ class Search:
                     folder = opened.enter_context(closing_fd(os.open(root.anchor, _FOLDER)))
                     for part in root.parts:
                         folder = opened.enter_context(closing_fd(os.open(part, _FOLDER, dir_fd=folder)))
-                except (FileNotFoundError, NotADirectoryError):  # the latter also for a link
+                except FileNotFoundError, NotADirectoryError:  # the latter also for a link
                     continue
                 if may_read(self.user, os.fstat(folder)):
                     yield from self._in_folder(folder, "", root.place, self.patterns)
@@ -139,7 +139,7 @@ class Search:
             return
         try:
             folder = os.open(name, _FOLDER, dir_fd=match.folder)
-        except (FileNotFoundError, NotADirectoryError):  # it was replaced meanwhile
+        except FileNotFoundError, NotADirectoryError:  # it was replaced meanwhile
             return
         except PermissionError:
             yield match._replace(obstacle=UNREADABLE)

@@ -38,7 +38,7 @@ def read_report(
             return None, {}
         with file:
             lines = file.read(REPORT_BYTES_MAX).splitlines() if file.read(len(REPORT_MARK)) == REPORT_MARK else []
-    except (OSError, ValueError):  # any task may have something of this name
+    except OSError, ValueError:  # any task may have something of this name
         return None, {}
     if not lines:
         return None, {}

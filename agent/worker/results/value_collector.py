@@ -145,5 +145,5 @@ def _secret_in_tree(tree: bytes, search: SecretSearch, *, tagged: bool) -> str:
     try:  # the tags have numbers and short texts of their own
         in_tags = secret_in(msgspec.json.decode(tree), search.without_short())
         return in_tags or secret_in(shown_value(tree, tagged=tagged), search)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return suspects[0]

@@ -34,5 +34,5 @@ def values_in(note: str, keyring: Keyring, attempt_name: str) -> tuple[str, ...]
         return ()
     try:
         return msgspec.json.decode(keyring.decrypt(base64.b64decode(note), context=attempt_name), type=tuple[str, ...])
-    except (SecretError, ValueError):
+    except SecretError, ValueError:
         return None

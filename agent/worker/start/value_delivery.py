@@ -7,7 +7,7 @@ import errno
 import os
 import shutil
 from collections.abc import AsyncIterable, Callable, Mapping, Sequence
-from typing import IO, TypeVar
+from typing import IO
 
 from agent.cluster.value_replication import Values
 from agent.jobspec.file_params import FileValue, path_of
@@ -18,8 +18,6 @@ from agent.util.value_file import BYTES_MAX, gone_value, header_of, span_of
 from agent.worker.results.output_collector import VALUE
 from agent.worker.start.attempt_folder import AttemptFolder
 from agent.worker.start.inputs import Source
-
-T = TypeVar("T")
 
 
 async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobStore, values: Values) -> None:
@@ -96,7 +94,7 @@ async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: Attempt
         raise
 
 
-async def _open(opener: Callable[[T], IO[bytes]], argument: T) -> IO[bytes]:
+async def _open[T](opener: Callable[[T], IO[bytes]], argument: T) -> IO[bytes]:
     """Open a file in a thread. A cancellation cannot stop the thread, so it waits for the file and closes it."""
     opening = asyncio.ensure_future(asyncio.to_thread(opener, argument))
     try:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -49,7 +48,7 @@ async def test_a_path_says_which_methods_it_has(tmp_path: Path) -> None:
         assert await agent.refused("OPTIONS", "/nothing") == (404, "not_found")
 
 
-@pytest.mark.parametrize("coding", ["br", "compress", "gzip, gzip", *(["zstd"] if sys.version_info < (3, 14) else [])])
+@pytest.mark.parametrize("coding", ["br", "compress", "gzip, gzip"])
 @in_loop
 async def test_a_body_that_is_packed_in_an_unknown_way_is_refused_with_the_ways_that_are_known(
     tmp_path: Path, coding: str

@@ -154,7 +154,7 @@ class Etcd:
             for number in among:
                 try:
                     own, leader, _applied = self._status(number)
-                except (CallFailed, OSError):
+                except CallFailed, OSError:
                     continue
                 if own == leader:
                     return number
@@ -198,7 +198,7 @@ class Etcd:
         """Return a member's applied index; -1 while it does not answer."""
         try:
             return self._status(number)[2]
-        except (CallFailed, OSError):
+        except CallFailed, OSError:
             return -1
 
     def outages(self, count: int) -> Outage:

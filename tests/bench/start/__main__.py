@@ -80,7 +80,7 @@ def new_agent(program: str, home: Path) -> Figures:
 def is_ready(data: Path) -> bool:
     try:
         Client([json.loads((data / "agent.json").read_text())["http"]]).get("/readyz")
-    except (OSError, ValueError, ClientError):
+    except OSError, ValueError, ClientError:
         return False
     return True
 

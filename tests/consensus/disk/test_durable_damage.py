@@ -77,7 +77,7 @@ def test_p9_no_flipped_bit_of_a_closed_log_loses_or_changes_anything(finished: R
             disk.flip(path, at * 8 + at % 8)
             try:
                 log = open_log(disk)
-            except (LogDamaged, LogTooNew):
+            except LogDamaged, LogTooNew:
                 refusals += 1
                 continue
             if log.snapshot_meta() != expected.meta:  # the older snapshot, and the log from there

@@ -221,7 +221,7 @@ def test_p9_no_flipped_bit_of_a_marked_log_loses_or_changes_an_entry(disk: Fault
             hurt.flip(path, at * 8 + at % 8)
             try:
                 wal = open_log(hurt)
-            except (LogDamaged, LogTooNew):
+            except LogDamaged, LogTooNew:
                 refused += 1
                 continue
             last, snapshot = wal.last_index, snapshot_of(wal)

@@ -44,7 +44,7 @@ def parent(pid: int) -> int:
     """Of a process; 0 where it has ended."""
     try:
         return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return 0
 
 
@@ -56,7 +56,7 @@ def engines() -> list[int]:
 def _is_engine(process: Path) -> bool:
     try:
         return b"supervisor.py\0--server" in (process / "cmdline").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False  # it has ended
 
 
@@ -172,7 +172,7 @@ class Site(AgentProcess):
             try:
                 if Path(f"/proc/{pid}/ns/net").stat().st_ino == network:
                     found.append(pid)
-            except (FileNotFoundError, ProcessLookupError, PermissionError):
+            except FileNotFoundError, ProcessLookupError, PermissionError:
                 continue  # gone; a dead one's namespaces cannot be read any more
         return found
 

@@ -14,7 +14,7 @@ from tests.framework.packages import install
 
 ROOT: Final = Path(__file__).parents[3]
 FOLDER: Final = ROOT / ".venv" / "npm"
-PACKAGES: Final = ("axe-core@4.14.1", "oidc-provider@8.8.1", "openapi-typescript@7.13.0", "typescript@5.9.3")
+PACKAGES: Final = ("axe-core@4.14.2", "oidc-provider@9.17.0", "openapi-typescript@7.13.0", "typescript@5.9.3")
 INSTALL_S: Final = 300
 
 

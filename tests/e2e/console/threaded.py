@@ -6,13 +6,10 @@ import asyncio
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, contextmanager
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 @contextmanager
-def in_thread(context: AbstractAsyncContextManager[T]) -> Iterator[T]:
+def in_thread[T](context: AbstractAsyncContextManager[T]) -> Iterator[T]:
     """Enter a context in the event loop of a new thread, which runs until the end of this context."""
     ready = Future[T]()
     done = Future[None]()

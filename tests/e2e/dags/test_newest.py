@@ -50,4 +50,4 @@ def test_only_what_prime_ignores_or_cannot_run_gets_a_warning(project: DagProjec
     for dag, subjects in expected.items():
         warnings = [one["message"] for one in report["warnings"] if one["key"] == dag]
         assert len(warnings) == len(subjects), warnings
-        assert all(map(str.startswith, warnings, subjects)), warnings
+        assert all(map(str.startswith, warnings, subjects, strict=True)), warnings

@@ -42,7 +42,7 @@ class ChangedJobs:
             return differs
         try:
             return self._known.put(versions, await self._compare(project, job, ending.bundle))
-        except (BlobError, Refusal):
+        except BlobError, Refusal:
             return False
 
     async def _compare(self, project: str, job: Job, bundle_id: str) -> bool:

@@ -95,7 +95,7 @@ class PartialBuilds:
             return None
         try:
             return await self._some_or_all(run, failed[0], new, doubt)
-        except (BlobError, Refusal, ValueError):  # nothing shows that its work is still valid
+        except BlobError, Refusal, ValueError:  # nothing shows that its work is still valid
             return Rebuild("builds all models, because the previous run's record is unreadable")
 
     async def _some_or_all(self, run: Run, failed: Instance, new: NewRun, doubt: str) -> Rebuild:

@@ -89,8 +89,8 @@ async def _check_size(days: Backfill, selection: Selection, windows: Mapping[Job
     if length := int(_FILL * TICKS_MAX / daily):
         firsts = [days.first + timedelta(day) for day in range(0, (days.last - days.first).days + 1, length)[:_RANGES]]
         lasts = [min(days.last, first + timedelta(length - 1)) for first in firsts]
-        ranges = ", ".join(map(period_option, firsts, lasts)) + (", and so on" if lasts[-1] < days.last else "")
-        cure += f", or split it: {ranges}"
+        ranges = ", ".join(map(period_option, firsts, lasts, strict=True))
+        cure += f", or split it: {ranges}" + (", and so on" if lasts[-1] < days.last else "")
     raise Refusal("too_many_ticks", f"a backfill can have at most {TICKS_MAX} runs, not {total}; {cure}", 422)
 
 

@@ -135,7 +135,9 @@ def _read_folder(
     errors = {str(folder / file): text for file, text in bag.import_errors.items()}
     defined = _defined_assets(bag.dags.values())
     whole = (dag for dag in bag.dags.values() if not getattr(dag, "parent_dag", None))
-    dags = [_read_dag(dag, folder, defined, view.folders) | {"watchers": _read_watchers(dag, view)} for dag in whole]
+    dags: list[dict[str, Any]] = [
+        _read_dag(dag, folder, defined, view.folders) | {"watchers": _read_watchers(dag, view)} for dag in whole
+    ]
     dags.sort(key=lambda dag: dag["dag_id"])
     for dag in dags:
         dag["schedule"]["condition"] = names.stored(dag["schedule"]["condition"])

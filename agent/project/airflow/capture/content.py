@@ -96,5 +96,5 @@ def read_capture(data: bytes) -> Capture:
     text = unframed(data)
     try:
         return msgspec.convert(json.loads(text), Capture)
-    except (ValueError, RecursionError, msgspec.ValidationError):
+    except ValueError, RecursionError, msgspec.ValidationError:
         raise Damaged("is not the output of the `prime capture` script; capture again") from None

@@ -24,7 +24,7 @@ from urllib.parse import quote, unquote, urlsplit
 FORMAT = 1
 MARK = "prime-capture> "
 CONNECT_S = 20
-UTC = timezone.utc  # noqa: UP017  Python 3.8 lacks datetime.UTC
+UTC = timezone.utc
 OF_THE_DATABASE = ("connections", "variables", "pools", "dags")
 OWN_URLS = ("database.sql_alchemy_conn", "celery.broker_url", "celery.result_backend")
 OWN_KEYS = (

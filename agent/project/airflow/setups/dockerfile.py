@@ -111,7 +111,7 @@ def _json(text: str) -> list[str]:
     """Return the words of an instruction in the JSON form; [] if it has the other form."""
     try:
         return list(map(str, json.loads(text))) if text.startswith("[") else []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
 
 

@@ -56,7 +56,7 @@ def _holds(marker: str, environment: dict[str, str]) -> bool:
     """Return whether a marker holds. Every extra and group counts as chosen, because a version installs nothing."""
     try:
         return Marker(_SELECTION.sub(_ALWAYS, marker)).evaluate(environment)
-    except (ValueError, KeyError):  # an unreadable marker must not cost the project its pin
+    except ValueError, KeyError:  # an unreadable marker must not cost the project its pin
         return True
 
 

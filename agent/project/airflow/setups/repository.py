@@ -95,7 +95,7 @@ class Repository:
         command = ["git", "-c", "core.fsmonitor=false", "-c", "log.showSignature=false", *arguments]
         try:
             done = subprocess.run(command, cwd=self.root, capture_output=True, check=True, timeout=GIT_S)
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return None
         return os.fsdecode(done.stdout)
 

@@ -118,7 +118,7 @@ class Sent:
                 text = re.sub(r"(?m)^(!?+)(?:\.?/)?(?=[^#\s])", r"\1/", text)
             try:
                 self._rules[file] = GitIgnoreSpec.from_lines(text.splitlines())
-            except (ValueError, re.error):
+            except ValueError, re.error:
                 self._rules[file] = GitIgnoreSpec([])
                 self._setup.note(f"{file} has an invalid pattern, so it excludes no files from the upload")
         return self._rules[file]

@@ -150,7 +150,7 @@ def _example(reader: Reader, key: JobKey) -> _Lack | None:
             tick_ms = tick_ms and own.timeline.next_ms(tick_ms)
             if tick_ms and (lacking_ms := _first_lacking(reader, key, above, tick_ms)):
                 return _Lack(tick_ms, lacking_ms)
-    except (ValueError, OverflowError):  # a window that leaves the calendar, or a circle; other checks report these
+    except ValueError, OverflowError:  # a window that leaves the calendar, or a circle; other checks report these
         return None
     return None
 

@@ -14,13 +14,12 @@ import subprocess
 import symtable
 import sys
 from collections.abc import Callable
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from agent.util.python import python_command
 from agent.util.python_parser import parse_python
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 INLINE_BYTES_MAX: Final = 48 * 1024
 _PICKLE_DEPTH: Final = 10_000  # pickling needs several frames for each level of a tree
@@ -47,7 +46,7 @@ def _globals_read(source: bytes) -> frozenset[str]:
     return frozenset(names)
 
 
-def _analyse(analysis: Callable[[bytes], T], source: bytes) -> T:
+def _analyse[T](analysis: Callable[[bytes], T], source: bytes) -> T:
     if len(source) <= INLINE_BYTES_MAX:
         return analysis(source)
     try:

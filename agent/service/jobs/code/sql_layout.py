@@ -10,7 +10,6 @@ from typing import Final
 
 from agent.service.jobs.code import prints
 
-# Repeated groups are atomic, because possessive ones match incorrectly before Python 3.11.5.
 _TEMPLATE: Final = r"""
     \{[{%] (?>(?: "[^"'\\\n]*+" | '[^"'\\\n]*+' | (?![}%]\}) [^"'`] )*) [}%]\}
 """

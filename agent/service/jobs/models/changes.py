@@ -148,7 +148,7 @@ class ModelChanges:
         try:
             data = b"" if digest is None else await self._context.load(digest)
             graph = await asyncio.to_thread(dbt_models.decode, data) if data else Graph()
-        except (BlobError, ValueError):  # this apply replaces the lost version
+        except BlobError, ValueError:  # this apply replaces the lost version
             return {}
         return {model.table: model for model in graph.models}
 
@@ -200,7 +200,7 @@ class ModelChanges:
                 continue
             try:
                 job = await self._applied.job(key)
-            except (BlobError, Refusal, ValueError):  # `prime problems` reports that its models cannot be checked
+            except BlobError, Refusal, ValueError:  # `prime problems` reports that its models cannot be checked
                 continue
             if job is not None and (tables := trusted_tables(job, load)):
                 what = f"the restated days of {relative_name(self._project, load)}"

@@ -49,7 +49,7 @@ def _needs(scope: Scope, blob: JobBlob) -> set[SchedulingKey]:
     """Return what a job's instances require of an agent, for those that use its memory."""
     try:
         instances = bundles.plan(scope.bundle(blob))
-    except (Refusal, PluginError):  # another request has just changed a plugin; the job's next run reports that
+    except Refusal, PluginError:  # another request has just changed a plugin; the job's next run reports that
         return set()
     policy_labels = scope.policy.agents if scope.policy is not None else ()
     scheduler = blob.job.metadata.scheduler

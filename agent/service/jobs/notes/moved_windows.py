@@ -48,6 +48,6 @@ async def moved_window(
 def _span(windows: DataWindows, tick_ms: int) -> str:
     try:
         interval = interval_of(windows.bundle, moment(tick_ms))
-    except (ValueError, OverflowError):  # the checks of the job report the reason
+    except ValueError, OverflowError:  # the checks of the job report the reason
         return "unknown"
     return f"{interval.start.isoformat()}/{interval.end.isoformat()}"

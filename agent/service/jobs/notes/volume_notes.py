@@ -28,7 +28,7 @@ async def volume_notes(table: Table, scope: Scope, blobs: Iterable[JobBlob]) -> 
 def _reasons(table: Table, scope: Scope, blob: JobBlob) -> list[str]:
     try:
         planned = bundles.plan(scope.bundle(blob))
-    except (Refusal, PluginError):  # another request has just changed a plugin; the job's next run reports that
+    except Refusal, PluginError:  # another request has just changed a plugin; the job's next run reports that
         return []
     names = volume_names(blob.job, (instance.executor for instance in planned))
     if not names:
