@@ -28,7 +28,7 @@ OTHER_UNIT_FOLDERS: Final = ("/run/systemd/system", "/usr/local/lib/systemd/syst
 WAYS_TO_INSTALL: Final = (
     "install prime in one of these ways as root, and run /usr/local/bin/prime install:\n"
     "  install dist/prime /usr/local/bin/prime    # the standalone binary\n"
-    "  python3 -m venv /opt/prime && /opt/prime/bin/pip install prime_engine-*.whl && "
+    "  python3.15 -m venv /opt/prime && /opt/prime/bin/pip install prime_engine-*.whl && "
     "ln -s /opt/prime/bin/prime /usr/local/bin\n"
     "  UV_TOOL_DIR=/opt/prime UV_TOOL_BIN_DIR=/usr/local/bin uv tool install --python python3.15 "
     "prime_engine-*.whl"

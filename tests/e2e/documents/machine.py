@@ -107,8 +107,8 @@ class Machine:
         """Install the clone's wheel in /opt/prime, where `prime install` accepts it, with the clone's dependencies."""
         python = Path(sys.executable).resolve()
         if sys.base_prefix != "/usr":  # this Python may be in a home folder
-            self.run("sh", "-c", 'cp -r "$0" /opt/python && chmod -R go=rX /opt/python', sys.base_prefix)
-            python = Path("/opt/python", python.relative_to(Path(sys.base_prefix).resolve()))
+            self.run("sh", "-c", 'cp -rH "$0" /opt/base && chmod -R go=rX /opt/base', sys.base_prefix)
+            python = Path("/opt/base", python.relative_to(Path(sys.base_prefix).resolve()))
         self.run("chmod", "755", "/opt", "/usr/local", "/usr/local/bin")
         self.run(str(python), "-m", "venv", "--without-pip", "/opt/prime")
         self.run("mount", "--mkdir", "--bind", sysconfig.get_path("purelib"), "/opt/dependencies")
