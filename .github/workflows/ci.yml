@@ -26,7 +26,7 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # the test of upgrades takes an earlier release from the history
-      - name: Get micromamba, which installs actionlint, and Kubernetes for the tests
+      - name: Get micromamba, which installs Node.js, actionlint, and Kubernetes for the tests
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           micromamba-binary-path: ${{ runner.temp }}/micromamba
@@ -50,28 +50,24 @@ jobs:
         run: >-
           docker run --rm --init --privileged --env CI=true --volume /tmp --volume "$PWD:/src" --workdir /src
           --env PART --env ETCD_RAFT_TESTDATA=/transcripts --volume "$RUNNER_TEMP/transcripts:/transcripts:ro"
-          --volume "$RUNNER_TEMP/micromamba:/usr/local/bin/micromamba" python:3.11-bookworm
-          bash -c 'scripts/enable-cgroups && git config --global --add safe.directory /src && exec .ci/run "$PART"'
+          --volume "$RUNNER_TEMP/micromamba:/usr/local/bin/micromamba" python:3.15-bookworm
+          bash -c 'micromamba create --yes --quiet --prefix /opt/node --channel conda-forge nodejs=26 &&
+          ln -s /opt/node/bin/{node,npm} /usr/local/bin/ &&
+          scripts/enable-cgroups && git config --global --add safe.directory /src && exec .ci/run "$PART"'
 
   # The README's two commands as an ordinary user, with /tmp in memory. Tests that need an engine are skipped.
   contributor:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        image: ["debian:13", "python:3.14-trixie"]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
           fetch-depth: 0
       - name: Run scripts/demo and scripts/check
-        env:
-          IMAGE: ${{ matrix.image }}
         run: >-
-          docker run --rm --init --tmpfs /tmp:exec,mode=1777 --volume "$PWD:/src" --workdir /src "$IMAGE"
-          bash -c 'scripts/apt-install ca-certificates git python3-venv && useradd --create-home me &&
+          docker run --rm --init --tmpfs /tmp:exec,mode=1777 --volume "$PWD:/src" --workdir /src python:3.15-trixie
+          bash -c 'useradd --create-home me &&
           cp -r /src /home/me/prime && cd /home/me/prime && chown -R me: . &&
           runuser -u me -- scripts/demo && runuser -u me -- scripts/check'
 
@@ -82,4 +78,5 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - run: brew install python@3.15
       - run: make macos

@@ -58,10 +58,9 @@ jobs:
           micromamba-binary-path: ${{ runner.temp }}/micromamba
       - name: Build the wheels, the single file with its SBOM, and the site
         run: >-
-          docker run --rm --env REPOSITORY --env TAG --env PYTHON=/usr/bin/python3 --volume "$PWD:/src" --workdir /src
-          --volume "$RUNNER_TEMP/micromamba:/usr/local/bin/micromamba" debian:bookworm
-          bash -c 'apt-get update && apt-get install --yes binutils ca-certificates git make python3-venv &&
-          git config --global --add safe.directory /src && make dist-wheel dist-binary dist-site'
+          docker run --rm --env REPOSITORY --env TAG --volume "$PWD:/src" --workdir /src
+          --volume "$RUNNER_TEMP/micromamba:/usr/local/bin/micromamba" python:3.15-bookworm
+          bash -c 'git config --global --add safe.directory /src && make dist-wheel dist-binary dist-site'
       - run: make dist-sums
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -23,8 +23,8 @@ ROOT: Final = Path(__file__).parents[2]
 PATIENCE_S: Final = 1200  # the processor is emulated, so a boot alone can take minutes
 _CACHE: Final = ROOT / ".venv" / "guest"
 _TOOLS: Final = {"qemu-system-x86_64": "qemu-system-x86", "mmdebstrap": "mmdebstrap", "mkfs.ext4": "e2fsprogs"}
-_PACKAGES: Final = "systemd-sysv,udev,dbus,linux-image-cloud-amd64,python3-venv,curl"
-_PYTHON: Final = "3.13"
+_PACKAGES: Final = "systemd-sysv,udev,dbus,linux-image-cloud-amd64,ca-certificates,curl"
+_PYTHON: Final = "3.15"
 _PIP: Final = (sys.executable, "-m", "pip", "--quiet")
 _GUEST_PIP: Final = ("/opt/prime/bin/pip", "--quiet", "install", "--no-index")
 _COPY_SOURCE: Final = 'cd "$0" && git ls-files -zco --exclude-standard -- . :!tests | xargs -0 cp --parents -t "$1"'
@@ -54,7 +54,8 @@ def debian() -> Path:
         partial.mkdir(parents=True)
         options = ["--variant=minbase", f"--include={_PACKAGES}", '--aptopt=Acquire::Check-Valid-Until "false"']
         _run("unshare", "--mount", "mmdebstrap", *options, "trixie", partial)
-        _chroot(partial, "python3", "-m", "venv", "/opt/prime")
+        _run(ROOT / "scripts" / "python-in", partial)
+        _chroot(partial, "/usr/local/bin/python3", "-m", "venv", "/opt/prime")
         partial.rename(root)
     return root
 

@@ -38,6 +38,11 @@ def test_the_modules_have_the_types_that_they_say(tmp_path: Path) -> None:
     types = (str(programs / "openapi-typescript"), "openapi.json", "-o", "prime-api.d.ts")
     subprocess.run(types, cwd=tmp_path, check=True, timeout=120)
     done = subprocess.run(
-        (str(programs / "tsc"), "-p", "."), cwd=tmp_path, capture_output=True, text=True, timeout=200, check=False
+        (str(programs.parent / "typescript-checker/bin/tsc"), "-p", "."),
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=200,
+        check=False,
     )
     assert done.stdout == ""

@@ -69,6 +69,7 @@ def differences(server, crontab):
     server.run(f"{store_secrets} && prime job apply && prime job run false --wait")
     in_prime = json.loads(server.run("cat seen.json && rm -r seen.json crontab"))
     assert (in_cron["folder"], in_cron["arguments"][0]) == (f"{HOME}/app", "5%")
+    assert in_prime.pop("TZ") == "Europe/Berlin"
     names = {*in_cron, *(name for name in in_prime if not EXTRA.fullmatch(name))}
     return {name: (in_cron.get(name), in_prime.get(name)) for name in names if in_cron.get(name) != in_prime.get(name)}
 
