@@ -41,7 +41,10 @@ export const showMore = (extend) =>
 /** @param {string} text */
 const quiet = (text) => el("p", { class: "quiet" }, text);
 
-/** @param {HTMLElement} log hidden while the run has none @param {ReturnType<import("./code.js").codeView>} code */
+/**
+ * @param {HTMLElement} log hidden while the run has none
+ * @param {ReturnType<typeof import("./code.js").codeView>} code
+ */
 export function tabsView(log, code) {
   const given = parameters().get("tab") ?? "";
   let shown = Object.hasOwn(TITLES, given) ? given : "log";
