@@ -15,7 +15,9 @@ import shutil
 import signal
 import sys
 import tempfile
+import threading
 import time
+import warnings
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -98,7 +100,9 @@ class Lanes:
         place = MEMORY if batch.group.is_in_memory and _memory_has_room() else None
         started = Started(batch, self._results / batch.name, Path(tempfile.mkdtemp(dir=place)))
         started.results.mkdir(parents=True, exist_ok=True)
-        pid = os.fork()
+        assert threading.active_count() == 1
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about native libraries' threads
+            pid = os.fork()
         if pid:
             self._running[pid] = started
         else:

@@ -83,7 +83,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
 
     On a non-loopback address, such as in a container, it creates and prints a token.
 
-    If Docker is not available, jobs with the docker executor run as local processes, without their images.
+    Without Docker, container jobs are rejected, unless the environment sets `executor: process`.
 
     On macOS it runs in plain mode, where tasks stop with their agent.
     """

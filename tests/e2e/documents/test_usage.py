@@ -48,7 +48,8 @@ def test_a_page_does_what_it_shows_in_an_empty_folder(page: str, empty: Shell) -
 
 
 def test_a_secret_reaches_a_function_and_a_file(empty: Shell) -> None:
-    follow(above(document("docs/secrets.md"), "External secret stores"), empty)
+    guide = above(document("docs/secrets.md"), "External secret stores")
+    follow(guide.replace(" shop", " keys"), empty)  # `shop` is taken
 
 
 def test_a_project_grows_from_one_file(empty: Shell) -> None:
