@@ -1,3 +1,5 @@
-# Where `prime test` runs jobs, and with which values.
+# Where `prime dev` and `prime test` run jobs. The plugins' scripts need only a shell, so neither uses their images.
+dev:
+  executor: process
 test:
-  executor: process                    # no images: the scripts of the plugins need only a shell
+  executor: process

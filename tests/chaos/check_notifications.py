@@ -62,7 +62,7 @@ class NotificationChecks:
             self._cluster.counts["events delivered"] += 1
             self._cluster.counts["events delivered again"] += endpoints.taken[event.id] - 1
         else:
-            refused = event.id in endpoints.refused or "slack://" in event.endpoint  # the project has no secret for it
+            refused = event.id in endpoints.refused
             good = bool(given_up.error) and (refused or table.rows.time_ms >= event.give_up_ms)
             self._cluster.counts["events given up"] += 1
         if not good:

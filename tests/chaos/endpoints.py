@@ -58,6 +58,7 @@ class Endpoints:
         self.opened: set[str] = set()
         self._asked_at: dict[str, int] = {}
         self._told: dict[str, str] = {}  # key -> what
+        self._data: dict[str, object] = {}  # by key
         self._keys: dict[str, str] = {}  # what -> key
 
     @asynccontextmanager
@@ -105,10 +106,12 @@ class Endpoints:
         """One event, one key; one key, one event.
 
         A run that fails twice in a second has two events with the same text. The second comes after the first.
-        The cause is looked up at each try, so it may differ.
+        The cause is looked up at each try, so it may differ. So is the data, which can become unknown but not change.
         """
         told = json.loads(body)
-        what = json.dumps([url, {**told, "id": "", "error": "", "upstream": ""}])
+        what = json.dumps([url, {**told, "id": "", "error": "", "upstream": "", "data": ""}])
+        if told["data"] and self._data.setdefault(key, told["data"]) != told["data"]:
+            self._cluster.broke(Violation(f"one event, one key (R23): {key} is {told}, was about {self._data[key]}"))
         before, self._keys[what] = self._keys.get(what, key), key
         is_over = before in self.taken or before in self.refused
         if told["id"] != key or self._told.setdefault(key, what) != what or (before != key and not is_over):

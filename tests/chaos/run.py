@@ -175,10 +175,14 @@ def _rest(cluster: ChaosCluster) -> None:
 
 
 def _left(table: Table) -> list[str]:
-    """What has not ended: runs, replays, events, ephemeral agents."""
+    """What has not ended: runs, replays, events, ephemeral agents.
+
+    A schedule can alert Slack for ever, and those events wait for a missing secret. They count after their deadline.
+    """
     rows = table.rows
     ephemeral = (agent.id for agent in rows.agents.values() if agent.ephemeral)
-    return [*rows.runs, *(one.id for one in rows.replays.values() if not one.final), *rows.events, *ephemeral]
+    events = (one.id for one in rows.events.values() if "slack://" not in one.endpoint or one.give_up_ms < rows.time_ms)
+    return [*rows.runs, *(one.id for one in rows.replays.values() if not one.final), *events, *ephemeral]
 
 
 def _check_end(cluster: ChaosCluster) -> None:

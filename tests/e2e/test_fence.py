@@ -37,7 +37,7 @@ echo begun
   while [ ! -e {gate} ]; do read -r now _ < /proc/uptime; echo "$PRIME_ATTEMPT $now" >> {evidence}; sleep 0.1; done
   echo end >> {evidence}
 ) &
-wait
+wait $!
 """  # a grandchild does the work: one that no death signal of its parent's reaches
 
 
