@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -47,6 +48,11 @@ def copy_current(folder: Path) -> Path:
     return folder
 
 
+def _link(source: str, target: str) -> None:
+    with suppress(FileExistsError):  # a running agent has compiled this module meanwhile
+        os.link(source, target)
+
+
 class Installation:
     """A folder such as `site-packages`, whose packages can be replaced while programs run from it."""
 
@@ -66,7 +72,7 @@ class Installation:
         """Replace the packages by those in the folder `release`, which is on the same disk."""
         self.uninstall()
         for package in PACKAGES:
-            shutil.copytree(release / package, self.folder / package, copy_function=os.link, dirs_exist_ok=True)
+            shutil.copytree(release / package, self.folder / package, copy_function=_link, dirs_exist_ok=True)
 
     def python(self, program: str) -> subprocess.Popen[str]:
         """Start a program that imports from this folder. Its input and output are pipes."""

@@ -11,6 +11,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.job_blob import JobBlob
 from agent.migrations.old_defaults import CHANGES, Change, changes_of, changes_since
+from agent.runtable import levels
 from agent.runtable.indexes import families
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
@@ -89,8 +90,10 @@ class OldDefaults:
 
     async def refuse_changes(self, project: str, names: Iterable[str]) -> None:
         """Raise Refusal("new_defaults") if applying one of these jobs would give it a new default."""
-        defaults = by_default(await self.of_jobs(project, names))
-        if defaults:
+        changes = await self.of_jobs(project, names)
+        if self._catalog.table.rows.level < levels.SAFE_DEFAULTS:  # the jobs keep every default that can be spelled out
+            changes = {name: [one for one in of_job if one.spell_out is None] for name, of_job in changes.items()}
+        if defaults := by_default(changes):
             differences = "; ".join(f"{listed(default.jobs)}: {default.text}" for default in defaults)
             raise Refusal(
                 "new_defaults",
