@@ -61,7 +61,8 @@ class FakeProvider:
         return {name: value for name, value in (usual | changes).items() if value is not None}
 
     def proof(self, kid: str = "k1", **changes: Any) -> str:
-        return jwt.encode(self.claims(**changes), self.keys.get(kid) or new_key(), "ES256", {"kid": kid})
+        key = jwt.Key.load(self.keys.get(kid) or new_key(), "ES256")
+        return jwt.encode(self.claims(**changes), key, "ES256", {"kid": kid})
 
     async def respond(self, request: web.Request) -> web.Response:
         self.asked[request.path] += 1

@@ -49,7 +49,7 @@ async def test_the_daemons_of_a_task_end_with_it_and_those_of_others_go_on(proce
             spec = specs.pop()
             await shell_release(spec)
             outcome = await executor.wait(spec.name, spec.directory)
-            assert (outcome.exit_code, outcome.message.partition(" ")[0]) == (0, "1")
+            assert outcome.succeeded
             assert not runs(daemon_of(spec))
             assert all(runs(daemon_of(other)) for other in specs)
 

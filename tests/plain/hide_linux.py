@@ -83,4 +83,5 @@ def _hide() -> None:
     os.__all__ = [name for name in os.__all__ if hasattr(os, name)]
     os.sync = lambda: None  # it would wait for the files of all other tests
     fcntl.F_FULLFSYNC = 51  # Linux refuses it, as a network volume of a Mac does
+    del sys.platform  # specialised bytecode would read it without asking the class
     sys.__class__ = _System

@@ -104,11 +104,13 @@ def bad_proofs(provider: FakeProvider, audience: str) -> dict[str, str]:
         "subject with a line break": {"sub": "a\nb"},
     }
     return {
-        "": jwt.encode(claims, key, "RS256", {"kid": "rsa"}),
+        "": jwt.encode(claims, jwt.Key.load(key, "RS256"), "RS256", {"kid": "rsa"}),
         **{fault: provider.proof(**valid | change) for fault, change in changes.items()},
-        "foreign key": jwt.encode(claims, new_key(), "ES256", {"kid": "k1"}),
-        "unknown key": jwt.encode(claims, new_key(), "ES256", {"kid": "x", "jku": f"{provider.url}/foreign"}),
-        "unsigned": jwt.encode(claims, "", "none", {"kid": "k1"}),
+        "foreign key": jwt.encode(claims, jwt.Key.load(new_key(), "ES256"), "ES256", {"kid": "k1"}),
+        "unknown key": jwt.encode(
+            claims, jwt.Key.load(new_key(), "ES256"), "ES256", {"kid": "x", "jku": f"{provider.url}/foreign"}
+        ),
+        "unsigned": jwt.encode(claims, None, "none", {"kid": "k1"}),
         "HS256 with the public key": (signed + b"." + base64url_encode(hmac.digest(public, signed, "sha256"))).decode(),
         "changed": f"{head}.{provider.proof(**valid, sub='boss').split('.')[1]}.{signature}",
         "no JWT": "a.b.c",

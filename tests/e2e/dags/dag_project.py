@@ -68,14 +68,15 @@ class DagProject:
         assert code in (None, done.returncode), done.stderr + done.stdout
         return done.stderr + done.stdout
 
-    def python(self, requirements: str = "") -> Path:
+    def python(self, requirements: str = "", **config: str) -> Path:
         """Return the interpreter that has the project's requirements, or others."""
         scratch = self.root.with_name("scratch")
         (scratch / "in").mkdir(parents=True, exist_ok=True)
         (scratch / "in/requirements.txt").write_text(requirements or (self.root / "requirements.txt").read_text())
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PRIME_PYTHON_CACHE", str(CACHE))
-            return Path(interpreter(scratch, {"REQUIREMENTS": "requirements.txt", "UV_COMPILE_BYTECODE": "1"})[0])
+            settings = {"REQUIREMENTS": "requirements.txt", "UV_COMPILE_BYTECODE": "1", **config}
+            return Path(interpreter(scratch, settings)[0])
 
     def apply(self) -> None:
         """Set the secrets, and apply the DAGs."""

@@ -138,7 +138,8 @@ class Production:
 def production(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Production]:
     version = request.param
     packages = DagProject(tmp_path, None, version, [])
-    drivers = next(packages.python(DRIVERS[version[0]]).parents[1].glob("lib/*/site-packages"))
+    with_drivers = packages.python(DRIVERS[version[0]], PYTHON=str(packages.python().resolve()))
+    drivers = next(with_drivers.parents[1].glob("lib/*/site-packages"))
     with ExitStack() as stack:
         try:
             url = stack.enter_context(own_server()).url
