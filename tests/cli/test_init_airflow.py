@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import re
@@ -122,7 +123,7 @@ class Index(BaseHTTPRequestHandler):
             {
                 "filename": (file := f"{name}-{one}-py3-none-any.whl"),
                 "url": f"{one}/{file}",
-                "hashes": {"sha256": "0" * 64},
+                "hashes": {"sha256": hashlib.sha256(*wheel(one, name=name).values()).hexdigest()},
             }
             | ({"upload-time": f"{year}-01-01T00:00:00Z"} if kind == "dated" else {})
             for one, year in INDEX.get(name, {}).items()

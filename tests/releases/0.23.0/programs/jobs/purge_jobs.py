@@ -10,7 +10,7 @@ import prime
 
 
 def connect():
-    return sqlite3.connect(f"{os.environ['WORKSPACE']}/db", 600, isolation_level=None, check_same_thread=False)
+    return sqlite3.connect(f"{os.environ['WORKSPACE']}/db", timeout=600, isolation_level=None, check_same_thread=False)
 
 
 def stop_and_unlock(holder):

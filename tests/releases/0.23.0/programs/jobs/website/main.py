@@ -7,4 +7,3 @@ from pathlib import Path
 password = os.environ["PASSWORD"]
 archive = Path(shutil.make_archive(f"{os.environ['JOB_DIR']}/out/site", "tar", "."))
 print("wrote password in the archive", f"'{password}'".encode() in archive.read_bytes())
-print("wrote password in .secret", password in Path(".secret").read_text())
