@@ -421,6 +421,9 @@ class Client:
             try:
                 with self._open(host + CLUSTER_PATH, "GET", None, "") as response:
                     cluster = response.read()
+            except HTTPError as error:
+                error.close()
+                return
             except (OSError, HTTPException):  # the next request reports a host that is away
                 return
             self._too_old[host] = why_too_old(cluster)

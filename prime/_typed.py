@@ -8,7 +8,7 @@ import re
 import sys
 import types
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import date, datetime
 from enum import Enum
 from functools import cache
@@ -173,14 +173,22 @@ def argument(function: Callable[..., Any], name: str, value: Any, *, is_key: boo
 @cache
 def arguments_of(function: Callable[..., Any]) -> dict[str, tuple[inspect.Parameter, Any]]:
     """Return the arguments of a function by name, each with its annotation."""
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):  # it would evaluate names that exist only for type checkers
+    names = _Names({**vars(builtins), **getattr(inspect.unwrap(function), "__globals__", {})})
+    return {
+        name: (argument, _evaluated(argument.annotation, names)) for name, argument in _parameters(function).items()
+    }
+
+
+def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
+    """Return a function's arguments. An annotation with a name that exists only for type checkers is a string."""
+    if sys.version_info >= (3, 14):
         from annotationlib import Format
 
-        options["annotation_format"] = Format.STRING
-    names = _Names({**vars(builtins), **getattr(inspect.unwrap(function), "__globals__", {})})
-    arguments = inspect.signature(function, **options).parameters
-    return {name: (argument, _evaluated(argument.annotation, names)) for name, argument in arguments.items()}
+        values = inspect.signature(function, annotation_format=Format.FORWARDREF).parameters
+        texts = inspect.signature(function, annotation_format=Format.STRING).parameters
+        return {name: texts[name] if "ForwardRef(" in repr(one.annotation) else one for name, one in values.items()}
+    else:
+        return inspect.signature(function).parameters
 
 
 class _Names(dict[str, Any]):

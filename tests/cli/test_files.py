@@ -40,7 +40,7 @@ def run(ask: Prime, *words: str | Path) -> dict[str, Any]:
 def test_every_instance_finds_the_files_unchanged(ask: Prime, folder: Path, tmp_path: Path) -> None:
     job = EVERYWHERE.replace("COPIES", str(tmp_path))
     write(folder, {**ODD, "this.yaml": "files: [lib]", "jobs/load/job.yaml": job, "jobs/load/main.py": "{{ main"})
-    write(folder, {"jobs/load/assets/lib/job.txt": '{{ "rendered" }}', "lib/.env": "A=1"})
+    write(folder, {"jobs/load/assets/lib/job.txt": '{{ print "rendered" }}', "lib/.env": "A=1"})
     (folder / "lib/tool").chmod(0o700)
     (folder / "lib/linked.py").symlink_to("../jobs/load/main.py")
     assert ask("job", "apply", "jobs/load").code == 0

@@ -159,7 +159,7 @@ def test_a_secret_comes_from_stdin_or_a_file_and_is_never_shown(ask: Prime, tmp_
     assert ask("secret", "delete", "KEY").code == 4  # it is the namespace's, not the project's
     assert ask("secret", "delete", "KEY", "--namespace", "sales").code == 0
     for value, words in ((b"", "is empty"), (b"\xff", "UTF-8")):
-        done = ask("secret", "set", "BAD", stdin=value)
+        done = ask("secret", "set", "TOKEN", stdin=value)
         assert (done.code, words in done.err) == (2, True)
 
 

@@ -22,10 +22,12 @@ CHANGES = 5
 _FINDING = re.compile(r"^\S+:\d+:\d+: (?:error|warning): .*$", re.MULTILINE)
 
 RUN = {"run": "load $DSTART $DEND"}
+NO_WINDOW = {"run": "load"}
 DAILY = RUN | {"cron": "0 2 * * *", "start": "2099-01-01", "window": "1d"}
 HOURLY = DAILY | {"cron": "0 * * * *", "window": "1h"}
 ON_EVENTS = RUN | {"trigger": {"webhook": {"secret": "HOOK"}}}
 ORDERS = ["postgres://db/shop/orders"]
+CLICKS = ["postgres://db/shop/clicks"]  # the cases share a cluster, so no two write one table
 SALES = ["postgres://db/shop/sales"]
 DELETES_ALL = {"name": "sql", "config": {"URL": "sqlite:////a.db", "QUERY": "DELETE FROM totals"}}
 BAD_WEBHOOK = {"on": "failure", "endpoints": [{"url": "https://{{ .nothing }}"}]}
@@ -80,7 +82,7 @@ DOUBTFUL = {
         "unsent_dotenv", {"load": {"run": ". ./.env; load $URL", "files": ["a.txt"]}}, {"a.txt": "", ".env": "URL=a\n"}
     ),
     "a follower's gap": Case("no run covers", {"load": DAILY, "total": RUN | {"after": "load", "window": "1h"}}),
-    "a follower of a manual job": Case("no schedule", {"load": RUN, "total": RUN | {"after": "load"}}),
+    "a follower of a manual job": Case("no schedule", {"load": RUN, "total": NO_WINDOW | {"after": "load"}}),
     "a long chain": Case("beyond the limit", {"job0": DAILY} | CHAIN),
     "an early reader": Case(
         "do not wait",
@@ -90,7 +92,7 @@ DOUBTFUL = {
         },
     ),
     "a wait for events": Case("event_dependency", {"load": ON_EVENTS, "total": DAILY | {"needs": ["load"]}}),
-    "late events": Case("late_events", {"load": ON_EVENTS | {"writes": ORDERS}, "total": DAILY | {"reads": ORDERS}}),
+    "late events": Case("late_events", {"load": ON_EVENTS | {"writes": CLICKS}, "total": DAILY | {"reads": CLICKS}}),
     "a reader of a lookback": Case("stale", {"load": DAILY | {"lookback": "3d"}, "total": DAILY | {"needs": ["load"]}}),
     "a rolling load": Case("never rereads", {"load": DAILY | {"window": "3d"}, "total": DAILY | {"needs": ["load"]}}),
     "a repeated value": Case(
@@ -103,8 +105,8 @@ DOUBTFUL = {
     "a cursor's batches": Case(
         "can miss return values",
         {
-            "load": RUN | {"cron": "@daily", "state": {"last": "0"}},
-            "total": RUN | {"cron": "@daily", "needs": ["load"], "inputs": ["load"]},
+            "load": NO_WINDOW | {"cron": "@daily", "state": {"last": "0"}},
+            "total": NO_WINDOW | {"cron": "@daily", "needs": ["load"], "inputs": ["load"]},
         },
     ),
     "a wide fan-in": Case(

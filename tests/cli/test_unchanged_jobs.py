@@ -333,7 +333,7 @@ async def test_many_warnings_do_not_make_a_job_count_as_updated(
 ) -> None:
     if limit:
         monkeypatch.setattr(unchanged_jobs, limit, 2048)
-    steps = {f"step{number}": {"task": "shell", "config": {"SCRIPT": "psql && psql\ngit log"}} for number in range(10)}
+    steps = {f"step{number}": {"task": "shell", "config": {"SCRIPT": "git log"}} for number in range(10)}
     job = json.dumps({"version": 3, "name": "old", "steps": steps})
     async with shop(tmp_path, monkeypatch) as made:
         write(made.root, {"m/old/job.yaml": job})

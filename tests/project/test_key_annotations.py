@@ -52,3 +52,13 @@ def test_these_annotations_convert_the_key(hint):
 def test_other_annotations_are_rejected(hint):
     with pytest.raises(ValueError, match="cannot be converted"):
         source(hint)
+
+
+def test_a_local_type_counts_beside_a_name_that_only_type_checkers_know():
+    class Shop(enum.Enum):
+        NORTH = "north"
+
+    def load(partition: Shop, client: list[Absent] | None = None):  # noqa: F821
+        return partition
+
+    assert sources_of(load, {"partition": {"partition": True}}, {}, ())["partition"] == {"partition": "annotated"}

@@ -6,6 +6,7 @@ import os
 import sys
 from http.client import HTTPException
 from typing import Final
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from agent.project.airflow.setups.setup import Setup
@@ -28,6 +29,8 @@ def published_constraints(setup: Setup, release: str, python: str) -> dict[str, 
     try:
         pins = _download(url)
     except (OSError, HTTPException, ValueError) as error:
+        if isinstance(error, HTTPError):
+            error.close()
         setup.note(
             f"cannot read the Airflow {release} constraints from {url} ({getattr(error, 'reason', error)}), so "
             f"packages may differ from its image. To use them, save {file} in this folder or set {SETTING} to a "
