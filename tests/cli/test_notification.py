@@ -43,7 +43,7 @@ def test_what_is_not_delivered_is_listed_with_its_reason_and_its_next_try(
 
     slack, webhook = sorted(until(tried, "both were tried").values(), key=lambda one: str(one["endpoint"]))
     assert "there is no secret NOTIFY_SLACK (nor NOTIFY_SLACK_TEAM)" in slack["error"]
-    assert (slack["state"], webhook["state"]) == ("given_up", "waiting")
+    assert (slack["state"], webhook["state"]) == ("waiting", "waiting")
     assert "Connection refused" in webhook["error"]
     shown = ask("event", "list").out
     assert "slack://#team" in shown
@@ -53,12 +53,13 @@ def test_what_is_not_delivered_is_listed_with_its_reason_and_its_next_try(
     for of_the_run in (ask("run", "show", run["id"]).out, ask("run", "explain", run["id"]).out):
         assert "slack://#team" in of_the_run
         assert "Connection refused" in of_the_run
+    assert ask("secret", "set", "NOTIFY_SLACK_TEAM", stdin="neither a token nor a URL").code == 0
     assert ask("event", "retry", slack["id"][:8], webhook["id"]).out.count("will be resent") == 2
 
     def tried_again() -> str | None:
         shown = ask("run", "show", run["id"]).out
         return shown if shown.count("given_up") == 1 else None
 
-    again = until(tried_again, "the one without a secret was given up once more")
+    again = until(tried_again, "the one with a malformed secret was given up")
     assert f"event retry {slack['id'][:8]}" in again
     assert ask("event", "retry", "0000").code == 4

@@ -22,6 +22,7 @@ WINDOWS = """
 import asyncio, getpass, os, pathlib, select, shutil, socket, subprocess, sys, tempfile  # they look at the real system
 sys.modules.update(dict.fromkeys(("fcntl", "resource", "pwd", "grp", "termios")))
 os.environ["USER"] = "me"
+shutil._rmtree_impl = shutil._rmtree_unsafe
 del select.epoll, socket.AF_UNIX
 for name in "fdatasync O_PATH O_CLOEXEC O_NONBLOCK O_DIRECTORY O_NOFOLLOW geteuid getuid fchmod".split():
     delattr(os, name)

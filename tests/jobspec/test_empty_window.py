@@ -3,7 +3,7 @@
 import pytest
 
 from agent.jobspec.bundle import Bundle, used_plugins
-from agent.jobspec.checks.empty_window import empty_window_problems
+from agent.jobspec.checks.empty_window import empty_window_problems, mentions_window
 from agent.jobspec.checks.optimus_windows import inherited_window_problems
 from agent.jobspec.file_archive import pack
 from agent.jobspec.files.job import parse_job
@@ -41,6 +41,8 @@ def test_only_reading_both_ends_of_an_empty_window_is_rejected(keys, assets, fil
     archives = [pack({path: text.encode()}, set())[0] for path, text in files.items()]
     problems = empty_window_problems(bundle, {path: text.encode() for path, text in assets.items()}, archives)
     assert [problem.check for problem in problems] == ["empty_window"] * is_rejected
+    relevant = archives if any(map(mentions_window, archives)) else []
+    assert empty_window_problems(bundle, {path: text.encode() for path, text in assets.items()}, relevant) == problems
 
 
 @pytest.mark.parametrize(("scheduler", "keys"), [("external", ["task.window.shift_by"]), ("prime", [])])

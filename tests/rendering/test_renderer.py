@@ -331,12 +331,10 @@ def test_a_shell_reads_back_what_was_quoted() -> None:
 
 
 @pytest.mark.parametrize("is_local", [True, False])
-def test_p8_the_folder_of_a_local_python_task_has_only_a_link_to_its_secrets(tmp_path: Path, is_local: bool) -> None:
+def test_p8_the_folder_of_a_python_task_has_no_secrets(tmp_path: Path, is_local: bool) -> None:
     attempt = AttemptFolder(tmp_path / "1")
     for _ in range(2):  # as after a start on a full disk
         attempt.fill(replace(compiled({}), programs={"programs/python_start.py": b""}), is_local=is_local)
-    file = attempt.directory / "in" / ".secret"
-    assert SECRET in file.read_text()
-    assert file.resolve().parent == (attempt.directory if is_local else file.parent)
+    assert not any(SECRET in file.read_text() for file in attempt.directory.rglob("*") if file.is_file())
     attempt.scrub()
-    assert [path.name for path in attempt.directory.iterdir()] == ["out"]
+    assert sorted(path.name for path in attempt.directory.iterdir()) == [".env", "out"]  # the first is empty

@@ -280,7 +280,7 @@ def _storage(agent: str, report: StorageReport, reach: Reach) -> c.StorageView:
     return c.StorageView(agent=agent, used=report.ratios, evictions=report.evictions, stored=stored)
 
 
-@ROUTES.admin("PUT", "/api/v1/cluster/limits", "setLimits")
+@ROUTES.admin("PUT", "/api/v1/cluster/limits", "setLimits", refusals=(422,))
 async def _set_limits(request: web.Request, sent: c.LimitsBody) -> s.AppliedView:
     """Change run table limits."""
     given = msgspec.structs.asdict(sent)

@@ -36,6 +36,12 @@ def empty_window_problems(bundle: Bundle, assets: Mapping[str, bytes], archives:
     return []
 
 
+def mentions_window(archive: bytes) -> bool:
+    """Return whether the scripts in an archive of `files` may read an end of the window."""
+    scripts = script_reads.scripts_in([archive]).values()
+    return any("run.end" in text or _START.search(text) or _END.search(text) for text in scripts)
+
+
 def _reads_both_ends(task: TaskSpec, texts: Mapping[str, str], scripts: Mapping[str, str]) -> bool:
     kind = step_kind(task.config)
     if kind.kind is Kind.FUNCTION:

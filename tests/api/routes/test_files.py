@@ -183,6 +183,7 @@ async def test_p9_a_damaged_archive_starts_no_task_and_another_apply_replaces_it
     archives = lib({"a.py": "one"})
     async with prime(tmp_path) as agent:
         await agent.ok("POST", JOBS, {"specs": [spec(archives)]})
+        await agent.ended((await agent.submit())["id"])  # the first request reads the archive
         damage(tmp_path / "blobs", archives["files"]["lib"], pack({"lib/a.py": b"two"})[0])
         failed = await agent.ended((await agent.submit())["id"])
         assert (failed["state"], failed["instances"][0]["attempts"][0]["reason"]) == ("failed", "executor_error")

@@ -216,7 +216,9 @@ async def test_p8_a_team_learns_no_text_of_another_by_work_that_they_share(tmp_p
         await world.apply("ads", spec("reports", MARKER, dependencies=[{"job": "refunds"}]))
         private = {"params": {"who": f"{MARKER}!"}, "config": {"NOTE": MARKER}}
         replay, _run = await world.replay("clicks", downstream=True, reason=MARKER, **private)
-        pipeline = await world.pipeline("clicks", scope="downstream", **private)
+        pipeline = await world.pipeline(
+            "clicks", scope="downstream", **private | {"params": {"clicks:who": f"{MARKER}!"}}
+        )
         repair = (await agent.ok("POST", "/api/v1/repairs", {"reason": MARKER}))["repair"]["id"]
         await agent.ok("GET", f"/api/v1/repairs/{repair}/wait?timeout=30")
         runs = (await agent.ok("GET", "/api/v1/runs"))["runs"]
