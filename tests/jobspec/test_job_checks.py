@@ -165,3 +165,9 @@ def test_only_a_teardown_hook_can_discard_steps(hooktype, keys):
     hook = f"hooks:\n  - {{name: shell, hooktype: {hooktype}, discards_steps: true}}\n"
     parsed = parse_job(EXECUTORS.partition("hooks:")[0] + hook, "job.yaml")
     assert [problem.key for problem in parsed.problems] == keys
+
+
+def test_a_hook_without_a_name_is_not_also_reported_as_an_unknown_plugin() -> None:
+    parsed = parse_job(EXECUTORS.partition("hooks:")[0] + "hooks:\n  - {instance: tell}\n", "job.yaml")
+    assert [problem.key for problem in parsed.problems] == ["hooks[0].name"]
+    assert not [one for one in check_job(parsed.draft, {}, "job.yaml") if one.key == "hooks[0].name"]

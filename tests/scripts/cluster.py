@@ -18,7 +18,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -111,10 +111,14 @@ def started(program: Sequence[str], folder: Path) -> Iterator[Cluster]:
 
 
 def _is_ready(cluster: Cluster) -> bool:
-    with suppress(OSError):
+    try:
         cluster.request("/readyz")
-        return True
-    return False
+    except urllib.error.HTTPError as refusal:
+        refusal.close()
+        return False
+    except OSError:
+        return False
+    return True
 
 
 def _free_port() -> int:

@@ -91,6 +91,10 @@ a quantifier of another language:
   errors: [lost_braces]
 
 # comparison
+an optional param in parentheses against an empty string:
+  job: {params: {who: {required: false, pattern: '\w+'}}}
+  run: 'echo {{ if eq (.params).who "" }}all{{ end }}'
+  errors: [comparison]
 an optional param against an empty string:
   job: {params: &optional {who: {required: false, pattern: '\w+'}}}
   when: '{{ ne .params.who "" }}'

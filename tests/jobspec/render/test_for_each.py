@@ -13,6 +13,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import SpecError
+from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.params import defaults
@@ -202,3 +203,8 @@ def test_steps_with_very_many_items_get_a_warning(steps: int, keys: list[str]) -
     whole = Bundle(job=job, project="p", namespace="n", plugins=dict(BUILTIN))
     trial = try_bundle(whole, at=AT, secrets={}, assets={}, executor=None)
     assert (trial.problems, [one.key for one in trial.warnings]) == ((), keys)
+
+
+def test_a_list_that_is_too_deep_to_decode_is_rejected() -> None:
+    with pytest.raises(ValueError, match="deeper"):
+        listed("[" * 5_000_000)
