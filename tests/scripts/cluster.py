@@ -278,8 +278,8 @@ class Batch:
 
     def _logs(self, run_id: str) -> str:
         succeeded, logs, errors = self._cluster.command("logs", run_id, folder=self._folder)
-        assert succeeded, errors
-        return logs
+        assert succeeded or "never started" in errors, errors
+        return logs + errors
 
     def _repair(self, case: Case, outcome: Outcome) -> None:
         """Repair the failed day with the fixed job, and run the command that a warning suggests."""
