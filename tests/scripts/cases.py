@@ -17,7 +17,7 @@ DAY: Final = "2024-03-01"  # that a repaired job loads
 FINISHED: Final = "finished"  # the topic of a script's last line
 SLIP_SHARE: Final = 0.4  # of the seeds
 
-_SHELL_START: Final = """send() { topic=$1; shift; echo "$topic $*" >> "$OUTSIDE/sent"; }"""
+_SHELL_START: Final = r"""send() { printf '%s\n' "$*" >> "$OUTSIDE/sent"; }"""
 _PYTHON_START: Final = """\
 import os, shutil, subprocess, sys
 from pathlib import Path

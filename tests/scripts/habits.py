@@ -492,7 +492,7 @@ def gets_a_new_default(rng: Random) -> Habit:
             annotation=f'Literal["gold", "free"] = {in_function.format(default)}',
             as_text="tier",
         )
-        return _receives(value, r"\btier\b", "default")
+        return replace(_receives(value, r"\btier\b", "default"), may_warn="lower" in in_function)
 
     return replace(with_default("gold"), edited=with_default("free"))
 
