@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 AIRFLOW: Final = "apache-airflow"
 PROVIDER: Final = f"{AIRFLOW}-providers-"
 FALLBACKS: Final = {"2": "2.11", "3": "3.3"}  # what `init` chooses if a project's version is unknown or unsupported
-PYTHONS: Final = {"2": (10, 12), "3": (10, 13)}  # the minor versions of Python 3 for each major version of Airflow
+PYTHONS: Final = {"2": (10, 12), "3": (10, 14)}  # the minor versions of Python 3 for each major version of Airflow
 RUNTIMES: Final = {4: 2, 5: 3, 6: 4, 7: 5, 8: 6, 9: 7, 10: 8, 11: 9, 12: 10, 13: 11}  # Astro Runtime N has Airflow 2.M
-OLDEST: Final = {10: "2.3.0", 11: "2.6.2", 12: "2.9.0", 13: "3.1.0"}  # the first Airflow for each Python 3.N
+OLDEST: Final = {10: "2.3.0", 11: "2.6.2", 12: "2.9.0", 13: "3.1.0", 14: "3.2.0"}  # the first Airflow for Python 3.N
 BOUNDS: Final = (
     ("pandas<2.2", "3"),  # a later one cannot use SQLAlchemy 1.4
     ("numpy<2", "3"),  # that pandas was built for it
