@@ -35,7 +35,7 @@ _GITHUB_START: Final = f"""\
       - uses: actions/checkout@v7
         with: {{persist-credentials: false}}
       - uses: actions/setup-python@v7
-        with: {{python-version: "3.12"}}
+        with: {{python-version: "3.15"}}
       - run: {_INSTALL}"""
 _GITHUB: Final = f"""\
 # Variable of the repository:
@@ -118,7 +118,7 @@ variables:
   {_PACKAGE}
 +  PRIME_TASK_IMAGE: $CI_REGISTRY_IMAGE/tasks:$CI_COMMIT_SHA  # the plan and the apply read it
 default:
-  image: python:3.12
+  image: python:3.15
   before_script:
     - {_INSTALL}
 test:

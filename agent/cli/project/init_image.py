@@ -11,7 +11,7 @@ _TEXT: Final = """\
 # An image with the packages of this project's tasks, so that a container need not install them. It has no code of
 # the project, which reaches the tasks with `prime job apply --image IMAGE`.
 #   docker build --file {name} --tag IMAGE .
-# The base needs uv, and Python 3.11 or newer as python3.
+# The base needs uv, and Python 3.10 or newer as python3. uv downloads prime's own Python for the build.
 ARG BASE={base}
 FROM ${{BASE}} AS base
 # Add system packages here, and settings of uv, such as: ENV UV_DEFAULT_INDEX=https://...
@@ -24,7 +24,7 @@ WORKDIR /project
 COPY . .
 {note}
 ARG PRIME_PACKAGE="{package}"
-RUN uv venv --no-config --no-project --python python3 /opt/prime \\
+RUN uv venv --no-config --no-project --python ">=3.15" /opt/prime \\
  && uv pip install --no-config --python /opt/prime "$PRIME_PACKAGE"
 # The name in environments.yaml whose variables apply.
 ARG ENVIRONMENT={environment}

@@ -16,6 +16,7 @@ from agent.project.airflow.versions import AIRFLOW, FALLBACKS, PYTHONS, RUNTIMES
 from prime._dag_contract import RELEASES
 
 _VERSION: Final = r"([123]\.\d+(?:\.\d+)?)"
+_LIKELY_PYTHONS: Final = (12, 13, 11, 10, 14)  # first those on which most providers and dbt releases run
 _WITH_PYTHON_8: Final = r"airflow:(?:slim-)?2\.[0-8]\.()"  # or older. The pins of that time lack wheels for 3.12
 _DEPLOYED: Final = rf"""(?i)(?:composer-[\d.]+-airflow-|airflow_?version["']?\s*[=:]\s*["']?){_VERSION}"""
 
@@ -86,8 +87,7 @@ def choose_python(setup: Setup, declared: Declared, airflow: str) -> str:
         (r"(?:airflow:(?:slim-)?(?:2\.(?:9|1\d)|3)\.|runtime:(?:1[23]\.|3\.\d+-))()", image),
     )
     lowest, highest = PYTHONS[airflow[0]]
-    present = min(max(sys.version_info.minor, lowest), highest)
-    minor = present
+    minor = 0
     why = ""
     for pattern, source in named:
         if found := re.search(pattern, source.text):
@@ -95,10 +95,17 @@ def choose_python(setup: Setup, declared: Declared, airflow: str) -> str:
             minor = min(max(wanted, lowest), highest)
             why = f"{source.file} {'has' if found[1] else 'seems to have'} Python 3.{wanted}"
             break
-    if minor != sys.version_info.minor and not children.has_python(f"3.{minor}"):
-        why = f"{why or 'Airflow needs another Python'}, but 3.{minor} is not available here"
-        minor = present
+    if minor and not _is_available(minor):
+        why = f"{why}, but 3.{minor} is not available here"
+        minor = 0
+    if not minor:
+        supported = [one for one in (sys.version_info.minor, *_LIKELY_PYTHONS) if lowest <= one <= highest]
+        minor = next(filter(_is_available, supported), supported[0])
     if not why and minor == sys.version_info.minor:
         return ""
     setup.note(f"{why or 'no Python version was found'}; tasks use 3.{minor}")
     return f"3.{minor}"
+
+
+def _is_available(minor: int) -> bool:
+    return minor == sys.version_info.minor or children.has_python(f"3.{minor}")
