@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
 import pytest
@@ -44,7 +43,7 @@ report:
       dependencies: [count]
 """
 FILES = {
-    "Dockerfile": f"FROM apache/airflow:{VERSIONS[-1]}-python3.{sys.version_info.minor}\n"
+    "Dockerfile": f"FROM apache/airflow:{VERSIONS[-1]}\n"
     "ENV SCARF_NO_ANALYTICS=true\n",  # both packages would report their use
     "compose.yaml": """\
 services:
