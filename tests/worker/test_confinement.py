@@ -41,8 +41,11 @@ async def put_policy(
 
 
 async def first_end(agent: Prime, run: Any) -> tuple[str | None, str]:
-    await agent.until(lambda: [one for one in attempts(agent, run) if not one.open])
-    return attempts(agent, run)[0].reason, attempts(agent, run)[0].message
+    """Return how a run's first attempt ends. The API also knows a run that has moved to the history already."""
+    run_id = run["id"]
+    await agent.until(lambda: not agent.replica.run(run_id) or not all(one.open for one in attempts(agent, run)))
+    first = (await agent.ok("GET", f"/api/v1/runs/{run_id}"))["run"]["instances"][0]["attempts"][0]
+    return first["reason"], first["message"] or ""
 
 
 @in_loop
