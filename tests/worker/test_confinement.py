@@ -41,11 +41,14 @@ async def put_policy(
 
 
 async def first_end(agent: Prime, run: Any) -> tuple[str | None, str]:
-    """Return how a run's first attempt ends. The API also knows a run that has moved to the history already."""
-    run_id = run["id"]
-    await agent.until(lambda: not agent.replica.run(run_id) or not all(one.open for one in attempts(agent, run)))
-    first = (await agent.ok("GET", f"/api/v1/runs/{run_id}"))["run"]["instances"][0]["attempts"][0]
-    return first["reason"], first["message"] or ""
+    def is_in_history() -> bool:
+        return agent.replica.run(run["id"]) is None
+
+    await agent.until(lambda: is_in_history() or [one for one in attempts(agent, run) if not one.open])
+    if is_in_history():  # it has ended before this first looked
+        first = (await agent.ended(run["id"]))["instances"][0]["attempts"][0]
+        return first["reason"], first["message"] or ""
+    return attempts(agent, run)[0].reason, attempts(agent, run)[0].message
 
 
 @in_loop
