@@ -184,9 +184,12 @@ def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]
     if sys.version_info >= (3, 14):
         from annotationlib import Format
 
-        values = inspect.signature(function, annotation_format=Format.FORWARDREF).parameters
-        texts = inspect.signature(function, annotation_format=Format.STRING).parameters
-        return {name: texts[name] if "ForwardRef(" in repr(one.annotation) else one for name, one in values.items()}
+        evaluated = inspect.signature(function, annotation_format=Format.FORWARDREF).parameters
+        as_strings = inspect.signature(function, annotation_format=Format.STRING).parameters
+        return {
+            name: as_strings[name] if "ForwardRef(" in repr(parameter.annotation) else parameter
+            for name, parameter in evaluated.items()
+        }
     else:
         return inspect.signature(function).parameters
 
