@@ -182,6 +182,8 @@ class Renderer:
         call = partial(copy_context().run, function, *args, **kwargs)
         work = asyncio.get_running_loop().run_in_executor(self._threads, call)
         work.add_done_callback(ended)
+        if work.done():  # awaiting it would not yield, so a loop of such calls would block all other requests (P12)
+            await asyncio.sleep(0)
         try:
             return await asyncio.shield(work)
         except asyncio.CancelledError:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import io
 import os
 import re
 import subprocess
 import tarfile
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -55,6 +56,24 @@ async def test_a_namespaces_secret_takes_the_place_of_the_projects(tmp_path: Pat
         assert dict(opened) == {"A": SECRET, "B": "the project's alone"}
         assert len(opened) == 2
         assert dict(OpenedSecrets(keyring, encrypted_secrets(table, "p", "x")))["A"] == "of the project"
+
+
+@in_loop
+async def test_p12_work_that_ends_before_it_is_awaited_still_gives_others_their_turn(tmp_path, monkeypatch):
+    submit = ThreadPoolExecutor.submit
+
+    def submit_and_wait(threads, *args):
+        work = submit(threads, *args)
+        wait([work])
+        return work
+
+    async with prime(tmp_path) as agent:
+        turns = []
+        asyncio.get_running_loop().call_soon(turns.append, "other")
+        with monkeypatch.context() as patch:
+            patch.setattr(ThreadPoolExecutor, "submit", submit_and_wait)
+            turns.append(await agent.service.context.renderer.in_thread("p", str, "own"))
+        assert turns == ["other", "own"]
 
 
 @in_loop
