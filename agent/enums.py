@@ -53,5 +53,6 @@ class Overlap(StrEnum):
 
     ALLOW = "allow"  # it begins anyway
     QUEUE = "queue"  # it waits for a place, behind runs that were accepted before it
+    LATEST = "latest"  # it waits too, but a scheduled run gives up its place in the queue to a later tick
     SKIP = "skip"  # it ends at once as skipped
     CANCEL_PREVIOUS = "cancel_previous"  # older runs are cancelled, and it waits until they have ended (P3)

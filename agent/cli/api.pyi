@@ -732,6 +732,7 @@ class FailingJobView(TypedDict, closed=True):
     command: str
     output: str
     exception: str
+    stuck_run: str | None
 
 class FamilyStateView(TypedDict, closed=True):
     project: str

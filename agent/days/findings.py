@@ -168,7 +168,8 @@ async def _failing_jobs(sources: Sources, question: Question, report: ProblemRep
 
     def is_selected(path: str) -> bool:
         project, name = job_of(path)
-        names = (name, table.rows.triggered[path].starts.target or name)  # a job's problems include its watcher's
+        row = table.rows.triggered.get(path)
+        names = (name, (row and row.starts.target) or name)  # a job's problems include its watcher's
         return any(question.scope.has(table, f"{project}/{one}") for one in names)
 
     paths = [path for path in failing_paths(table, now_ms) if question.reach.has_job(table, path) and is_selected(path)]
@@ -237,7 +238,7 @@ KINDS: Final = (  # the most urgent first
         name="failing_jobs",
         find=_failing_jobs,
         words=counted("failing job", "failing jobs"),
-        verdict="Some watchers or continuous jobs are failing",
+        verdict="Some jobs or watchers are not working",
         fails_check=True,
     ),
     Kind(

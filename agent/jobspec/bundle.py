@@ -34,6 +34,7 @@ from agent.jobspec.jobspec import SensorSpec as SensorSpec
 from agent.jobspec.python_calls import has_sources
 from agent.jobspec.timeline import AddedTick, FormerWindow, Part, Timeline
 from agent.jobspec.timing.window import Interval
+from agent.jobspec.window_lengths import with_window_rules
 from agent.jobspec.yaml_document import nearest
 from prime._contract import APPROVAL_OF
 
@@ -97,11 +98,6 @@ def check_asset_names(existing: Collection[str], changed: Iterable[str]) -> None
     for name in changed:
         if name not in existing:
             raise ValueError(f"the job has no asset {name!r}{nearest(name, tuple(existing))}")
-
-
-def with_window_rules(job: JobSpec) -> JobSpec:
-    """Return the job with the version whose rules apply to its window: presets always have those of version 3."""
-    return replace(job, version=3) if job.task.window is not None and job.task.window.preset else job
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -64,6 +64,7 @@ REJECTING: Final = frozenset(
         Check.IGNORED_SETTING,
         Check.SILENT_ALERT,
         Check.DROPPED_EVENTS,
+        Check.EVENT_DEPENDENCY,
         Check.LOST_TICKS,
         Check.SHARED_ITEMS,
         Check.DLT_FOLDER,

@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
-from agent.jobspec import intervals
+from agent.jobspec import intervals, window_lengths
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Era, Timeline, WindowRule
@@ -64,8 +64,8 @@ class DataWindows:
         bundle = bundle.unbatched
         job = bundle.job
         spec = bundle.preset or bundle.job.task.window
-        has_length = intervals.has_length(job, spec)
-        by_schedule = not (spec and spec.location) and (intervals.is_incremental(job, spec) or not has_length)
+        has_length = window_lengths.has_length(job, spec)
+        by_schedule = not (spec and spec.location) and (window_lengths.is_incremental(job, spec) or not has_length)
         zone = load_location(job.schedule.location) if by_schedule else intervals.zone_of(bundle)
         rule = job.version, spec, job.schedule, bundle.timetables and bundle.timeline, bundle.interval
         return DataWindows(bundle, rule, timeline or bundle.timeline, has_length, past_kind(job, bundle.preset), zone)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Final
 from zoneinfo import ZoneInfo
 
 from agent.jobspec import lookback
@@ -18,8 +17,6 @@ from agent.jobspec.timing import time_lists, window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
 from agent.util.timestamps import milliseconds, moment
-
-_SAMPLE_MS: Final = milliseconds(datetime(2020, 1, 15, tzinfo=UTC))
 
 
 def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
@@ -170,26 +167,3 @@ def _incremental(job: JobSpec, scheduled_at: datetime) -> Interval:
     if not job.schedule.interval:
         return Interval(scheduled_at, scheduled_at)
     return window.incremental(schedule_of(job), scheduled_at)
-
-
-def is_incremental(job: JobSpec, spec: WindowSpec | None) -> bool:
-    """Return whether each run of a job covers the time since the tick before. spec: its window, or its preset's."""
-    return _rule(job.version, spec, "").is_incremental
-
-
-def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
-    """Return whether the scheduled runs of a job cover any time. spec: its window, or its preset's."""
-    if is_incremental(job, spec):
-        return True
-    try:
-        start_ms, end_ms = fixed_window(WindowRule(job.version, spec or WindowSpec()), _SAMPLE_MS)
-    except ValueError:  # so long that it leaves the calendar
-        return True
-    return start_ms != end_ms
-
-
-@lru_cache(maxsize=4096)
-def fixed_window(rule: WindowRule, tick_ms: int) -> tuple[int, int]:
-    """Return the start and end of a tick's window, which must not be incremental. Raises ValueError."""
-    interval = rule.spec.parsed(rule.version).interval(moment(tick_ms))
-    return milliseconds(interval.start), milliseconds(interval.end)

@@ -203,7 +203,7 @@ class BehaviorSpec:
         needs_ticks: as written (`needed_ticks.py` has the default). UNSET is not encoded, so a job without the key
             keeps its hash.
         workspace: True if the instances of a run share a folder, else UNSET.
-        wait_for_window: True if a run also waits for the upstream ticks whose windows overlap its own, else UNSET.
+        wait_for_window: True if a run waits for the rest of a window that ends after its own time, else UNSET.
         starts_disabled: True if a new job waits for `job enable`, else UNSET.
         check_rows: False if no tick of the job is doubtful for its few rows, else UNSET.
         expect_gaps: True if the time that its schedule leaves out is no problem, else UNSET.
@@ -470,7 +470,8 @@ class CommandDependencySpec:
 class DependencySpec:
     """What must succeed before the job runs: a job (`name` or `project/name`), an HTTP request or a command.
 
-    disabled: whether to wait for ticks that get no run because the schedule of the job is disabled.
+    disabled: whether to wait for ticks that get no run because the schedule of the job is disabled. If it is
+    UNSET, `reads.Link` decides.
     """
 
     type: DependencyType = key(edit=Edit.NONE)
@@ -479,7 +480,7 @@ class DependencySpec:
     trigger_rule: TriggerRule = key(TriggerRule.ALL_SUCCESS, edit=Edit.NONE)
     on_failure: OnFailure = key(OnFailure.WAIT, edit=Edit.NONE)
     timeout_s: float = key(DEPENDENCY_TIMEOUT_S, edit=Edit.NONE)
-    disabled: WhenDisabled = key(WhenDisabled.MET, edit=Edit.NONE)
+    disabled: WhenDisabled | UnsetType = key(UNSET, edit=Edit.NONE)
     command: CommandDependencySpec | None = key(None, edit=Edit.NESTED)
 
 

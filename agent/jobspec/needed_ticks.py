@@ -7,11 +7,11 @@ from enum import Enum, auto
 from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 
-from agent.jobspec import intervals
-from agent.jobspec.bundle import with_window_rules
+from agent.jobspec import window_lengths
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, ScheduleSpec, WindowSpec
-from agent.jobspec.python_calls import has_sources, is_dag
+from agent.jobspec.python_calls import is_dag
 from agent.jobspec.timeline import BEGINNING_MS, Timeline
+from agent.jobspec.window_lengths import with_window_rules
 
 _WEEK_HOURS: Final = 168
 
@@ -40,7 +40,6 @@ class PastKind(Enum):
     DATED_DAG = auto()  # a DAG with empty intervals, whose logical dates count like windows
     FREQUENT_DAG = auto()  # such a DAG that is due more often than hourly. Only a backfill runs each of its ticks
     LATEST_BY_DEFAULT = auto()  # it has no window, and no key says what it needs
-    FUNCTION = auto()  # the same for a Python function
     REBUILD = auto()  # `needs_ticks: latest`
     CURSOR = auto()  # it has `state`, so each run fetches what the earlier ones have left
 
@@ -88,8 +87,7 @@ _RULES: Final = {
     PastKind.PRESUMED_BY_WINDOW: _Rules(False, Order.BY_OPTION, ReadThrough.NO_READER),
     PastKind.DATED_DAG: _Rules(False, Order.BY_OPTION, ReadThrough.NO_READER),
     PastKind.FREQUENT_DAG: _Rules(True, Order.BY_OPTION, ReadThrough.NO_READER),
-    PastKind.LATEST_BY_DEFAULT: _Rules(True, Order.STRICT, ReadThrough.NO_READER),
-    PastKind.FUNCTION: _Rules(True, Order.STRICT, ReadThrough.WINDOWED_READERS),
+    PastKind.LATEST_BY_DEFAULT: _Rules(True, Order.STRICT, ReadThrough.WINDOWED_READERS),
     PastKind.REBUILD: _Rules(True, Order.STRICT, ReadThrough.ALL_READERS),
     PastKind.CURSOR: _Rules(True, Order.STRICT, ReadThrough.NO_READER),
 }
@@ -105,17 +103,17 @@ def past_kind(job: JobSpec, preset: WindowSpec | None = None) -> PastKind:
         return PastKind.CURSOR if job.state else PastKind.REBUILD  # `state` implies this value
     if behavior.catch_up or behavior.depends_on_past or behavior.compare_data or behavior.batch_size:
         return PastKind.EACH_TICK
-    if intervals.has_length(job, preset or job.task.window):
+    if window_lengths.has_length(job, preset or job.task.window):
         repeats_old_ticks = behavior.when_stale is OnStale.RUN  # so its author knows that they are safe to run
         return PastKind.EACH_TICK if repeats_old_ticks else PastKind.PRESUMED_BY_WINDOW
     if job.schedule.interval and is_dag(job):
         return PastKind.FREQUENT_DAG if _is_frequent(job.schedule) else PastKind.DATED_DAG
-    return PastKind.FUNCTION if has_sources(job) else PastKind.LATEST_BY_DEFAULT
+    return PastKind.LATEST_BY_DEFAULT
 
 
-def is_whole_function(job: JobSpec) -> bool:
-    """Return whether a job is a function that needs only its latest tick by default. It can count as a build."""
-    return has_sources(job) and not job.behavior.needs_ticks and past_kind(job).closes_earlier
+def rebuilds_by_default(job: JobSpec) -> bool:
+    """Return whether a job needs only its latest tick, although no key says so. It can count as a build."""
+    return not job.behavior.needs_ticks and past_kind(job).closes_earlier
 
 
 def followed_input(project: str, job: JobSpec) -> str:

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.awaited import affected_ticks, awaited_after_ms, awaited_ticks
 from agent.jobspec.coverage.late_ticks import late_ticks, new_periods
 from agent.jobspec.data_windows import Bounds, DataWindows, last_where
-from agent.jobspec.jobspec import TriggerRule
+from agent.jobspec.jobspec import TriggerRule, WhenDisabled
 from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.timeline import END_MS, Timeline
 from agent.util.text import listed
@@ -39,12 +39,20 @@ class Link(NamedTuple):
         windows: the periods of data of these ticks, or None if they are unknown.
         strict: whether a failed upstream tick prevents the run of the dependent job.
         idle: the spans (after, through) of the upstream ticks that no schedule gives a run, and that have no data.
+        disabled: what the dependency says about the ticks that a disabled schedule leaves out, if anything.
     """
 
     timeline: Timeline
     windows: DataWindows | None = None
     strict: bool = True
     idle: Periods = ()
+    disabled: WhenDisabled | None = None
+
+    @property
+    def when_disabled(self) -> WhenDisabled:
+        """Whether a run waits for the ticks of a disabled schedule. By default it does if each has its own data."""
+        needs_each_tick = self.windows is not None and not self.windows.latest
+        return self.disabled or (WhenDisabled.WAIT if needs_each_tick else WhenDisabled.MET)
 
     @property
     def unlimited(self) -> Link:
@@ -64,14 +72,12 @@ class Reader:
         links: its direct dependencies.
         builds: the builds among its dependencies, and the builds that these depend on.
         all_rules: False applies only rule 1, like the releases that knew no builds.
-        reads_late: whether a tick also reads the later ticks that complete its window (rule 2).
     """
 
     own: DataWindows
     links: Mapping[JobKey, Link]
     builds: Mapping[JobKey, Reader] = field(default_factory=dict)
     all_rules: bool = True
-    reads_late: bool = False
 
     @property
     def reads_all_earlier(self) -> bool:
@@ -79,8 +85,13 @@ class Reader:
         return self.own.latest and self.all_rules
 
     @property
-    def waits_for_window(self) -> bool:
-        """Whether a run waits for all upstream ticks that have data of its window."""
+    def reads_late(self) -> bool:
+        """Whether a tick also reads the later ticks that complete its window (rule 2)."""
+        return self.own.has_length and self.all_rules
+
+    @property
+    def awaits_open_window(self) -> bool:
+        """Whether a run waits for the rest of a window that ends after its own time, such as "today"."""
         return bool(self.own.bundle.job.behavior.wait_for_window)
 
     @cached_property
@@ -136,7 +147,8 @@ class Read(NamedTuple):
     Attributes:
         ticks: the upstream ticks that it reads.
         awaited: those of `ticks` that a scheduled run waits for.
-        of_window: those of `ticks` with data of the reader's window, or all of them if none has such data.
+        of_window: those of `ticks` with data of the reader's window, or all of them if none has such data. A run
+            gets their returned values.
         until_ms: the tick reads no upstream tick that is later than this.
         direct: False if it reads the job through builds.
         late: the ticks after `until_ms` that bring data which its window lacked. They need not be due yet.
@@ -156,21 +168,21 @@ class Read(NamedTuple):
         return self.ticks + self.late
 
 
-def takes_whole(reader: DataWindows, below: DataWindows, function: str) -> bool:
-    """Return whether a reader treats a Python function without a window as a build, whose newest run has all data.
+def takes_whole(reader: DataWindows, below: DataWindows, name: str) -> bool:
+    """Return whether a reader treats a job without a window as a build, whose newest run has all data.
 
-    A reader with a window does so, unless the function's values are requested tick by tick, as `prime.Ticks`.
+    A reader with a window does so, unless that job's values are requested tick by tick, as `prime.Ticks`.
 
     Args:
         reader: the job for which this is decided.
-        below: the job that depends directly on the function. That is the reader, or a build between the two.
-        function: the name of the function's job.
+        below: the job that depends directly on that job. That is the reader, or a build between the two.
+        name: the name of that job.
     """
-    return reader.has_length and function not in jobs_read_by_tick(below.bundle.job)
+    return reader.has_length and name not in jobs_read_by_tick(below.bundle.job)
 
 
 def doubt_of_build(build: Reader) -> str:
-    """Return a warning if a function counts as a build but probably has only one day's data, or else "".
+    """Return a warning if a job counts as a build but probably has only one day's data, or else "".
 
     An example is `clean(orders)` without a window, where `orders` returns the rows of one day.
     """
@@ -212,7 +224,7 @@ def direct_read(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read
     Ticks are chosen in two ways. Take a report on 6 March at 04:00 with the data of 5 March, below an hourly load:
 
     - By time, it reads the 24 loads up to 6 March at 04:00.
-    - By window, it reads the 24 loads with data of 5 March. It waits for these only with `wait_for_window`.
+    - By window, it reads the 24 loads with data of 5 March.
 
     Raises ValueError if the run would have to wait for more than `at_most` ticks.
     """
@@ -226,21 +238,11 @@ def direct_read(reader: Reader, key: JobKey, tick_ms: int, at_most: int) -> Read
     ticks = tuple(sorted({*by_time, *by_window}))
 
     if len(ticks) <= at_most:
-        awaited = ticks if reader.waits_for_window else by_time
-        return Read(key, ticks, awaited, of_window=of_window or ticks, until_ms=until_ms)
-    if reader.waits_for_window:
+        return Read(key, ticks, awaited=ticks, of_window=of_window or ticks, until_ms=until_ms)
+    if awaits_later_tick or key in reader.value_inputs:
         raise ValueError(f"the window of {timestamp(tick_ms)} has the data of more than {at_most} of its ticks")
-    # There are too many ticks, but the run does not await those of its window, so leave these out.
+    # There are too many ticks, so wait only for the latest ones.
     return Read(key, by_time, awaited=by_time, of_window=by_time, until_ms=until_ms)
-
-
-def value_ticks(reader: Reader, read: Read) -> tuple[int, ...]:
-    """Return the ticks of a direct dependency whose returned values a run gets as its input.
-
-    With `wait_for_window`, these are the ticks with data of its window. Otherwise they are those that it awaits by
-    time.
-    """
-    return read.of_window if reader.waits_for_window else read.awaited
 
 
 def sources(reader: Reader, tick_ms: int, at_most: int, jobs: Container[JobKey] | None = None) -> Iterator[Read]:
@@ -397,7 +399,7 @@ def _closest(
 def _ticks_by_time(
     reader: Reader, link: Link, tick_ms: int, of_window: tuple[int, ...], at_most: int
 ) -> tuple[int, ...]:
-    """Return the upstream ticks that a tick awaits even without `wait_for_window`. Raises ValueError as `direct_read`.
+    """Return the upstream ticks that a tick awaits because of their times. Raises ValueError as `direct_read`.
 
     The time of an added tick says little about its data. If one of two ticks is added, their windows decide.
     """
@@ -460,18 +462,19 @@ def _key_period(own: DataWindows, link: Link) -> Periods | None:
 def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
     """Return the time up to which a tick reads the ticks of a direct dependency.
 
-    That is usually its own time. But with `wait_for_window`, a report on 6 March at 02:00 waits for the load of its
-    day at 03:00, and the result is then 03:00. That load must be due before the report's next tick (rule 2).
+    That is usually its own time. But a report on 6 March at 02:00 waits for the load of its day at 03:00, and the
+    result is then 03:00. That load must be due before the report's next tick (rule 2).
     """
     own = reader.own
     due_ms = own.timeline.due_ms(tick_ms)
     link = link.unlimited
     upstream = _comparable(own, link.windows)
-    may_await_later_tick = reader.all_rules and reader.waits_for_window
-    if upstream is None or not may_await_later_tick:
+    if upstream is None or not reader.reads_late:
         return due_ms
 
     start_ms, end_ms = own.at(tick_ms)
+    if end_ms > due_ms and not reader.awaits_open_window:  # as with "today": its author expects only a part of the data
+        return due_ms
     last_due_ms = link.timeline.regular.latest_ms(due_ms)
     if last_due_ms is not None:
         _loaded_from_ms, loaded_until_ms = upstream.at(last_due_ms)
@@ -491,7 +494,7 @@ def _until_ms(reader: Reader, link: Link, tick_ms: int) -> int:
 def _late_windows(reader: Reader, key: JobKey) -> DataWindows | None:
     """Return the windows of an upstream job if its later ticks can complete the window of a reader's tick."""
     link = reader.links.get(key) or reader.behind_builds.get(key)
-    if link is None or not (reader.reads_late and reader.waits_for_window):
+    if link is None or not reader.reads_late:
         return None
     upstream = _comparable(reader.own, link.windows)
     if upstream is None or upstream.latest or reader.own.latest:  # a job that replaces all its data has no periods

@@ -15,6 +15,7 @@ from agent.runtable.rows.schedule_rows import OffReason, OnStale
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
+from agent.runtable.ticks import rewrites
 from agent.runtable.ticks.record_limits import unvouched_ms
 from agent.runtable.ticks.tick_data import Reading, changed_at, has_newer_data
 from agent.runtable.ticks.tick_record import state_of
@@ -114,11 +115,13 @@ def has_changed_up_to(table: Table, key: JobKey, until_ms: int, index: int, read
 
     It searches the job's known ticks, or the runs that have ended since the index, whichever are fewer.
     """
+    if any(one.after_ms < until_ms for one in rewrites.since(table, *key, index)):
+        return True
     known_ticks = table.past.within(key, NEVER, until_ms)
     entries_since = table.rows.index - index
     if len(known_ticks) <= entries_since:
         return changed_at(table, key, known_ticks, readings) > index
-    recent_ticks = (tick_ms for tick_ms in ticks_ended_since(table, key, index) if tick_ms <= until_ms)
+    recent_ticks = [tick_ms for tick_ms in ticks_ended_since(table, key, index) if tick_ms <= until_ms]
     return changed_at(table, key, recent_ticks, readings) > index
 
 

@@ -79,7 +79,7 @@ def _read_through(table: Table, key: JobKey) -> ReadThrough:
         return ReadThrough.NO_READER
     if not schedule.terms.scheduled:
         return ReadThrough.NO_READER
-    kind = PastKind.REBUILD if schedule.terms.supersedes else PastKind.FUNCTION
+    kind = PastKind.REBUILD if schedule.terms.supersedes else PastKind.LATEST_BY_DEFAULT
     return kind.read_through
 
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Final
 from zoneinfo import ZoneInfo
 
@@ -38,6 +38,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
+from agent.runtable.ticks import rewrites
 from agent.runtable.ticks.tick_data import Reading, changed_at
 from agent.util.pacing import Steps
 from agent.util.time_sets import Periods, union
@@ -348,7 +349,7 @@ def find_news(
         readings = readings_of_builds(table, job.reader, source)
         if source in job.reader.links:
             readings.append(own_reading)
-        changed = _changed_ticks(table, source, seen.index, readings)
+        changed = _changed_ticks(table, source, windows, seen.index, readings)
         news.seen[path_of(source)] = _advanced(seen, changed, read_at[source])
         if planned is not None:
             changed |= dict.fromkeys(planned.get(source, ()), FOR_EVER)  # they change after all that has happened
@@ -402,7 +403,9 @@ def _seen_at_first(table: Table, source: JobKey, windows: DataWindows, stored: L
     return Seen(stored.index, min(newest_ms, stored.at_ms))
 
 
-def _changed_ticks(table: Table, job: JobKey, index: int, readings: Sequence[Reading]) -> dict[int, int]:
+def _changed_ticks(
+    table: Table, job: JobKey, windows: DataWindows, index: int, readings: Sequence[Reading]
+) -> dict[int, int]:
     """Return the ticks of a job whose data has changed after a log index, each with the index of its last change.
 
     An unchanged run counts only if it overlaps one of the `readings`.
@@ -417,7 +420,8 @@ def _changed_ticks(table: Table, job: JobKey, index: int, readings: Sequence[Rea
         # An unfinished run may have ended before, and been retried.
         of_unfinished = {rows.runs[run_id].scheduled_at_ms for run_id in table.listing.newest(*job)}
         ticks = of_unfinished.union(ticks_ended_since(table, job, index))
-    indexes = {tick_ms: changed_at(table, job, (tick_ms,), readings) for tick_ms in ticks}
+    spans = (windows.timeline.within(one.after_ms, one.through_ms) for one in rewrites.since(table, *job, index))
+    indexes = {tick_ms: changed_at(table, job, (tick_ms,), readings) for tick_ms in chain(ticks, *spans)}
     return {tick_ms: at for tick_ms, at in indexes.items() if at > index}
 
 

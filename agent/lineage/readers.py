@@ -80,8 +80,6 @@ class Readers:
 
         A link is `strict` if a failure of the upstream job prevents the run.
         """
-        # Such a tick also counts as a reader of the later upstream ticks that complete its window.
-        reads_late = bool(bundle.job.behavior.wait_for_window)
         links = {}
         for dependency in bundle.dependencies:
             key = keys.get(dependency.job)
@@ -92,8 +90,8 @@ class Readers:
             is_strict = dependency.trigger_rule in STRICT
             schedule = schedule_of(self._table, key)
             idle = _idle_spans(record_of(self._table, key).states, NEVER if schedule is None else schedule.since_ms)
-            links[key] = Link(timeline, windows, strict=is_strict, idle=idle)
-        return Reader(own, links, reads_late=reads_late)
+            links[key] = Link(timeline, windows, strict=is_strict, idle=idle, disabled=dependency.disabled or None)
+        return Reader(own, links)
 
     async def _with_builds(self, reader: Reader) -> Reader:
         """Return a reader with its `builds`: those among its dependencies, those among theirs, and so on."""
@@ -128,10 +126,9 @@ class Readers:
             return False
         if job_links.is_written_build(self._table, key):  # its user has written `needs_ticks: latest`
             return True
-        # It is a function without a window. That is a build for a reader with a window, unless its values are taken
-        # tick by tick.
-        _project, function = key
-        return takes_whole(reader.own, dependent.own, function)
+        # It has no window. That is a build for a reader with a window, unless its values are taken tick by tick.
+        _project, name = key
+        return takes_whole(reader.own, dependent.own, name)
 
 
 @lru_cache(maxsize=2048)

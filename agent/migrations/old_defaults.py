@@ -19,17 +19,19 @@ from agent.jobspec.files.plugin import SHELL
 from agent.jobspec.files.retry import inherits_count
 from agent.jobspec.files.window_zone import with_window_zone
 from agent.jobspec.instances import tasks_of, written_instances
-from agent.jobspec.intervals import has_length, rule_of
+from agent.jobspec.intervals import rule_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import HookSpec, JobSpec, ParamType, StepSpec, TaskSpec
 from agent.jobspec.project_files import is_inline
 from agent.jobspec.python_calls import has_argument, has_sources, is_dag, is_from_airflow
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
+from agent.jobspec.window_lengths import has_length
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_attempts import may_leave_processes, may_mask_artifacts
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
+from agent.migrations.old_schedules import may_await_open_window, may_overlap_refreshes, may_pass_disabled_job
 from agent.migrations.old_shell import with_old_shell
 from agent.migrations.old_warehouses import (
     may_build_scratch_database,
@@ -295,6 +297,24 @@ _OF_LEVEL_27: Final = (
         "a job with `after` takes the window and time zone that it lacks from that job, and then needs every tick",
         "set its own window and `location`, or `window: null`",
         lambda bundle: bool(bundle.job.schedule.after),
+    ),
+    Change(
+        "serial_refreshes",
+        "a scheduled job without a window runs one at a time, and queues only its latest tick",
+        "set `behavior: {overlap: allow}`",
+        may_overlap_refreshes,
+    ),
+    Change(
+        "awaits_disabled_jobs",
+        "a run waits for the ticks that a disabled upstream job leaves out, if that job needs every tick",
+        "set `disabled: met` on the dependency",
+        may_pass_disabled_job,
+    ),
+    Change(
+        "open_window_not_awaited",
+        "a run whose window ends after its scheduled time does not wait for later upstream ticks",
+        "set `behavior: {wait_for_window: true}`",
+        may_await_open_window,
     ),
     Change(
         "steps_inherit_task",

@@ -150,7 +150,8 @@ class Followers:
                 raise _Unknown(f"{message}; {self._cure(file, 'window')}", Severity.WARNING)
             names = ("preset",) if followed.window.preset else _OF_WINDOW  # a blank one replaces a shared default
             window = {name: getattr(followed.window, name) for name in names}
-            keys["behavior"] = {**({} if job.has_state else _NEEDS_ALL), "wait_for_window": True}
+            if not job.has_state:
+                keys["behavior"] = _NEEDS_ALL
         zone = self._zone(followed)
         if "time zone" in lacking and (zone != job.zone or followed.window.location):
             keys["schedule"] = {"location": zone}

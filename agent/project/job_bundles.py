@@ -10,6 +10,7 @@ from hashlib import sha256
 from typing import Final
 
 from agent.jobspec import bundle as bundles
+from agent.jobspec import window_lengths
 from agent.jobspec.bundle import EXECUTOR_KEY, Bundle
 from agent.jobspec.checks.job_checks import (
     relocate,
@@ -50,7 +51,7 @@ def bundle_of(folder: Folder, job: FolderJob, spec: JobSpec, values: Mapping[str
     preset = bundles.find_preset(folder.presets, window.preset) if window is not None else None
     config = {**project.config, **(scope.config if scope is not None else {})}
     return Bundle(
-        job=bundles.with_window_rules(spec),
+        job=window_lengths.with_window_rules(spec),
         project=project.name,
         namespace=job.namespace,
         plugins=bundles.used_plugins(spec, _usable_plugins(folder)),

@@ -364,10 +364,19 @@ class Table:
     def _index_family(self, run_id: str, row: Run | FinishedRow) -> None:
         self.awaiting.add_run(run_id, row)
         self.past.add(row)
-        if row.changed_index and row.changed_index > self.changed.get((row.project, row.job), 0):
-            self.changed[row.project, row.job] = row.changed_index
+        self._note_data_change((row.project, row.job), row.changed_index)
         if row.pipeline:
             self.pipelines.setdefault(row.pipeline, set()).add(run_id)
+
+    def _note_data_change(self, job: tuple[str, str], index: int) -> None:
+        if index > self.changed.get(job, 0):
+            self.changed[job] = index
+
+    def _forget_changes(self, project: str, job: str) -> None:
+        """Drop a job from `changed` unless a known run or a rewrite still refers to its entry."""
+        record = self.rows.records.get(f"{project}/{job}")
+        if (project, job) not in self.past.ticks and not (record and record.rewrites):
+            self.changed.pop((project, job), None)
 
     def remove_run(self, run: Run) -> None:
         """Remove a run that has ended from the table."""
@@ -463,8 +472,7 @@ class Table:
         if row.origin in DERIVED_TICK_ORIGINS and self.rows.ticks.get(tick) == run_id:
             del self.rows.ticks[tick]
         self.past.remove(row)
-        if (row.project, row.job) not in self.past.ticks:
-            self.changed.pop((row.project, row.job), None)
+        self._forget_changes(row.project, row.job)
         return self.past.waiters(row)
 
     def add_event(self, event: Event) -> None:
@@ -621,13 +629,16 @@ class Table:
             records[key] = row
         else:
             records.pop(key, None)
+            self._forget_changes(*key.split("/", 1))
 
     def _index_record(self, key: str, old: TickRecord | None, new: TickRecord | None) -> None:
         self.size(f"record/{key}", new)
         self.unfilled.discard(key)
         if new is not None and not new.filled:
             self.unfilled.add(key)
-        project = key.partition("/")[0]
+        project, _, job = key.partition("/")
+        if new is not None and new.rewrites:
+            self._note_data_change((project, job), new.rewrites[-1].index)
         if old is not None:
             for name in {former.name for former in old.names}:
                 self.renamed[f"{project}/{name}"].remove(key)

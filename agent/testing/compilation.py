@@ -256,8 +256,7 @@ class Compilation:
         at_ms = milliseconds(self._case.at)
         spec = self._index.with_ticks(job.spec)
         try:
-            waits = self._bundle.job.behavior.wait_for_window
-            above = DataWindows.of(bundle_of(self._index.folder, job.source, spec, {})) if waits else None
+            above = DataWindows.of(bundle_of(self._index.folder, job.source, spec, {}))
             reader = Reader(DataWindows.of(self._bundle), {(project, name): Link(Timeline.of(spec.schedule), above)})
             ticks = direct_read(reader, (project, name), at_ms, TICKS_MAX).awaited
         except ValueError as error:

@@ -98,7 +98,7 @@ async def test_a_job_with_steps_passes_the_outputs_of_each_and_has_the_value_of_
 @in_loop
 async def test_a_report_that_waits_for_its_window_gets_only_the_days_of_that_window(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
-        found, behavior = passing_values(house), {"needs_ticks": "all", "wait_for_window": True}
+        found, behavior = passing_values(house), {"needs_ticks": "all"}
         wednesday, week = {"start_date": "2024-01-10", "interval": "@once"}, {"window": {"size": "1w"}}
         report = job("report", "load", task=week, version=3, schedule=wednesday, behavior=behavior, inputs=["load"])
         await house.apply(job("load", days=20, behavior={"needs_ticks": "all"}), report)

@@ -76,6 +76,7 @@ def test_an_import_writes_a_valid_private_project_and_both_crontabs(run_import, 
     assert poll["metadata"]["scheduler"]["constraints"] == {"host": "web1-3fa2", "user": "deploy"}
     assert poll["notify"] == ["slack://#ops"]
     behavior = {"starts_disabled": True, "needs_ticks": "latest", "start_within": "2m", "on_agent_lost": "fail"}
+    behavior["overlap"] = "allow"
     assert (poll["behavior"], export["behavior"]) == (behavior, behavior | {"start_within": "5m"})
     specs = [find_job(load_folder(folder), name)[1] for name in ("export", "poll")]
     assert [spec.behavior.start_within_s for spec in specs] == [300, 120]

@@ -63,7 +63,7 @@ def test_a_job_takes_its_missing_window_and_zone_from_any_file(folder: Path) -> 
         "without": "2026-03-02T02:00:00+09:00",
         "of-yaml": "2026-02-28T00:00:00+09:00",
     }
-    assert (jobs["third"].behavior.needs_ticks, jobs["third"].behavior.wait_for_window) == ("all", True)
+    assert jobs["third"].behavior.needs_ticks == "all"
     assert (jobs["second"].schedule.after, [one.job for one in jobs["second"].dependencies]) == (
         "first",
         ["changes", "first"],

@@ -55,6 +55,9 @@ FAULTY = {
         "a.txt", {"load": RUN | {"files": ["a.txt"], "assets": {"a.txt": "a"}}}, {"a.txt": "b"}
     ),
     "a password": Case("password", {"load": RUN | {"files": ["db.txt"]}}, {"db.txt": "postgres://me:Xk29fjq81@db/a"}),
+    "a weekday load": Case("no run covers", {"load": DAILY | {"cron": "0 2 * * MON-FRI"}}),
+    "a follower's gap": Case("no run covers", {"load": DAILY, "total": RUN | {"after": "load", "window": "1h"}}),
+    "a wait for events": Case("event_dependency", {"load": ON_EVENTS, "total": DAILY | {"needs": ["load"]}}),
     "a consumed batch": Case(
         "consumes", {"load": DAILY | {"batch_size": 9}, "total": DAILY | {"needs": ["load"], "inputs": ["load"]}}
     ),
@@ -71,7 +74,7 @@ DOUBTFUL = {
     "a key without effect": Case("no effect", {"load": RUN | {"behavior": {"disable_after": 3}}}),
     "an asset's encoding": Case("line end", {"load": RUN | {"assets": {"a.sh": "true\r\n"}}}),
     "a notification": Case("cannot be rendered", {"load": RUN | {"behavior": {"webhook": [BAD_WEBHOOK]}}}),
-    "a gap": Case("no run covers", {"load": DAILY | {"window": "1h"}}),
+    "an early run": Case("no run covers", {"load": DAILY | {"task": {"window": {"shift_by": "1d"}}}}),
     "a script": Case("missing_repository", {"load": {"run": "git log"}}),
     "a family's SQL": Case(
         "totals", {"load": {"cron": "@daily", "start": "2099-01-01", "partitions": ["eu"], "task": DELETES_ALL}}
@@ -81,17 +84,15 @@ DOUBTFUL = {
     "an unsent .env": Case(
         "unsent_dotenv", {"load": {"run": ". ./.env; load $URL", "files": ["a.txt"]}}, {"a.txt": "", ".env": "URL=a\n"}
     ),
-    "a follower's gap": Case("no run covers", {"load": DAILY, "total": RUN | {"after": "load", "window": "1h"}}),
     "a follower of a manual job": Case("no schedule", {"load": RUN, "total": NO_WINDOW | {"after": "load"}}),
     "a long chain": Case("beyond the limit", {"job0": DAILY} | CHAIN),
     "an early reader": Case(
         "do not wait",
         {
-            "load": DAILY | {"cron": "0 5 * * *"},
-            "total": DAILY | {"needs": ["load"], "behavior": {"wait_for_window": False}},
+            "load": DAILY | {"cron": "0 5 * * *", "task": {"window": {"shift_by": "-1d"}}},
+            "total": DAILY | {"needs": ["load"]},
         },
     ),
-    "a wait for events": Case("event_dependency", {"load": ON_EVENTS, "total": DAILY | {"needs": ["load"]}}),
     "late events": Case("late_events", {"load": ON_EVENTS | {"writes": CLICKS}, "total": DAILY | {"reads": CLICKS}}),
     "a reader of a lookback": Case("stale", {"load": DAILY | {"lookback": "3d"}, "total": DAILY | {"needs": ["load"]}}),
     "a rolling load": Case("never rereads", {"load": DAILY | {"window": "3d"}, "total": DAILY | {"needs": ["load"]}}),

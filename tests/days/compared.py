@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections import Counter
 from dataclasses import replace
+from datetime import datetime
 
 from prime._contract import DATA_MAGIC, SKIPPED
 from prime._data_report import ROWS, DataReport
@@ -93,4 +94,4 @@ class ComparingProject(Project):
     async def unchanged(self, name, tick):
         """Return for each run of a tick whether it was unchanged, oldest first."""
         runs = [run for run in await self.api.runs(job=name) if hours(run["scheduled_at"]) == tick]
-        return [run["unchanged"] for run in sorted(runs, key=lambda run: run["created_at"])]
+        return [run["unchanged"] for run in sorted(runs, key=lambda run: datetime.fromisoformat(run["created_at"]))]

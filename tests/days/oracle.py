@@ -32,7 +32,6 @@ class Job:
     every: int = DAY
     values: bool = False
     today: bool = False
-    waits: bool = False
     lookback: int = 0
     on_stale: str = ""
 
@@ -60,7 +59,7 @@ SHAPES = {
     "weekly": (LOAD, BUILD, Job("report", "report", 4, ("build",), every=WEEK)),
     "due later": (
         *(Job("early", "load", 2), Job("load", "load", 5)),
-        Job("report", "report", 2, ("early", "load"), values=True, waits=True),
+        Job("report", "report", 2, ("early", "load"), values=True),
     ),
     "list": (Job("build", "build", 1), Job("report", "report", 4, ("build",), values=True)),
     "dag": (Job("load", "dag", 2, today=True), Job("report", "report", 4, ("load",), today=True)),

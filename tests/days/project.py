@@ -6,6 +6,8 @@ import asyncio
 import json
 from collections import Counter
 
+from agent.jobspec.checks import window_checks
+from tests.chaos.mutants import patched
 from tests.days.data import DAY, WEEK, Period, Table, from_output, to_output
 from tests.days.oracle import World
 from tests.days.warehouse.api import Api
@@ -24,6 +26,11 @@ def hours(text):
 
 def text_of(at):
     return f"{moment(round(FIRST_MS + at * HOUR), 'UTC'):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def accepting_gaps():
+    """Let an apply store schedules whose windows leave time out, as earlier releases did."""
+    return patched([(window_checks, "_coming_gap", lambda *_arguments: None)])
 
 
 def window_in(environment):
@@ -113,7 +120,7 @@ class Project:
             return {**spec, "steps": {"load": {"task": task.pop("name"), **task}}}
         if job.kind == "build":
             return {**spec, "task": task, "behavior": {"needs_ticks": "latest", "max_active_runs": 1}}
-        behavior = {"needs_ticks": "all", "wait_for_window": job.waits}
+        behavior = {"needs_ticks": "all"}
         if job.lookback:
             behavior["lookback"] = f"{job.lookback}h"
         if job.on_stale:

@@ -7,7 +7,7 @@ import shlex
 
 from agent.days.gaps.commands import load_command
 from tests.days.data import ALL_TIME, DAY, Table, copied, source_times
-from tests.days.project import FIRST_MS, Project, hours, text_of, window_in
+from tests.days.project import FIRST_MS, Project, accepting_gaps, hours, text_of, window_in
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR, MINUTE
 
@@ -32,20 +32,20 @@ class RowProject(Project):
         self.specs, self.above, self.windows = {}, {}, []
         self.broken, self.slow = set(), set()
 
-    def job(self, name, interval, window, *, reads="", zone="UTC", dates=None, revision=1, **behavior):
+    def job(self, name, interval, window, *, reads="", zone="UTC", dates=None, revision=1, disabled="", **behavior):
         """Define or change a job. interval: "" = it runs after the job that it reads. window: its size, or its keys."""
         window = {"size": window, "location": zone} if isinstance(window, str) else window
         own = {"interval": interval, "location": zone, "start_date": "2026-03-01", **(dates or {})}
         config = {"IMAGE": "-", "WORK": f"{name} {revision}"}
         task = {"name": "container", "executor": "sim", "config": config, "window": window}
-        behavior = {"needs_ticks": "all", "wait_for_window": bool(reads), **behavior}
+        behavior = {"needs_ticks": "all", **behavior}
         self.specs[name] = {
             "version": 3,
             "name": name,
             "owner": "me",
             "revision": revision,
             "schedule": own if interval else {"after": reads},
-            "dependencies": [{"job": reads}] if reads else [],
+            "dependencies": [{"job": reads} | ({"disabled": disabled} if disabled else {})] if reads else [],
             "task": {key: value for key, value in task.items() if value},
             "behavior": {key: value for key, value in behavior.items() if value},
         }
@@ -72,6 +72,11 @@ class RowProject(Project):
 
         return Attempt(duration_ms, int(name in self.broken), {}, ended)
 
+    async def store_with_gaps(self):
+        """Store jobs that an apply rejects for their gaps, as an earlier release could."""
+        with accepting_gaps():
+            return await self.apply()
+
     async def disable(self, name, until):
         await self.api("disableSchedules", {"jobs": [name], "reason": "maintenance"})
         await self.until(until)
@@ -97,7 +102,7 @@ class RowProject(Project):
         service = self.cluster.front.service
         for path, of_job in sorted((await service.gaps.find()).items()):
             for gaps in of_job:
-                words = shlex.split(str(load_command(self.cluster.table, path, gaps) or ""))
+                words = shlex.split(str(await load_command(self.cluster.table, service.gaps, path, gaps) or ""))
                 days = [word for word in words if word.startswith("2026-")]
                 if days:
                     chosen = {"from": days[0], "to": days[-1]}
@@ -114,6 +119,15 @@ class RowProject(Project):
         assert await self.problems() == (0, 0)
         for name in names or self.specs:
             assert self.lacking(name, start, end) == [], f"{name} lacks rows before {text_of(end)}"
+
+
+def story(test):
+    """Make a test of a coroutine function that takes a project."""
+
+    def play() -> None:
+        RowProject().play(test)
+
+    return play
 
 
 def _hours(at_ms):

@@ -28,7 +28,7 @@ async def with_a_failed_day(project):
 
 @pytest.mark.parametrize("written", [True, False])
 def test_a_plain_repair_repeats_a_build_for_its_reader_only_if_the_user_has_written_latest(monkeypatch, written):
-    monkeypatch.setattr(terms, "is_whole_function", lambda job: job.name == "build" and not written)
+    monkeypatch.setattr(terms, "rebuilds_by_default", lambda job: job.name == "build" and not written)
 
     async def story(project):
         project.more["build"] = {} if written else {"behavior": {}}
@@ -42,7 +42,7 @@ def test_a_plain_repair_repeats_a_build_for_its_reader_only_if_the_user_has_writ
 
 @pytest.mark.parametrize("between", [(), ("clean",)])
 def test_a_function_that_passes_on_the_value_of_one_day_gives_it_to_no_other_day(monkeypatch, between):
-    monkeypatch.setattr(terms, "is_whole_function", lambda job: job.name in {"build", *between})
+    monkeypatch.setattr(terms, "rebuilds_by_default", lambda job: job.name in {"build", *between})
 
     async def story(project):
         project.more = {name: {"behavior": {}} for name in ("build", *between)}

@@ -154,7 +154,7 @@ def test_with_partial_a_bad_date_rejects_only_its_own_key():
         assert [*active(shop)] == ["a"]
 
 
-YEARLY = job("trend", 6, needs=["load"], partitions=None, window="365d", behavior={"wait_for_window": True})
+YEARLY = job("trend", 6, needs=["load"], partitions=None, window="365d")
 
 
 def test_a_fan_in_that_cannot_read_a_full_set_gets_a_warning():

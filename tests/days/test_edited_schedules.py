@@ -63,10 +63,12 @@ def test_a_job_that_moved_past_midnight_still_reloads_each_day_as_in_0_26(needs_
     RowProject().play(story)
 
 
-def test_a_job_without_gap_detection_restates_all_its_rows_as_in_0_26():
+def test_a_job_without_needs_ticks_gets_a_gap_for_the_rows_that_a_narrower_window_leaves():
     async def story(p):
         await edited(p, (DAILY, "3d"), (LATER, "1d"), needs_ticks="", revision=2)
         await p.repair(stale=True, older=True)
+        assert list((await p.gaps()).values()) == [[(day(7), day(9))]]
+        await p.load("load", 7, 8, older=True)
         assert p.tables["load"].read() == dict.fromkeys(source_times(day(7), day(15)), loaded("load", 2))
 
     RowProject().play(story)

@@ -4,7 +4,7 @@ import pytest
 
 from agent.days.repair.selection import gap_ticks
 from tests.days.data import source_times
-from tests.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day
+from tests.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day, story
 from tests.days.warehouse.api import Refused
 from tests.days.warehouse.specs import PROJECT
 
@@ -14,15 +14,6 @@ pytestmark = pytest.mark.system
 TODAY = {"size": "1d", "shift_by": "1d"}
 NEW_YORK = "America/New_York"
 EVERY_NOON, MONDAY_NOON = "0 14 * * *", "0 14 * * MON"
-
-
-def story(test):
-    """Make a test of a coroutine function that takes a project."""
-
-    def play() -> None:
-        RowProject().play(test)
-
-    return play
 
 
 async def weekly_becomes_daily(p, **behavior):
@@ -144,7 +135,9 @@ async def test_the_hours_between_two_zones_are_loaded_with_a_warning_of_doubled_
 
 @story
 async def test_a_disabled_night_is_listed_and_its_backfill_makes_the_weekly_report_stale(p):
-    await p.job("load", DAILY, "1d", lookback="2d").job("weekly", MONDAY_NOON, "1w", reads="load").apply()
+    await (
+        p.job("load", DAILY, "1d", lookback="2d").job("weekly", MONDAY_NOON, "1w", reads="load", disabled="met").apply()
+    )
     await p.load("load", 2, 8)
     await p.until(day(11, 12))
     await p.disable("load", until=day(12, 12))
@@ -283,18 +276,17 @@ def test_a_plan_adds_the_newest_ticks_within_the_limit(monkeypatch) -> None:
 
 
 @story
-async def test_a_job_that_needs_all_ticks_only_by_default_has_no_gaps_and_gets_no_ticks(p):
+async def test_a_job_with_a_window_has_gaps_without_needs_ticks_and_loads_them_with_older(p):
     await weekly_becomes_daily(p, needs_ticks="")
     await p.until(day(20, 12))
+    assert await p.gaps() == {("load", "changed"): [(day(16), day(19))]}
+    assert await p.load("load", 16, 18, older=True) == days("load", 16, 17, 18)
     assert await p.gaps() == {}
-    assert await p.load("load", 16, 18, older=True) == []
-    assert any("needs_ticks: all" in note for note in p.plan["notes"])
 
 
 @story
 async def test_fridays_can_be_loaded_once_the_schedule_has_them(p):
-    (warning,) = await p.job("load", WEEKDAYS, "1d").apply()
-    assert "Friday 2026-03-13" in warning["message"]
+    await p.job("load", WEEKDAYS, "1d").store_with_gaps()
     await p.until(day(17, 12))
     assert await p.gaps() == {("load", "schedule"): [(day(13), day(15))]}
     assert await p.load("load", 13) == []
@@ -363,7 +355,7 @@ async def test_a_job_that_is_deleted_and_applied_again_keeps_the_windows_of_its_
 @story
 async def test_daily_reports_turn_stale_when_the_weekly_load_brings_their_days(p):
     p.job("load", WEEKLY, "1w").job("report", EVERY_NOON, "1d", reads="load")
-    await p.job("hasty", EVERY_NOON, "1d", reads="load", wait_for_window=False).apply()
+    await p.job("hasty", EVERY_NOON, "1d", reads="load", on_stale="ignore").apply()
     await p.until(day(15, 12))
     assert await p.problems() == (0, 0)
     await p.until(day(16, 15))
@@ -396,7 +388,7 @@ async def test_a_report_turns_stale_through_a_rebuild_when_the_weekly_load_bring
 
 @story
 async def test_a_rolling_load_outdates_only_the_reports_of_nights_without_a_load(p):
-    await p.job("load", DAILY, "3d").job("report", EVERY_NOON, "1d", reads="load").apply()
+    await p.job("load", DAILY, "3d").job("report", EVERY_NOON, "1d", reads="load", disabled="met").apply()
     await p.until(day(11, 15))
     await p.disable("load", until=day(12, 15))
     await p.until(day(14, 15))

@@ -12,7 +12,8 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant
 from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
-from tests.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day
+from tests.days.project import accepting_gaps
+from tests.days.row_project import DAILY, WEEKDAYS, WEEKLY, RowProject, day, story
 from tests.days.warehouse.specs import PROJECT
 
 pytestmark = pytest.mark.system
@@ -20,15 +21,6 @@ pytestmark = pytest.mark.system
 
 EVERY_NOON, MONDAY_NOON = "0 14 * * *", "0 14 * * MON"
 WHOLE = {}  # a job without a window
-
-
-def story(test):
-    """Make a test of a coroutine function that takes a project."""
-
-    def play() -> None:
-        RowProject().play(test)
-
-    return play
 
 
 async def apply(p):
@@ -128,8 +120,8 @@ async def test_chosen_days_narrow_an_entry_and_its_commands(p):
 @story
 async def test_a_gap_reaches_followers_and_readers_at_any_distance_also_through_a_rebuild(p):
     p.job("copy", "", "1w", reads="load").job("weekly", MONDAY_NOON, "1w", reads="copy")
-    p.job("build", "0 3 * * *", WHOLE, reads="load", needs_ticks="latest", wait_for_window=False)
-    p.job("chart", EVERY_NOON, "1d", reads="build", wait_for_window=False)
+    p.job("build", "0 3 * * *", WHOLE, reads="load", needs_ticks="latest")
+    p.job("chart", EVERY_NOON, "1d", reads="build")
     await weekly_becomes_daily(p)
     p.job("newcomer", EVERY_NOON, "1d", reads="load")
     await apply(p)
@@ -148,8 +140,9 @@ async def test_a_gap_reaches_followers_and_readers_at_any_distance_also_through_
 
 @story
 async def test_a_reader_that_leaves_out_the_same_days_has_not_read_the_gaps_of_a_schedule(p):
-    p.job("load", WEEKDAYS, "1d").job("report", "0 14 * * MON-FRI", "1d", reads="load", needs_ticks="")
-    await apply(p)
+    p.job("load", WEEKDAYS, "1d").job("report", "0 14 * * MON-FRI", "1d", reads="load", expect_gaps=True)
+    with accepting_gaps():
+        await apply(p)
     await p.until(day(24, 16))
     (entry,) = (await listed(p))["uncovered"]
     assert (entry["cause"], entry["gap_count"], entry["command"], entry["readers"]) == ("schedule", 2, "", [])
@@ -160,7 +153,8 @@ async def test_a_reader_that_leaves_out_the_same_days_has_not_read_the_gaps_of_a
 @story
 async def test_two_causes_of_one_job_are_two_entries_and_the_limit_keeps_the_one_that_can_be_loaded(p):
     p.job("load", WEEKDAYS, "1d")
-    await apply(p)
+    with accepting_gaps():
+        await apply(p)
     await p.until(day(10, 12))
     await p.disable("load", until=day(11, 12))
     await p.until(day(17, 12))

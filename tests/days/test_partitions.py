@@ -155,7 +155,7 @@ def test_a_partial_week_gets_its_invoice():
 
 
 def test_a_total_that_waits_for_later_loads_does_not_count_a_last_day_twice():
-    early = total(1, inputs=["report"], behavior={"wait_for_window": True})
+    early = total(1, inputs=["report"])
     with shop_with(LOAD, REPORT, early) as shop:
         shop.remove("globex", 4)
         shop.ran(march(6))
@@ -167,7 +167,8 @@ def test_a_total_that_waits_for_later_loads_does_not_count_a_last_day_twice():
 @pytest.mark.parametrize("why", ["all_done", "skipped", "disabled", "dismissed"])
 def test_a_total_omits_a_key_until_its_day_is_loaded(why):
     rule = "all_done" if why == "all_done" else "all_success"
-    with shop_with(LOAD, REPORT, TOTAL | {"dependencies": [{"job": "report", "trigger_rule": rule}]}) as shop:
+    dependency = {"job": "report", "trigger_rule": rule, "disabled": "met"}
+    with shop_with(LOAD, REPORT, TOTAL | {"dependencies": [dependency]}) as shop:
         shop.exits["load", "globex", 4] = SKIPPED if why == "skipped" else 1
         if why == "disabled":
             shop.do("job disable load.globex --project shop --reason unpaid")
@@ -178,6 +179,16 @@ def test_a_total_omits_a_key_until_its_day_is_loaded(why):
         shop.exits.clear()
         shop.backfill(4, 4, again=True, partitions=["globex"])
         assert shop.do("repair --all --yes") == ["total 4"]
+        assert shop.written()[4] == 440
+
+
+def test_a_total_waits_for_a_disabled_key_by_default():
+    with shop_with(LOAD, REPORT, TOTAL) as shop:
+        shop.do("job disable load.globex --project shop --reason unpaid")
+        shop.ran(march(5))
+        assert (shop.written().get(4), shop.is_green()) == (None, False)
+        shop.backfill(4, 4, partitions=["globex"])
+        shop.do("repair --all --yes")
         assert shop.written()[4] == 440
 
 

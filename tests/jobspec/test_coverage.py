@@ -264,10 +264,11 @@ def test_a_lookback_with_an_end_date_gets_a_warning() -> None:
     assert [one.severity for one in lookback_problems(replace(bundle, job=ending), "job.yaml")] == ["warning"]
 
 
-def test_only_a_job_that_says_so_needs_windows_that_cover_all_time() -> None:
+def test_a_written_window_must_cover_all_time_unless_the_job_needs_only_its_latest_tick() -> None:
     keys = ({}, {"catch_up": True}, {"needs_ticks": "latest"}, {"needs_ticks": "all"}, {"on_stale": "run"})
     judged = [windows(DAILY, behavior=behavior, size="1d").bundle for behavior in keys]
-    assert list(map(gaps.is_judged, judged)) == [False, False, False, True, True]
+    assert list(map(gaps.is_judged, judged)) == [True, True, False, True, True]
+    assert not gaps.says_all_ticks(windows(DAILY).bundle.job)
     assert not gaps.says_all_ticks(replace(judged[-1].job, state={"last": 0}))
 
 
@@ -283,10 +284,10 @@ def test_gaps_have_their_days_and_their_cause_in_words() -> None:
 
 
 def reader_of(own: DataWindows, load: DataWindows, idle: tuple = ()) -> Reader:
-    return Reader(own, {LOAD: Link(load.timeline, load, idle=idle)}, reads_late=True)
+    return Reader(own, {LOAD: Link(load.timeline, load, idle=idle)})
 
 
-REPORT = windows("0 14 * * *", behavior=WAITS, size="1d")
+REPORT = windows("0 14 * * *", size="1d")
 
 
 def late(reader: Reader, tick_ms: int) -> tuple[int, ...]:
@@ -307,7 +308,7 @@ def test_a_tick_reads_the_later_ticks_that_first_cover_its_window() -> None:
 
 def test_a_later_tick_that_only_repeats_loaded_time_is_not_late() -> None:
     twice = windows("0 2,3 * * *", size="1d", shift_by="-3d")
-    report = windows("0 14 * * *", behavior=WAITS, size="3d")
+    report = windows("0 14 * * *", size="3d")
     assert late(reader_of(report, twice), march(16, 14)) == (march(17, 2), march(18, 2), march(19, 2))
     idle = (march(17, 1), march(17, 2)), (march(17, 2) + 1, march(17, 3))
     assert late(reader_of(report, twice, idle), march(16, 14)) == (march(18, 2), march(19, 2))
@@ -315,14 +316,14 @@ def test_a_later_tick_that_only_repeats_loaded_time_is_not_late() -> None:
 
 def test_a_reader_of_a_rebuild_reads_the_later_ticks_of_the_load_too() -> None:
     marts = reader_of(windows("0 4 * * *", behavior={"needs_ticks": "latest"}), windows(WEEKLY, size="1w"))
-    report = Reader(REPORT, {MARTS: Link(marts.own.timeline, marts.own)}, {MARTS: marts}, reads_late=True)
+    report = Reader(REPORT, {MARTS: Link(marts.own.timeline, marts.own)}, {MARTS: marts})
     assert late(report, march(11, 14)) == (march(16, 2),)
     assert early_readers(report, LOAD, march(15), march(17), march(30)) == [(march(10, 14), march(15, 14))]
     assert early_readers(report, LOAD, march(10), march(11), march(30)) == []
 
 
 def test_a_follower_gets_only_the_value_of_its_own_tick_although_other_windows_overlap_it() -> None:
-    job = of(WITH_ADDED, WAITS, size="1d")
+    job = of(WITH_ADDED, size="1d")
     (read,) = reads(reader_of(job, job), march(16, 2) - 1000, 100)
     assert read.of_window == (march(16, 2) - 1000,)
     (read,) = reads(reader_of(job, job), march(16, 2), 100)
@@ -336,7 +337,7 @@ LOADS = [
     windows(DAILY),
     windows(WEEKLY, size="1w"),
 ]
-READERS = [REPORT, of(WITH_ADDED, WAITS, size="1d"), of(WITH_ADDED, size="1d"), of(WITH_ADDED, {"needs_ticks": "all"})]
+READERS = [REPORT, of(WITH_ADDED, size="1d"), of(WITH_ADDED, {"needs_ticks": "all"})]
 
 
 @pytest.mark.parametrize(("own", "load"), list(product(READERS, LOADS)))

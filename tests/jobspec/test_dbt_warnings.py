@@ -130,6 +130,7 @@ def test_the_settings_of_dbt_1_are_rejected_only_if_the_packages_pin_dbt_2(
     ],
 )
 def test_runs_that_build_the_same_models_take_turns(task: str, behavior: dict[str, object], limit: int | None) -> None:
-    keys = {"schedule": {"start_date": "2026-01-01", "interval": "0 3 * * *"}, "behavior": behavior}
-    parsed = job(json.dumps({"version": 3, "name": "models", "owner": "me", "task": {"name": task}, **keys}))
+    parsed = job(
+        json.dumps({"version": 3, "name": "models", "owner": "me", "task": {"name": task}, "behavior": behavior})
+    )
     assert parsed.behavior.max_active_runs == limit

@@ -1,4 +1,4 @@
-"""The warnings about the jobs downstream of a job that runs on events."""
+"""The checks of the jobs downstream of a job that runs on events."""
 
 from __future__ import annotations
 
@@ -45,10 +45,10 @@ def problems_of(root, load, report):
         ({"schedule": DAILY}, NEEDS | {"schedule": DAILY}, []),
     ],
 )
-def test_the_checks_only_warn(tmp_path, load, report, expected):
+def test_a_scheduled_job_that_waits_for_an_event_job_is_rejected(tmp_path, load, report, expected):
     problems = problems_of(tmp_path, load, report)
     assert [(problem.check, problem.severity) for problem in problems] == [
-        (check, Severity.WARNING) for check in expected
+        (check, Severity.ERROR) for check in expected
     ]
 
 

@@ -11,7 +11,7 @@ from tests.jobspec.windows import at, windows
 LOAD, BUILD = ("p", "load.acme"), ("p", "build")
 DAILY, HOURLY = windows("0 2 * * *", size="1d"), windows("0 * * * *", size="1h")
 TOTAL = windows("0 4 * * *", size="1d")
-EARLY_TOTAL = windows("0 1 * * *", behavior={"wait_for_window": True}, size="1d")
+EARLY_TOTAL = windows("0 1 * * *", size="1d")
 UNTIL = at("2026-03-20T00:00")
 
 

@@ -6,7 +6,8 @@ from itertools import product
 
 import pytest
 
-from agent.jobspec.needed_ticks import is_whole_function, past_kind
+from agent.jobspec.jobspec import WhenDisabled
+from agent.jobspec.needed_ticks import past_kind, rebuilds_by_default
 from agent.jobspec.reads import (
     Link,
     Reader,
@@ -16,7 +17,6 @@ from agent.jobspec.reads import (
     readers,
     reads,
     takes_whole,
-    value_ticks,
 )
 from agent.jobspec.timeline import Timeline
 from agent.util.timestamps import timestamp
@@ -25,10 +25,9 @@ from tests.jobspec.specs import job
 from tests.jobspec.windows import DAILY, DAY_MS, JOBS, UNTIL, WEEKLY, at, windows
 
 LOAD, BUILD, MARTS = ("p", "load"), ("p", "build"), ("p", "marts")
-WAITS = {"wait_for_window": True}
-EARLY = windows("0 1 * * *", behavior=WAITS, size="1d")
+EARLY = windows("0 1 * * *", size="1d")
 REPORT, NIGHTLY = windows("0 4 * * *", size="1d"), windows("0 3 * * *")
-READERS = [*JOBS, NIGHTLY, EARLY, windows("0 1 * * 1", behavior=WAITS, size="1w")]
+READERS = [*JOBS, NIGHTLY, EARLY, windows("0 1 * * 1", size="1w")]
 TICK = at("2026-03-10T04:00")
 
 
@@ -50,11 +49,14 @@ def times(ticks):
 
 
 @pytest.mark.parametrize(("below", "above"), list(product(JOBS, repeat=2)))
-def test_a_tick_reads_the_earlier_upstream_ticks_whose_windows_overlap_its_own(below, above):
+def test_a_tick_awaits_the_upstream_ticks_whose_windows_overlap_its_own(below, above):
     for tick in [*below.timeline.within(-1, UNTIL)][::19]:
         (start, end), read = below.at(tick), of_load(on(below, above), tick)
-        wanted = {up for up in above.timeline.within(-1, tick) if above.at(up)[0] < end and start < above.at(up)[1]}
-        assert ({*read.ticks}, {*read.of_window}) == ({*wanted, *read.awaited}, wanted or {*read.awaited})
+        assert tick <= read.until_ms < below.timeline.next_ms(tick)
+        due = above.timeline.within(-1, read.until_ms)
+        wanted = {up for up in due if above.at(up)[0] < end and start < above.at(up)[1]}
+        assert wanted <= {*read.awaited} == {*read.ticks}
+        assert {*read.of_window} == (wanted or {*read.awaited})
 
 
 @pytest.mark.parametrize("build", [None, NIGHTLY], ids=["direct", "through a build"])
@@ -63,7 +65,7 @@ def test_the_inverse_has_the_first_and_the_last_tick_that_reads_a_tick(below, bu
     until = at("2026-04-08T00:00")
     for above in (*JOBS[:4], NIGHTLY):
         reader = on(below, above) if build is None else through(below, build, above)
-        read = {tick: of_load(reader, tick).ticks for tick in below.timeline.within(-1, until)}
+        read = {tick: of_load(reader, tick).with_late for tick in below.timeline.within(-1, until)}
         ups = [*above.timeline.within(-1, until)]
         for up in ups[:: 1 + len(ups) // 5]:
             wanted, found = {tick for tick in read if up in read[tick]}, readers(reader, LOAD, up - 1, up, until)
@@ -71,21 +73,43 @@ def test_the_inverse_has_the_first_and_the_last_tick_that_reads_a_tick(below, bu
             assert all(any(first <= tick <= last for first, last in found) for tick in wanted)
 
 
-def test_with_wait_for_window_a_tick_awaits_its_day_although_that_is_due_later():
+def test_a_tick_awaits_its_day_although_that_is_due_later():
     reader, tick = on(EARLY, DAILY), at("2026-03-10T01:00")
     read = of_load(reader, tick)
-    assert times(read.awaited) == times(value_ticks(reader, read)) == ["03-10T02:00"]
+    assert times(read.awaited) == times(read.of_window) == ["03-10T02:00"]
     assert horizons(reader, tick) == {LOAD: at("2026-03-10T02:00")}
     assert times(of_load(replace(reader, all_rules=False), tick).awaited) == ["03-09T02:00"]
     assert times(of_load(on(EARLY, WEEKLY), tick + 3 * DAY_MS).awaited) == ["03-11T03:00"], "none after its next tick"
 
 
-def test_beyond_the_limit_a_run_cannot_wait_and_only_the_ticks_by_time_are_read():
-    waiting, tick = on(windows("0 3 * * 3", behavior=WAITS, size="1w"), DAILY), at("2026-03-11T03:00")
-    assert [len(of_load(waiting, tick, at_most).ticks) for at_most in (9, 8, 6)] == [9, 7, 1]
-    assert len(direct_read(on(WEEKLY, DAILY), LOAD, tick, 8).ticks) == 7
+@pytest.mark.parametrize(("behavior", "last"), [({}, "03-10T02:00"), ({"wait_for_window": True}, "03-11T02:00")])
+def test_a_window_that_ends_after_its_tick_is_awaited_only_on_request(behavior, last):
+    today = windows("0 4 * * *", behavior=behavior, size="1d", shift_by="1d")
+    assert times(of_load(on(today, DAILY), TICK).awaited) == [last]
+
+
+def test_beyond_the_limit_a_run_waits_only_for_the_ticks_by_time_unless_it_needs_their_values():
+    weekly, tick = windows("0 3 * * 3", size="1w"), at("2026-03-11T03:00")
+    assert [len(of_load(on(weekly, DAILY), tick, at_most).ticks) for at_most in (9, 8, 6)] == [9, 7, 1]
+    assert len(direct_read(on(weekly, DAILY), LOAD, tick, 8).awaited) == 7
+    with_values = replace(weekly, bundle=replace(weekly.bundle, job=replace(weekly.bundle.job, inputs=("load",))))
     with pytest.raises(ValueError, match="more than 8"):
-        direct_read(waiting, LOAD, tick, 8)
+        direct_read(on(with_values, DAILY), LOAD, tick, 8)
+    assert len(of_load(on(with_values, DAILY), tick, 8).ticks) == 7
+
+
+@pytest.mark.parametrize(
+    ("above", "written", "expected"),
+    [
+        (DAILY, None, WhenDisabled.WAIT),
+        (DAILY, WhenDisabled.MET, WhenDisabled.MET),
+        (NIGHTLY, None, WhenDisabled.MET),
+        (NIGHTLY, WhenDisabled.WAIT, WhenDisabled.WAIT),
+        (None, None, WhenDisabled.MET),
+    ],
+)
+def test_a_disabled_job_is_awaited_by_default_if_it_needs_every_tick(above, written, expected):
+    assert Link(Timeline(), above, disabled=written).when_disabled is expected
 
 
 def test_the_sources_of_a_tick_are_those_of_its_window_that_the_awaited_build_reads():
@@ -126,8 +150,8 @@ def test_a_function_is_a_build_for_a_reader_with_a_window_that_does_not_take_eac
     below = replace(REPORT, bundle=replace(REPORT.bundle, job=scheduled("@daily", config)))
     assert [takes_whole(REPORT, below, name) for name in ("whole", "each", "y")] == [True, False, False]
     assert not takes_whole(NIGHTLY, below, "whole")
-    assert is_whole_function(below.bundle.job)
-    assert not is_whole_function(scheduled("@daily", config, window={"size": "1d"}))
+    assert rebuilds_by_default(below.bundle.job)
+    assert not rebuilds_by_default(scheduled("@daily", config, window={"size": "1d"}))
 
 
 @pytest.mark.parametrize(("interval", "latest"), [("@daily", False), ("@hourly", False), ("*/30 * * * *", True)])

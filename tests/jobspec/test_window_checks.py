@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.checks.window_checks import window_warnings
+from agent.jobspec.checks.window_checks import window_problems
+from agent.jobspec.errors import Severity
 from agent.jobspec.jobspec import BehaviorSpec, JobSpec, NeedsTicks, ScheduleSpec, TaskSpec, WindowSpec
 from agent.jobspec.timing.time_lists import TimeList
 from tests.api.harness import in_loop, prime
@@ -24,12 +25,16 @@ ALL = BehaviorSpec(needs_ticks=NeedsTicks.ALL)
 TODAY = WindowSpec(size="1d", shift_by="1d")
 
 
-def warned(interval: str, zone: str, window: WindowSpec | None, version: int = 3, behavior=None, **dates) -> list[str]:
+def problems_of(interval, zone, window, version=3, behavior=None, **dates):
     schedule = ScheduleSpec(interval=interval, location=zone, **{"start_date": "2026-01-01", **dates})
     job = JobSpec(version=version, name="job", owner="me", schedule=schedule, task=TaskSpec(name="a", window=window))
-    job = replace(job, behavior=behavior or BehaviorSpec())
+    job = replace(job, behavior=behavior or BehaviorSpec(needs_ticks=NeedsTicks.LATEST))
     bundle = Bundle(job=job, project="p", namespace="n", plugins={})
-    return [problem.message for problem in window_warnings(bundle, NOW, "job.yaml")]
+    return window_problems(bundle, NOW, "job.yaml")
+
+
+def warned(*arguments, **named):
+    return [problem.message for problem in problems_of(*arguments, **named)]
 
 
 @pytest.mark.parametrize(
@@ -107,7 +112,16 @@ async def test_an_apply_has_the_warnings(tmp_path: Path) -> None:
         "window": {"size": "1d", "location": "UTC"},
         "config": {"IMAGE": "none"},
     }
-    text = json.dumps({"version": 3, "name": "nightly", "owner": "me", "schedule": schedule, "task": task})
+    text = json.dumps(
+        {
+            "version": 3,
+            "name": "nightly",
+            "owner": "me",
+            "schedule": schedule,
+            "task": task,
+            "behavior": {"needs_ticks": "latest"},
+        }
+    )
     async with prime(tmp_path) as agent:
         sent = {"specs": [{"path": "job.yaml", "yaml": text}]}
         answer = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
@@ -130,7 +144,7 @@ BUSINESS_DAYS = TimeList(tuple(datetime(2026, 7, day, 6, tzinfo=UTC) for day in 
         ("0 5 * * *", BERLIN, WindowSpec(size="24h", location=BERLIN), "2026-10-24 05:00", "incremental"),
     ],
 )
-def test_a_job_that_needs_all_its_ticks_is_warned_of_its_first_gap(interval, zone, window, gap, cure) -> None:
+def test_a_job_that_needs_all_its_ticks_is_told_of_its_first_gap(interval, zone, window, gap, cure) -> None:
     (warning,) = (one for one in warned(interval, zone, window, behavior=ALL) if "expect_gaps" in one)
     assert gap in warning
     assert cure in warning
@@ -153,6 +167,20 @@ def test_a_job_that_needs_all_its_ticks_is_warned_of_its_first_gap(interval, zon
 )
 def test_windows_that_cover_all_coming_time_give_no_warning(interval, window, dates) -> None:
     assert warned(interval, "UTC", window, behavior=ALL, **dates) == []
+
+
+@pytest.mark.parametrize(
+    ("interval", "window", "severity"),
+    [
+        ("0 2 * * MON-FRI", DAY, Severity.ERROR),
+        ("0 2 * * MON-FRI", TODAY, Severity.ERROR),
+        ("0 2 * * *", TODAY, Severity.WARNING),
+        ("0 */6 * * *", TODAY, Severity.WARNING),
+        ("0 2 1 * *", WindowSpec(size="1M", shift_by="1M"), Severity.WARNING),
+    ],
+)
+def test_time_outside_all_windows_is_an_error_even_without_needs_ticks(interval, window, severity) -> None:
+    assert [one.severity for one in problems_of(interval, "UTC", window, behavior=BehaviorSpec())] == [severity]
 
 
 def test_expected_gaps_give_no_warning() -> None:

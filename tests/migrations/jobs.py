@@ -7,6 +7,7 @@ import msgspec
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.files.job import parse_job
+from agent.jobspec.jobspec import Overlap
 from agent.migrations.blobs import load_bundle
 from agent.plugins import shipped
 
@@ -22,6 +23,8 @@ def parsed(keys):
 def stored(keys, *, lacking=("edition", "level"), **behavior):
     """Return the bundle of a job whose blob lacks these tags. behavior: what the earlier release parsed."""
     job = parsed(keys)
+    if job.behavior.overlap is Overlap.LATEST:  # no earlier release had it
+        behavior = {"overlap": None} | behavior
     job = replace(job, behavior=replace(job.behavior, **behavior))
     files = dict.fromkeys(job.files or (), "0" * 64) or msgspec.UNSET
     bundle = bundles.Bundle(

@@ -49,7 +49,7 @@ def environment(bundle, instance, secrets=None):
         (SQL | {"state": {"last": 0}}, {"unsaved_state_fails"}),
         (SQL | {"state": {"last": 0}, "allow": ["unsaved_state"]}, set()),
         (DAG, {"frees_variable_names", "steps_inherit_task"}),
-        (SQL | {"after": "orders"}, {"inherited_window"}),
+        (SQL | {"after": "orders"}, {"inherited_window", "serial_refreshes"}),
         (SQL | {"for_each": ["eu", 1, 1.5]}, set()),
         (SQL | {"for_each": "[4.0]"}, {"items_as_written"}),
         (SQL | {"for_each": '["{\\u007b .proj.home }}"]'}, {"items_as_written"}),
@@ -64,6 +64,26 @@ def environment(bundle, instance, secrets=None):
     ],
 )
 def test_only_the_defaults_that_matter_to_a_job_are_listed(keys, names):
+    assert changed(stored(keys)) == names
+
+
+HOURLY = SQL | {"cron": "@hourly", "start": "2026-01-01"}
+WINDOWED = HOURLY | {"window": "1h"}
+WAITING = {"behavior": {"wait_for_window": True}}
+
+
+@pytest.mark.parametrize(
+    ("keys", "names"),
+    [
+        (HOURLY, {"serial_refreshes"}),
+        (HOURLY | {"behavior": {"max_active_runs": 1}}, set()),
+        (WINDOWED | WAITING, set()),
+        (WINDOWED | {"dependencies": [{"job": "load", "disabled": "met"}]}, {"awaits_disabled_jobs"}),
+        (WINDOWED | {"dependencies": [{"job": "load", "disabled": "wait"}]}, set()),
+        (WINDOWED | WAITING | {"task": SQL["task"] | {"window": {"shift_by": "1h"}}}, {"open_window_not_awaited"}),
+    ],
+)
+def test_a_scheduled_job_is_listed_if_it_would_overlap_or_wait_differently(keys, names):
     assert changed(stored(keys)) == names
 
 

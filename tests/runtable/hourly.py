@@ -62,8 +62,15 @@ class Hourly(Driver):
         )  # fmt: skip
         if "code" in fields:
             run = c.SubmitWithCode(*astuple(run))
-        assert self.say(replace(run, **fields)).ok
+        run = replace(run, **fields)
+        assert self.say(self._decision(run) if run.origin is Origin.SCHEDULE else run).ok
         return run_id
+
+    def _decision(self, run: c.SubmitRun) -> c.ScheduleTicks:
+        rows, key = self.table.rows, f"p/{run.job}"
+        seen = (rows.jobs["p"][run.job].spec, rows.schedules[key].revision, rows.high_water[key])
+        decision = c.ScheduleTicks(self.now_ms, "p", run.job, *seen, run.scheduled_at_ms, (), run, gives=True)
+        return replace(decision, previous_ms=run.previous_ms)
 
     def ran(self, job: str, hour: int, *gates: GatePlan, reason: Reason | None = None, **fields: object) -> str:
         """Give a tick a new run, let it end, and return its id."""

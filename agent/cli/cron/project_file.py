@@ -18,6 +18,7 @@ _BEHAVIOR: Final = f"""\
   behavior: &behavior
     starts_disabled: true  # until `prime job enable`
     needs_ticks: latest  # a successful run makes up for earlier failures
+    overlap: allow  # like cron, start even if the previous run is still active
     start_within: {_USUAL_START_WITHIN_MINUTES}m  # like cron, do not catch up after downtime
     on_agent_lost: fail  # never start a command twice"""
 

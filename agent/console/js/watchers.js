@@ -106,6 +106,7 @@ export const failingLines = (answer) => answer.failing_jobs.map(failingLine);
 function failingLine(one) {
   const job = { ...one, name: one.watcher_of ?? one.job };
   const subject = one.watcher_of ? "Its watcher" : "The job";
+  const run = one.run ?? one.stuck_run;
   const what = !one.run ? "cannot start" : one.disabled ? "failed and was disabled" : "is failing";
   return problemEntry({
     key: `failing ${one.project}/${one.job}`,
@@ -119,7 +120,6 @@ function failingLine(one) {
       el("p", { class: "quiet small" }, "since ", time(one.since)),
     ],
     actions:
-      one.run &&
-      el("a", { class: "button", href: runPath(one.run), "aria-label": `Open run of ${fullName(one)}` }, "Open run"),
+      run && el("a", { class: "button", href: runPath(run), "aria-label": `Open run of ${fullName(one)}` }, "Open run"),
   });
 }

@@ -1,4 +1,4 @@
-"""The `problem` alerts of triggered jobs: failing continuous jobs and watchers, and the failed runs of their events."""
+"""The `problem` alerts that concern no tick: jobs and watchers that are not working, and failed events."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from agent.days.problems.failing_jobs import failing_paths, failing_views, last_
 from agent.days.problems.problem_views import FailingJobView
 from agent.days.problems.problems import PATIENCE_S
 from agent.days.problems.scopes import ALL_JOBS
+from agent.days.problems.stuck_runs import stuck_runs
 from agent.days.problems.survey.cause_patterns import common_patterns
 from agent.days.problems.survey.endings import Ending, RunEnd
 from agent.lineage.job_keys import job_of, path_in
@@ -148,7 +149,8 @@ class TriggerAlerts:
         has_webhooks = bool(await self._event_jobs.with_webhooks())
         table = self._context.replica.table
         open_alerts = [row for rows in announced(table, EventKind.PROBLEM).values() for row in rows]
-        if not (table.rows.triggered or has_webhooks) and not any(row.facts.kind in _OF_SEVERAL for row in open_alerts):
+        may_fail = table.rows.triggered or has_webhooks or stuck_runs(table, self._context.now_ms())
+        if not may_fail and not any(row.facts.kind in _OF_SEVERAL for row in open_alerts):
             return
         undecided: dict[str, list[int]] = {}
         for run in table.rows.runs.values():  # before the failed events are read, so that no retry is missed

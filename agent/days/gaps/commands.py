@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
+from agent.days.gaps.finder import GapFinder
 from agent.jobspec.coverage.gaps import GapCause, Gaps
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of
 from agent.runtable.table import Table
 from agent.service.day_options import period_arguments, period_option
+from agent.util.graphs import breadth_first
 from agent.util.suggested_commands import SuggestedCommand, Verb, flags, positional
 
 
@@ -17,12 +20,18 @@ def needs_upstream(table: Table, path: str) -> bool:
     return bool(job_links.upstreams(table, job_of(path)))
 
 
-def load_command(table: Table, path: str, gaps: Gaps, names: Sequence[str] = ()) -> SuggestedCommand | None:
+async def load_command(
+    table: Table, finder: GapFinder, path: str, gaps: Gaps, names: Sequence[str] = ()
+) -> SuggestedCommand | None:
     """Return the backfill of some gaps for `names` or the job, or None if the schedule must be corrected first."""
     if gaps.cause is GapCause.SCHEDULE:
         return None
     selection = positional(*names or [path]) + period_arguments(gaps.data.first, gaps.data.last)
-    return SuggestedCommand(Verb.BACKFILL, selection, flags("upstream") if needs_upstream(table, path) else ())
+    options = ["upstream"] if needs_upstream(table, path) else []
+    loaded = await finder.declarations.read(breadth_first([path], partial(job_links.upstream_paths, table)))
+    if any(job.may_need_older for job in loaded.values()):  # a gap always lies before a later run
+        options.append("older")
+    return SuggestedCommand(Verb.BACKFILL, selection, flags(*options))
 
 
 def schedule_advice(path: str, gaps: Gaps) -> str:

@@ -9,7 +9,7 @@ from agent.jobspec.bundle import timing_bundle
 from agent.jobspec.coverage.gaps import has_window, says_all_ticks
 from agent.jobspec.intervals import rule_of
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.needed_ticks import followed_input
+from agent.jobspec.needed_ticks import followed_input, past_kind
 from agent.jobspec.timeline import WindowRule
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -22,12 +22,14 @@ class Declaration(NamedTuple):
     Attributes:
         window: None = it has none.
         says_all: its author has declared that each of its ticks is needed.
+        may_need_older: a backfill loads its gaps only with `--older`.
         takes_followed: it takes the value of the job that it runs after.
     """
 
     window: WindowRule | None
     says_all: bool
     expects_gaps: bool
+    may_need_older: bool
     takes_followed: bool
 
 
@@ -38,6 +40,7 @@ def declaration_of(project: str, job: JobSpec, presets: Presets) -> Declaration:
         window=rule_of(bundle) if has_window(bundle) else None,
         says_all=says_all_ticks(job),
         expects_gaps=bool(job.behavior.expect_gaps),
+        may_need_older=past_kind(job, bundle.preset).may_need_older,
         takes_followed=bool(followed_input(project, job)),
     )
 

@@ -1,6 +1,7 @@
-"""The triggered jobs that are not working: a continuous job's latest run failed, or a job that is due gets no run.
+"""The jobs that are not working: a continuous job's latest run failed, or a job that is due cannot start a run.
 
-The job's row in the run table is the only record. The next success closes the problem, and so does disabling the job.
+The run table is the only record. For a triggered job, the next success closes the problem, and so does disabling the
+job. The problem of a stuck run ends with that run.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 
 from agent.days.problems.problem_views import FailingJobView
 from agent.days.problems.problems import PATIENCE_S
+from agent.days.problems.stuck_runs import Stuck, stuck_runs
 from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.endings import Ending, Endings, RunEnd
 from agent.lineage.job_keys import job_of
@@ -24,10 +26,15 @@ OVERDUE_MS: Final = 600_000  # how long a job may be due without getting a run
 
 
 def failing_paths(table: Table, now_ms: int) -> list[str]:
-    """Return the jobs that are not working, by name, except for those that someone has disabled."""
+    """Return the jobs that are not working, by name."""
+    return sorted({*_failing_triggered(table, now_ms), *stuck_runs(table, now_ms)})
+
+
+def _failing_triggered(table: Table, now_ms: int) -> set[str]:
+    """Return the triggered jobs that are not working, except for those that someone has disabled."""
     rows = table.rows.triggered.items()
     wanted = ((path, row) for path, row in rows if row.off is None or row.off.reason is OffReason.FAILURES)
-    return sorted(path for path, row in wanted if row.failures or overdue_since_ms(table, path, now_ms))
+    return {path for path, row in wanted if row.failures or overdue_since_ms(table, path, now_ms)}
 
 
 def overdue_since_ms(table: Table, path: str, now_ms: int) -> int | None:
@@ -38,13 +45,15 @@ def overdue_since_ms(table: Table, path: str, now_ms: int) -> int | None:
 
 def last_failure(table: Table, path: str) -> RunEnd:
     """Return the last failed run of a continuous job, to look up its cause."""
-    row = table.rows.triggered[path]
-    return RunEnd(row.failed_run, row.failed_ms)
+    row = table.rows.triggered.get(path)
+    return RunEnd("", 0) if row is None else RunEnd(row.failed_run, row.failed_ms)
 
 
 async def failing_views(table: Table, endings: Endings, paths: Sequence[str], now_ms: int) -> list[FailingJobView]:
     """Return failing jobs as clients see them. It waits a moment for causes that are not read yet."""
-    found = [(_view(table, path, now_ms), last_failure(table, path)) for path in paths]
+    stuck = stuck_runs(table, now_ms) if paths else {}
+    views = (_stuck_view(table, path, stuck[path]) if path in stuck else _view(table, path, now_ms) for path in paths)
+    found = [(view, last_failure(table, path)) for path, view in zip(paths, views, strict=True)]
     runs = [run for view, run in found if view.run]
     await endings.read(runs, len(runs), PATIENCE_S)
     return [_with_cause(view, endings.get(run) or Ending()) if view.run else view for view, run in found]
@@ -66,6 +75,23 @@ def _view(table: Table, path: str, now_ms: int) -> FailingJobView:
         run=run,
         why=row.obstacle or "the leader cannot create its run; see the leader's log",
         command=f"prime run logs {run}" if run else f"prime job show {project}/{row.starts.target or name}",
+    )
+
+
+def _stuck_view(table: Table, path: str, stuck: Stuck) -> FailingJobView:
+    project, name = job_of(path)
+    return FailingJobView(
+        project=project,
+        namespace=table.rows.jobs[project][name].namespace,
+        job=name,
+        watcher_of=None,
+        since=moment(stuck.since_ms),
+        failures=0,
+        disabled=False,
+        run=None,
+        why=f"run {stuck.run_id} is still active, so later runs are queued or skipped; cancel it if it hangs",
+        command=f"prime run explain {stuck.run_id}",
+        stuck_run=stuck.run_id,
     )
 
 

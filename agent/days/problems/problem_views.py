@@ -250,13 +250,14 @@ class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
-    """A continuous job or watcher whose latest run failed, or a triggered job that has been due for ten minutes.
+    """A continuous job or watcher whose latest run failed, or a job that is due but cannot start.
 
     - `watcher_of`: the job whose events it reads, if it is a watcher.
     - `failures`: how many runs have failed since the last success. `run`: the last of them; null if it cannot start.
     - `disabled`: `disable_after` has stopped it.
     - `why`: the cause, for people. `output`, `exception`: as in `ProblemGroupView`.
     - `command`: shows more.
+    - `stuck_run`: the active run that has kept later runs from starting for 12 hours, if that is the cause.
     """
 
     project: str
@@ -271,6 +272,7 @@ class FailingJobView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     output: str = ""
     exception: str = ""
+    stuck_run: str | None = None
 
 
 class OutdatedModelView(msgspec.Struct, frozen=True, kw_only=True):
@@ -414,7 +416,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
     - `failed_event_jobs`: the jobs of all those runs, as `project/job`.
-    - `failing_jobs`: the first of the `failing_job_count` selected continuous jobs and watchers that are not working.
+    - `failing_jobs`: the first of the `failing_job_count` selected jobs and watchers that are not working.
     - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `deadlocks`: those that involve the selected jobs, on any day.

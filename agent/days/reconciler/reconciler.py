@@ -550,8 +550,7 @@ def _awaits_own_past(job: ReplayJob, tick_ms: int, moving_ms: int) -> bool:
 def _needs_latest(table: Table, key: JobKey, parts: dict[Part, Replay]) -> bool:
     """Return whether each run of a job replaces all its data, by its present spec or by the plan of a repair.
 
-    By its spec, it does with `needs_ticks: latest` (`supersedes`), or as a function without a window
-    (`whole_function`).
+    By its spec, it does with `needs_ticks: latest` (`supersedes`), or without a window (`whole_function`).
     """
     schedule = table.rows.schedules.get("/".join(key))
     if schedule is not None and (schedule.terms.supersedes or schedule.terms.whole_function):

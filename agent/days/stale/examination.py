@@ -93,6 +93,8 @@ class Examination:
                 await self._examine_corrections(key, result)
             elif result.lost_input:  # no run, but a key that these ticks read was forgotten
                 await self._outdate_fan_in(JobSpan(key, result.after_ms, result.tick_ms))
+            elif result.rewritten:  # a run without a tick, such as a manual one
+                await self._outdate_rewritten(JobSpan(key, result.after_ms, result.tick_ms))
             else:
                 await self._examine_run(key, result)
             await self._inherited.end_result()
@@ -145,6 +147,12 @@ class Examination:
         """Make some ticks and their readers stale. The job is its own root, because the member is gone."""
         if await self._links.job(span.key) is not None:
             await self._outdate_with_readers([span], {span.key: StaleCause.FORGOTTEN_KEY})
+
+    async def _outdate_rewritten(self, span: JobSpan) -> None:
+        """Make the readers of some ticks stale. The ticks themselves stay as fresh or stale as they are."""
+        visit = partial(self._make_candidates_stale, roots={span.key: StaleCause.INPUT})
+        await self._links.walk([span], self._candidates.any_after, visit, Cause.CHANGED)
+        await self._inherited.make_readers_final(span, Cause.CHANGED)
 
     async def _outdate_with_readers(self, spans: list[JobSpan], roots: Roots) -> None:
         """Give some ticks a final stale mark, and make their readers stale."""

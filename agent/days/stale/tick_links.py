@@ -210,7 +210,7 @@ class TickLinks:
         path: Hashable = job.links.get(upstream)
         if upstream in job.behind_builds:  # it is read through builds, so the result depends on these too
             path = (upstream, job.own.latest, *job.links, *job.builds)
-        cache_key = (search, job.own, job.own.latest, job.waits_for_window, path, changed.times)
+        cache_key = (search, job.own, job.own.latest, job.awaits_open_window, path, changed.times)
 
         spans = self._reading_cache.get(cache_key)
         if spans is None:

@@ -12,9 +12,9 @@ from agent.jobspec.checks import script_reads
 from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_path, tasks_of
-from agent.jobspec.intervals import has_length
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import Kind, is_from_airflow, module_files, step_kind
+from agent.jobspec.window_lengths import has_length
 
 # In a template, or as a variable. START_DATE and END_DATE are unset without a window, so a script may have defaults.
 _START: Final = re.compile(r"""\{\{[^}]*\.(DSTART|START_DATE)\b|(\$\{?|["'])DSTART\b""")

@@ -23,7 +23,7 @@ from agent.jobspec.checks.lookback_checks import lookback_problems
 from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
 from agent.jobspec.checks.optimus_windows import inherited_window_problems
 from agent.jobspec.checks.review import review
-from agent.jobspec.checks.window_checks import window_warnings
+from agent.jobspec.checks.window_checks import window_problems
 from agent.jobspec.errors import Problem, Severity, has_errors, in_text_order
 from agent.jobspec.file_archive import Listing
 from agent.jobspec.file_entries import KEY as FILES
@@ -168,7 +168,7 @@ def _rendered(source: JobSource, spec: JobSpec, dry_run: DryRun, *, is_whole: bo
         *trial.warnings,
         *resources.problems,
         *unresolved(bundle, secrets, path, dry_run.check_channel),
-        *window_warnings(bundle, dry_run.now, path),
+        *window_problems(bundle, dry_run.now, path),
         *lookback_problems(bundle, path),
         *compare_problems(bundle, path),
         *code_problems(bundle, assets, path, archives),

@@ -1,8 +1,8 @@
-"""Warnings about windows that lose data or cover it twice, as they can when clocks change or months end.
+"""The checks for windows that lose data or cover it twice, as they can when clocks change or months end.
 
 A *seam* is where the windows of two ticks in a row meet. Only the seams around such dates are looked at, so the cost
 does not depend on the number of ticks. A gap or an overlap is usual if the same seam has it a week earlier or later.
-A job whose windows must cover all time is warned of its first gap instead, usual or not (docs/design/gaps.md).
+A job whose windows must cover all time is rejected for its first gap instead, usual or not (docs/design/gaps.md).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from functools import cache, lru_cache
 from typing import Final
 
-from agent.jobspec import intervals
+from agent.jobspec import intervals, window_lengths
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.coverage.advice import IF_MEANT, cure_of
 from agent.jobspec.coverage.gaps import is_judged, period_words
@@ -38,17 +38,22 @@ _GAP: Final = "gap"
 _OVERLAP: Final = "overlap"
 
 
-def window_warnings(bundle: Bundle, now: datetime, file: str) -> list[Problem]:
-    """Return the warnings about the windows of a job's coming ticks. Raises nothing."""
+def window_problems(bundle: Bundle, now: datetime, file: str) -> list[Problem]:
+    """Return the problems with the windows of a job's coming ticks. Raises nothing."""
     job = bundle.job
     spec = bundle.preset or bundle.job.task.window
-    if not job.schedule.interval or intervals.is_incremental(job, spec):
+    if not job.schedule.interval or window_lengths.is_incremental(job, spec):
         return []
     judged = is_judged(bundle)
     messages = _messages(job.schedule, job.version, spec or WindowSpec(), now.date(), with_gaps=not judged)
-    if judged and not job.behavior.expect_gaps:
-        messages += _coming_gap(job.schedule, intervals.rule_of(bundle), now.date())
-    return [Problem(file, 1, 1, "task.window", message, Severity.WARNING) for message in messages]
+    problems = [Problem(file, 1, 1, "task.window", message, Severity.WARNING) for message in messages]
+    if (
+        judged
+        and not job.behavior.expect_gaps
+        and (gap := _coming_gap(job.schedule, intervals.rule_of(bundle), now.date()))
+    ):
+        problems.append(replace(gap, file=file))
+    return problems
 
 
 @lru_cache(maxsize=4096)
@@ -69,22 +74,36 @@ def _messages(
 
 
 @lru_cache(maxsize=4096)
-def _coming_gap(schedule: ScheduleSpec, rule: WindowRule, today: date) -> tuple[str, ...]:
-    """Return a warning about the first gap that the coming ticks of a schedule leave, or none."""
+def _coming_gap(schedule: ScheduleSpec, rule: WindowRule, today: date) -> Problem | None:
+    """Return the first gap that the coming ticks of a schedule leave, or None.
+
+    Time outside of all windows is an error. A run that is due before its window ends, as with "today", leaves a gap
+    too. That is only a warning, because such a window often just dates a snapshot.
+    """
     today_ms = milliseconds(datetime.combine(today, time(), UTC))
     try:
         timeline = Timeline.of(schedule)
         ticks = timeline.bounds(today_ms - 1, (timeline.next_ms(today_ms - 1) or today_ms) + 2 * SEARCHED_MS)
         if ticks is None:
-            return ()
+            return None
         start_ms, end_ms = (window_of(timeline, rule, tick_ms)[0] for tick_ms in ticks)
-        gap = pattern_of(schedule, rule).first_seam(start_ms, min(end_ms, start_ms + SEARCHED_MS))
+        searched = start_ms, min(end_ms, start_ms + SEARCHED_MS)
+        gap = pattern_of(schedule, rule).first_seam(*searched)
         if gap is None:
-            return ()
+            return None
+        outside = pattern_of(schedule, _covering_whole_windows(timeline, rule, ticks[0])).first_seam(*searched)
+        gap = outside or gap
         words = period_words(gap, cron.load_location(rule.spec.location or "UTC"))
-        return (f"no run covers {words}; {cure_of(schedule, rule, gap)}; {IF_MEANT}",)
+        message = f"no run covers {words}; {cure_of(schedule, rule, gap)}; {IF_MEANT}"
+        return Problem("", 1, 1, "task.window", message, Severity.ERROR if outside else Severity.WARNING)
     except ValueError, OverflowError:  # other checks report an invalid window or schedule
-        return ()
+        return None
+
+
+def _covering_whole_windows(timeline: Timeline, rule: WindowRule, tick_ms: int) -> WindowRule:
+    """Return a rule with a lookback so long that each tick is loaded again after its window has ended."""
+    start_ms, end_ms = window_of(timeline, rule, tick_ms)
+    return rule if end_ms <= tick_ms else rule._replace(lookback_ms=2 * (end_ms - min(start_ms, tick_ms)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
-from agent.jobspec import intervals
+from agent.jobspec import window_lengths
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.coverage.seams import cover_of, pattern_of, window_of
 from agent.jobspec.data_windows import DataDays
@@ -83,19 +83,20 @@ class Uncovered(NamedTuple):
 
 
 def says_all_ticks(job: JobSpec) -> bool:
-    """Return whether the author of a job has declared that each of its ticks is needed. A default does not count."""
+    """Return whether the author of a job has declared that each of its ticks is needed. Writing a window does so."""
     behavior = job.behavior
     if job.state or is_dag(job):
         return False
     if behavior.needs_ticks:
         return behavior.needs_ticks is NeedsTicks.ALL
-    return behavior.when_stale is OnStale.RUN or bool(behavior.batch_size)
+    has_own_window = job.task.window is not None and bool(job.task.window.size or job.task.window.preset)
+    return has_own_window or behavior.when_stale is OnStale.RUN or bool(behavior.batch_size)
 
 
 def has_window(bundle: Bundle) -> bool:
     """Return whether the ticks of a job have periods that can leave gaps. A DAG's timetable decides about its own."""
     job = bundle.job
-    return not is_dag(job) and intervals.has_length(job, bundle.preset or job.task.window)
+    return not is_dag(job) and window_lengths.has_length(job, bundle.preset or job.task.window)
 
 
 def is_judged(bundle: Bundle) -> bool:

@@ -8,7 +8,7 @@ from functools import lru_cache
 from itertools import islice, pairwise
 from typing import Final
 
-from agent.jobspec import intervals
+from agent.jobspec import window_lengths
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.coverage.seams import DAY_MS, WEEK_MS, pattern_of, window_of
 from agent.jobspec.jobspec import ScheduleSpec
@@ -25,7 +25,7 @@ _SEAM_SAMPLE_MS: Final = 5 * WEEK_MS  # includes a tick of a monthly schedule
 
 def with_past(bundle: Bundle, timeline: Timeline) -> Bundle:
     """Return a bundle with all ticks of its job. A job that no longer has a window keeps no former one."""
-    if timeline.windows and not intervals.has_length(bundle.job, bundle.preset or bundle.job.task.window):
+    if timeline.windows and not window_lengths.has_length(bundle.job, bundle.preset or bundle.job.task.window):
         timeline = replace(timeline, windows=())
     return bundle.with_ticks(timeline)
 

@@ -13,11 +13,11 @@ from functools import cached_property, lru_cache
 from typing import Final
 
 from agent.jobspec.data_windows import last_where
-from agent.jobspec.intervals import fixed_window
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Timeline, WindowRule
 from agent.jobspec.timing import schedules
 from agent.jobspec.timing.cron import load_location
+from agent.jobspec.window_lengths import fixed_window
 from agent.util.time_sets import Period, Periods, common, union
 from agent.util.timestamps import moment
 

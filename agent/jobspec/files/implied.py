@@ -6,8 +6,11 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
+from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.instances import tasks_of
-from agent.jobspec.jobspec import EndpointSpec, JobSpec, NeedsTicks, NotifySpec, WebhookSpec
+from agent.jobspec.jobspec import EndpointSpec, JobSpec, NeedsTicks, NotifySpec, Overlap, WebhookSpec
+from agent.jobspec.needed_ticks import past_kind
+from agent.jobspec.python_calls import is_from_airflow
 
 _FAILURES: Final = ("failure", "job_failure")
 
@@ -22,6 +25,11 @@ def runs_after_successes(job: JobSpec) -> bool:
     return bool(job.trigger and job.trigger.success)
 
 
+def refreshes_on_schedule(job: JobSpec) -> bool:
+    """Return whether a job has a schedule and needs only its latest tick. A DAG follows Airflow's rules instead."""
+    return bool(job.schedule.text) and not is_from_airflow(job) and past_kind(job).closes_earlier
+
+
 def builds_whole_models(job: JobSpec) -> bool:
     """Return whether every run of a job builds the same dbt models, so that two runs at once would collide."""
     return job.behavior.needs_ticks is NeedsTicks.LATEST and any(task.name == "dbt" for task in tasks_of(job).values())
@@ -30,11 +38,25 @@ def builds_whole_models(job: JobSpec) -> bool:
 def _with_serial_runs(job: JobSpec) -> JobSpec:
     """Limit a job whose runs all do the same work to one run at a time, unless it sets a limit or an overlap."""
     behavior = job.behavior
-    if not (runs_after_successes(job) or builds_whole_models(job)):
-        return job
     if behavior.max_active_runs or behavior.overlap:
         return job
-    return replace(job, behavior=replace(behavior, max_active_runs=1))
+    if refreshes_on_schedule(job) and not runs_after_successes(job):
+        return replace(job, behavior=replace(behavior, overlap=Overlap.LATEST))
+    if runs_after_successes(job) or builds_whole_models(job):
+        return replace(job, behavior=replace(behavior, max_active_runs=1))
+    return job
+
+
+def check_overlap(job: JobSpec, reader: Reader) -> None:
+    """Reject `overlap: latest` where a later tick cannot do the work of an earlier one."""
+    if job.behavior.overlap is not Overlap.LATEST:
+        return
+    if not refreshes_on_schedule(job):
+        message = "`latest` skips ticks, so it is only for a scheduled job that needs only its latest tick"
+        reader.child("behavior").problem("overlap", message, hint="use `queue`")
+    elif (job.behavior.max_active_runs or 1) > 1:
+        message = "`latest` runs one at a time, which conflicts with `max_active_runs`"
+        reader.child("behavior").problem("overlap", message, hint="use `queue`")
 
 
 def _with_failure_alerts(job: JobSpec) -> JobSpec:

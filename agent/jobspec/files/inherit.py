@@ -251,8 +251,6 @@ def _without_contradicted(own: MappingNode, inherited: MappingNode) -> MappingNo
     has_no_window = isinstance(size, Scalar) and not size.text and not text_at(own, "task.window.preset")
     if has_no_window or node_at(own, "state") is not None:
         inherited = _without_implied(inherited, ["behavior", "needs_ticks"])
-    if has_no_window:
-        inherited = _without_implied(inherited, ["behavior", "wait_for_window"])
     if node_at(own, "schedule.location") is not None:
         inherited = _without_implied(inherited, ["task", "window", "location"])
     return inherited

@@ -28,7 +28,7 @@ from agent.jobspec.files.default_start import with_start
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.edition_key import check_edition
 from agent.jobspec.files.environment import freed_names, read_environment
-from agent.jobspec.files.implied import with_implied_behavior
+from agent.jobspec.files.implied import check_overlap, with_implied_behavior
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
 from agent.jobspec.files.job_dump import dump_job
@@ -265,6 +265,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     check_conditions(job, reader)
     check_on_stale(job, reader)
     check_tickless(job, reader)
+    check_overlap(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED, _HABITS, JOB_KEYWORDS)
@@ -429,6 +430,9 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         compare_data=reader.boolean("compare_data", False) or UNSET,
         batch_size=batch_size if batch_size > 1 else UNSET,
     )
+    if not reader.boolean("wait_for_window", True):
+        message = "cannot be false, because a run always waits for the data of its window"
+        reader.problem("wait_for_window", message, hint="remove the key; to report on older data, set `shift_by`")
     if behavior.needs_ticks is NeedsTicks.LATEST and behavior.depends_on_past:
         message = (
             "`latest` conflicts with `depends_on_past: true`, where each run needs the previous one; remove one of them"
@@ -512,7 +516,7 @@ def _dependency(reader: Reader) -> DependencySpec:
         trigger_rule=reader.choice("trigger_rule", TriggerRule, TriggerRule.ALL_SUCCESS),
         on_failure=reader.choice("on_failure", OnFailure, OnFailure.WAIT),
         timeout_s=reader.duration("timeout", DEPENDENCY_TIMEOUT_S),
-        disabled=reader.choice("disabled", WhenDisabled, WhenDisabled.MET),
+        disabled=reader.choice("disabled", WhenDisabled, None) or UNSET,
         command=command if command is not None and command.name else None,  # a draft has no instance without a name
     )
     if outside and reader.has("disabled"):

@@ -210,7 +210,6 @@ class _Expansion:
             return
         assert isinstance(entry.value, Scalar)
         self._set("window", f"{window}.{'preset' if entry.value.text == INCREMENTAL else 'size'}", entry, entry.value)
-        self._set("window", "behavior.wait_for_window", entry, _implied("true", entry))
         if node_at(self.node, "state") is None:
             self._set("window", "behavior.needs_ticks", entry, _implied("all", entry))
 

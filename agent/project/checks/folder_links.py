@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property
 
-from agent.jobspec.bundle import Bundle, find_preset, with_window_rules
+from agent.jobspec.bundle import Bundle, find_preset
 from agent.jobspec.checks.job_checks import (
     dependency_key,
     relocate,
@@ -25,6 +25,7 @@ from agent.jobspec.errors import (
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.partitions import split_member
 from agent.jobspec.render.resources import Resources
+from agent.jobspec.window_lengths import with_window_rules
 from agent.jobspec.yaml_document import nearest_to_few
 from agent.lineage.graph_warnings import graph_warnings, seen_resource
 from agent.lineage.job_keys import job_named

@@ -165,6 +165,7 @@ RUN_SUCCESSFUL = frozenset({RunState.SUCCESS, RunState.SKIPPED})
 RUN_FAILED = frozenset({RunState.FAILED, RunState.UPSTREAM_FAILED})
 RUN_UNSUCCESSFUL = RUN_FAILED | {RunState.CANCELLED}
 RUN_FINAL = RUN_SUCCESSFUL | RUN_UNSUCCESSFUL
+QUEUEING = frozenset({Overlap.QUEUE, Overlap.LATEST})  # a run beyond the limit waits for its place
 INSTANCE_SUCCESSFUL = frozenset({InstanceState.SUCCESS, InstanceState.SKIPPED})
 INSTANCE_UNSUCCESSFUL = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 INSTANCE_FINAL = INSTANCE_SUCCESSFUL | INSTANCE_UNSUCCESSFUL
@@ -585,6 +586,7 @@ class Run(Row):
         batch: the ID of the run that leads its batch, which may be its own; "" = it runs alone (`batches.py`).
         batch_ticks: of a lead, all ticks of its batch in order. The last one is its own.
         initiator: it outlasts the replay and the earlier run from which it is derived.
+        rewrites: as in `SubmitRun`.
     """
 
     id: str
@@ -645,6 +647,7 @@ class Run(Row):
     batch: str = ""
     batch_ticks: tuple[Count, ...] = ()
     initiator: Initiator = Initiator.OTHER
+    rewrites: tuple[tuple[int, int], ...] = ()
 
     @property
     def is_passenger(self) -> bool:

@@ -82,12 +82,13 @@ class ScheduleTerms(FrozenRow, frozen=True):
         supersedes: the file has `needs_ticks: latest`, so a success meets dependencies on the earlier ticks too.
         has_state: its runs continue each other, so none is repeated, and no tick is stale.
         revision, revision_since: as in the job file (`revisions.py`).
-        whole_function: it is a function without a window and `needs_ticks`, and so a build for readers with a window.
+        whole_function: it has neither a window nor `needs_ticks`, and so is a build for readers with a window.
         lookback_ms: a new tick outdates the ticks that are at most so much earlier; 0 = none.
         compare_data: a run whose data has the hash of its tick's previous run is unchanged (`unchanged_runs.py`).
         limits: the ticks of a member; None for any other job.
         of_family: the schedule belongs to a family, which gets no runs itself.
         starts: set if the job is continuous or has `trigger.success`.
+        keeps_latest: it has `overlap: latest`, so a later tick stands for one that was skipped in the queue.
     """
 
     timetable: Timetable
@@ -109,6 +110,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
     limits: TickLimits | None = None
     of_family: bool = False
     starts: Starts | None = None
+    keeps_latest: bool = False
 
     @property
     def ticks(self) -> TickLimits:

@@ -27,6 +27,7 @@ RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are droppe
 LEDGER_BYTES_MAX: Final = 512 * 1024  # of one job (P12)
 BATCH_DOUBTS_MAX: Final = 1000  # doubtful ticks of one job that ran in batches
 DOUBTS_MAX: Final = 32  # doubtful ticks of one job, the newest (P12)
+REWRITES_MAX: Final = 100  # of one job, the newest. They matter only to runs that overlap them (P12)
 REPEATED_MAX: Final = 1000  # ticks of one job that are known to have had a success, the newest (P12)
 
 
@@ -262,6 +263,7 @@ class TickResult(FrozenRow, frozen=True):
         unchanged_since: of an unchanged run: the log index at which it began. `changed` then says that it has written.
         lost_input: no run ended, but the ticks of this span read a member whose key was forgotten.
         had_no_key: the run was skipped, and none of the members that it had gates for has data.
+        rewritten: a run without a tick has changed the data of the ticks of this span.
     """
 
     key: str
@@ -280,6 +282,15 @@ class TickResult(FrozenRow, frozen=True):
     unchanged_since: Count = 0
     lost_input: bool = False
     had_no_key: bool = False
+    rewritten: bool = False
+
+
+class Rewrite(FrozenRow, frozen=True):
+    """The ticks after one time and up to another, whose data a run without a tick changed at a log index."""
+
+    after_ms: int
+    through_ms: int
+    index: Count
 
 
 class Doubt(FrozenRow, frozen=True):
@@ -335,6 +346,7 @@ class TickRecord(FrozenRow, frozen=True):
         forgotten_missing: the periods in which missing ticks were forgotten, until their state changes. They are
             `overlap_skipped` if these were all left out on purpose, and otherwise `failed`.
         unvouched_ms: forgotten ticks up to this time may never have been loaded (`record_limits.unvouched_ms`).
+        rewrites: oldest first.
     """
 
     states: Ranges = Ranges()
@@ -369,6 +381,7 @@ class TickRecord(FrozenRow, frozen=True):
     trimmed: bool = False
     forgotten_missing: Ranges = Ranges()
     unvouched_ms: int = NEVER
+    rewrites: tuple[Rewrite, ...] = ()
 
     @property
     def at_limit(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Overlap, Run
 from agent.runtable.table import Table
 
 
@@ -41,9 +41,10 @@ class Places:
     def is_lent_to(self, run: Run) -> bool:
         """Return whether a run that is not active can start in the place of runs that wait for their dependencies.
 
-        A held run that has lent its own place may take any of them.
+        A held run that has lent its own place may take any of them. So may a run with `overlap: latest`, or one failed
+        upstream tick would hold up all later ticks.
         """
-        if run.lends:
+        if run.lends or run.overlap is Overlap.LATEST:
             return bool(self._lenders) and self._active - len(self._lenders) < run.max_active
         return self.is_lent(run.max_active, run.scheduled_at_ms, retried=_is_retried(run))
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import Instance, InstanceState, Origin, Overlap, Run
+from agent.runtable.rows.model import QUEUEING, Instance, InstanceState, Origin, Run
 from agent.runtable.runs import sensors
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, repeated_ticks
@@ -99,7 +99,7 @@ def _may_wait(table: Table, run: Run) -> bool:
 
 def _limit_ms(run: Run) -> int:
     """Return the longest wait. Unless the job queues its runs, the build must start well before its next tick."""
-    queues = run.max_active == 1 and run.overlap is Overlap.QUEUE
+    queues = run.max_active == 1 and run.overlap in QUEUEING
     if queues or run.previous_ms is None:
         return WAIT_MAX_MS
     return min(WAIT_MAX_MS, (run.scheduled_at_ms - run.previous_ms) // 2)

@@ -1,8 +1,9 @@
-"""The ticks that have no data because `overlap: skip` has skipped them, or the ticks that they needed."""
+"""The ticks that have no data because `overlap` has skipped them, or the ticks that they needed."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -31,6 +32,29 @@ def within(table: Table, key: str, after_ms: int, through_ms: int) -> Iterator[t
                 parts = record.without_input.within(span.after_ms, span.through_ms)
                 yield from ((part.after_ms, part.through_ms) for part in parts if part.state is not TickState.NONE)
         spans = followed_spans
+
+
+def with_replacements(table: Table, key: str, ticks: Sequence[int]) -> list[int]:
+    """Return some sorted ticks of a job with `overlap: latest`, each skipped one replaced by the tick that ran for it.
+
+    If 03:00 took the place of 02:00 in the queue, a run that awaits 02:00 waits for 03:00 instead of being skipped.
+    """
+    found = set(ticks)
+    for after_ms, through_ms in within(table, key, ticks[0] - 1, ticks[-1]) if ticks else ():
+        skipped = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
+        if skipped and (later_ms := _replacing_ms(table, key, through_ms)) is not None:
+            found = found.difference(skipped) | {later_ms}
+    return sorted(found)
+
+
+def _replacing_ms(table: Table, key: str, skipped_ms: int) -> int | None:
+    """Return the first later tick that `overlap` has not skipped. A follower's ticks have their first run upstream."""
+    *_followers, first = key, *job_names.followed_jobs(table, key)
+    project, _, job = first.partition("/")
+    later_ms = table.past.after((project, job), skipped_ms)
+    while later_ms is not None and any(within(table, key, later_ms - 1, later_ms)):
+        later_ms = table.past.after((project, job), later_ms)
+    return later_ms
 
 
 def run_ended(table: Table, run: Run) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
@@ -10,6 +10,7 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import FinishedRow, Run
 from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks import rewrites
 from agent.runtable.ticks.tick_runs import tick_run
 
 
@@ -35,8 +36,8 @@ def ended_at(row: Run | FinishedRow | None) -> int:
     return row.ended_index or row.index if isinstance(row, FinishedRow) else 0
 
 
-def changed_at(table: Table, job: JobKey, ticks: Iterable[int], readings: Sequence[Reading] | None = None) -> int:
-    """Return the log index at which the data of one of these ticks last changed; 0 = no run in the table did that.
+def changed_at(table: Table, job: JobKey, ticks: Sequence[int], readings: Sequence[Reading] | None = None) -> int:
+    """Return the log index at which the data of one of these ticks last changed; 0 = no known run did that.
 
     Args:
         readings: with these, an unchanged run counts only if it overlaps one of them (docs/design/unchanged.md).
@@ -45,7 +46,9 @@ def changed_at(table: Table, job: JobKey, ticks: Iterable[int], readings: Sequen
     rows = (table.rows.runs.get(run_id) or table.rows.finished.get(run_id) for run_id in run_ids)
     if readings is not None:
         rows = (row for row in rows if not _is_harmless(row, readings))
-    return max((row.changed_index for row in rows if row is not None), default=0)
+    index = max((row.changed_index for row in rows if row is not None), default=0)
+    later = rewrites.since(table, *job, index)
+    return max((one.index for one in later if any(one.after_ms < at <= one.through_ms for at in ticks)), default=index)
 
 
 def _is_harmless(row: Run | FinishedRow | None, readings: Sequence[Reading]) -> bool:

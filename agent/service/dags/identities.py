@@ -6,11 +6,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.intervals import interval_of, is_incremental
+from agent.jobspec.intervals import interval_of
 from agent.jobspec.ticks import schedule_of
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import time_lists
 from agent.jobspec.timing.window import Interval
+from agent.jobspec.window_lengths import is_incremental
 from agent.runtable.rows.model import Origin, Run
 from agent.util.timestamps import milliseconds, moment
 from prime._dag_runs import Dates, Identity, identity

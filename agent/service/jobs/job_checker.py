@@ -27,9 +27,11 @@ from agent.jobspec.render.resources import Resources
 from agent.jobspec.requirements import without_requirements
 from agent.jobspec.watchers import watcher_spec
 from agent.leader.notify.notifier import SECRET_CHECKS
+from agent.migrations.old_schedules import with_released_overlap
 from agent.project.checks.between.names import duplicate_names
 from agent.project.resource_rows import resource_row
 from agent.rendering.renderer import SecretUnread
+from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import (
     JobResources,
     Project,
@@ -262,6 +264,7 @@ def parser_of(table: Table, project: str, files: Sequence[JobFile], caller: Call
     The command line sends the matches in its folder, because one apply can take several requests and delete jobs.
     Without them, patterns match the applied jobs that the caller may read, and the jobs of the request.
     """
+    is_mixed = table.rows.level < levels.SAFE_DEFAULTS
     applied = list(Reach.of(caller.rights).definitions_of(table, project))
 
     @cache
@@ -270,7 +273,8 @@ def parser_of(table: Table, project: str, files: Sequence[JobFile], caller: Call
 
     def parse(file: JobFile) -> ParsedJob:
         sent = set(filter(JOB_NAME.fullmatch, file.matches))
-        return parse_job(file.text, file.path, file.parents, lambda: sent or known())
+        parsed = parse_job(file.text, file.path, file.parents, lambda: sent or known())
+        return with_released_overlap(parsed) if is_mixed else parsed
 
     return parse
 

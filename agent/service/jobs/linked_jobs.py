@@ -16,7 +16,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.tables import dbt_models
 from agent.lineage import job_links
 from agent.lineage.graph_warnings import seen_resource
-from agent.lineage.job_keys import key_meant, path_of
+from agent.lineage.job_keys import key_meant, path_of, schedule_of
 from agent.lineage.partitions import family_key
 from agent.project.checks.between.all_checks import concerns_readers, errors_between, warnings_between
 from agent.project.checks.between.job_set import Finding, JobSet, LinkedJob
@@ -58,12 +58,13 @@ class LinkedJobs:
         )
 
     async def before_apply(self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]) -> JobSet:
-        """Return new versions of jobs, with the jobs that they follow or exchange return values with."""
+        """Return new versions of jobs, with those that they follow, exchange values with or may await in vain."""
         project = self._project
         async for blob in in_slices(blobs):
             self._add((project, blob.job.name), blob, namespaces[blob.job.name])
         checked = dict.fromkeys(self._jobs)
         related = {(project, name) for blob in blobs for name in blob.job.inputs or ()}
+        related |= {key for blob in blobs if blob.job.schedule.text for key in self._unscheduled_upstreams(blob)}
         if batched := {(project, blob.job.name) for blob in blobs if blob.job.behavior.batch_size}:
             applied = families.definitions(self._table.rows, project).items()
             related |= {(project, name) for name, row in applied if not batched.isdisjoint(awaited_jobs(row))}
@@ -84,6 +85,12 @@ class LinkedJobs:
         if any(job.spec.behavior.lookback for job in self._jobs.values()):
             await self._load_models()
         return self._placed(await asyncio.to_thread(warnings_between, JobSet(project, checked, self._jobs, now)))
+
+    def _unscheduled_upstreams(self, blob: JobBlob) -> list[JobKey]:
+        """Return the jobs in a job's `dependencies` that have no schedule in the run table."""
+        keys = (followed_key(self._project, one.job) for one in blob.job.dependencies if one.job)
+        rows = ((key, schedule_of(self._table, key)) for key in keys)
+        return [key for key, schedule in rows if schedule is None or not schedule.terms.scheduled]
 
     def _add(self, key: JobKey, blob: JobBlob, namespace: str) -> None:
         table, project = self._table, key[0]

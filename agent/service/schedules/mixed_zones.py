@@ -15,6 +15,7 @@ from agent.jobspec.coverage.gaps import days_of, has_window, is_judged
 from agent.jobspec.coverage.seams import window_of
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import rule_of
+from agent.jobspec.needed_ticks import past_kind
 from agent.jobspec.timeline import Bounds, Timeline, WindowRule
 from agent.jobspec.timing.cron import load_location
 from agent.leader.schedules.timelines import timeline_of
@@ -89,7 +90,8 @@ def _mixed_zones(table: Table, bundle: Bundle, planned: Periods) -> MixedZones |
     )
     if can_reload:
         days = period_option(*days_of((min(edges), max(edges)), zone))
-        warning += f" until you reload all of those days: `prime backfill {path} {days} --again --downstream`"
+        older = " --older" if past_kind(bundle.job, bundle.preset).may_need_older else ""
+        warning += f" until you reload all of those days: `prime backfill {path} {days} --again --downstream{older}`"
         if job_links.downstreams(table, (bundle.project, bundle.job.name)):  # they start while rows are still moving
             warning += f"; if downstream jobs read across partitions, then repeat it with `--except {path}`"
     else:

@@ -33,7 +33,7 @@ MEANING: Final[dict[str, str]] = {
     TickState.MARKED_FAILED: "an operator marked its data as bad",
     TickState.LOST: "its run was lost, and may have written data",
     TickState.STARTED_LATE: "its run could not start in time (behavior.start_within)",
-    TickState.OVERLAP_SKIPPED: "its run was skipped in favor of an earlier one (behavior.overlap)",
+    TickState.OVERLAP_SKIPPED: "its run was skipped in favor of another one (behavior.overlap)",
     TickState.OVERLAP_CANCELLED: "its run was cancelled in favor of a later one (behavior.overlap)",
     TickState.INPUT_SKIPPED: "its run was skipped because part of its input was skipped, so the rest was not loaded",
     TickState.BLOCKED: "no run: its backfill ended before it could run, usually because its input had failed",

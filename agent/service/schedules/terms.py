@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.jobspec import lookback
 from agent.jobspec.jobspec import BehaviorSpec, JobSpec, NeedsTicks
-from agent.jobspec.needed_ticks import is_whole_function
+from agent.jobspec.needed_ticks import rebuilds_by_default
 from agent.jobspec.render.notifications import deadlines_of
 from agent.leader.schedules.due_ticks import date_ms
 from agent.runtable.indexes.dependencies import JobKey
@@ -21,7 +21,7 @@ def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
         schedule.interval, schedule.location, schedule.start_date, schedule.end_date, behavior.catch_up
     )
     start_within_ms = None if behavior.start_within_s is None else round(1000 * behavior.start_within_s)
-    at_once, _overlap = limits_of(behavior)
+    at_once, overlap = limits_of(behavior)
     past = behavior.depends_on_past
     after = "/".join(followed_key(project, schedule.after)) if schedule.after else ""
     return ScheduleTerms(
@@ -36,12 +36,13 @@ def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
         behavior.needs_ticks is NeedsTicks.LATEST,
         job.revision or 1,
         job.revision_since or "",
-        is_whole_function(job),
+        rebuilds_by_default(job),
         has_state=bool(job.state),
         on_stale=OnStale[behavior.when_stale.name],
         lookback_ms=lookback.length_ms(behavior.lookback) if behavior.lookback else 0,
         compare_data=behavior.compare_data is True,
         starts=starts_of(job),
+        keeps_latest=overlap is Overlap.LATEST,
     )
 
 

@@ -19,14 +19,14 @@ from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
 from agent.jobspec.jobspec import DependencySpec
 from agent.jobspec.partitions import NARROW_FAN_IN
-from agent.jobspec.reads import Link, Reader, direct_read, sources, value_ticks
+from agent.jobspec.reads import Link, Reader, direct_read, sources
 from agent.jobspec.timeline import Part
 from agent.lineage import partitions
 from agent.lineage.job_keys import job_named, key_meant
 from agent.lineage.readers import Readers, upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
-from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan, TriggerRule, WhenDisabled
+from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.runs.gates import FAN_IN_TICKS_MAX, GATES_MAX, TICKS_MAX, limits
 from agent.runtable.table import Table
@@ -80,7 +80,7 @@ class Upstreams:
     def reads_several(self, upstream: JobKey, at_ms: int) -> bool:
         """Return whether a run gets the values of more than one tick of an upstream job."""
         try:
-            return len(value_ticks(self.reader, direct_read(self.reader, upstream, at_ms, TICKS_MAX))) > 1
+            return len(direct_read(self.reader, upstream, at_ms, TICKS_MAX).of_window) > 1
         except ValueError:  # too many; or it has no window, and fails with that reason
             return True
 
@@ -123,7 +123,7 @@ class Upstreams:
             plan = _from_last_tick(_plan(GateKind.TICKS, dependency, key, ticks_ms=ticks_ms), at_ms)
             plan = replace(plan, fan_in=True) if key in self.fan_in else plan
             plan = replace(plan, on_build=True) if key in self.reader.builds else plan
-            plan = replace(plan, disabled=dependency.disabled) if scheduled else plan
+            plan = replace(plan, disabled=self.reader.links[key].when_disabled) if scheduled else plan
             gates.append(plan if job is None else replace(plan, replay=self.replayed.replay))
         if scheduled and self.reader.builds:
             gates += [*self._of_sources(gates, at_ms)]
@@ -148,7 +148,8 @@ class Upstreams:
                 first = own[self.reader.blocking_upstreams[read.job]]
                 plan = GatePlan(GateKind.TICKS, *read.job, ticks_ms=ticks, rule=TriggerRule.NONE_FAILED, on_source=True)
                 terms = replace(plan, on_failure=first.on_failure, timeout_ms=first.timeout_ms)
-                yield _from_last_tick(replace(terms, disabled=WhenDisabled.MET, fan_in=read.job in self.fan_in), at_ms)
+                disabled = self.reader.behind_builds[read.job].when_disabled
+                yield _from_last_tick(replace(terms, disabled=disabled, fan_in=read.job in self.fan_in), at_ms)
 
 
 def _without_absent_keys(gates: Sequence[GatePlan]) -> list[GatePlan]:

@@ -1,15 +1,49 @@
-"""The note on a manual run for a scheduled day. Such a run does not count for that day, and updates no reader."""
+"""Runs without a tick, such as manual ones, that load the days of a scheduled job.
+
+Such a run does not count for these days. But it changes their data, so the ticks that have read them become stale.
+"""
 
 from __future__ import annotations
 
+from datetime import datetime
+
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.intervals import interval_of
 from agent.lineage import job_links
 from agent.lineage.changes import needs_older
+from agent.lineage.job_keys import has_record
 from agent.lineage.times import Tick
+from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.table import Table
 from agent.runtable.views.tick_names import replay_command
 from agent.service.day_options import day_words, days_option
+from agent.service.jobs.catalog import Catalog
+from agent.util.time_sets import Periods
+from agent.util.timestamps import milliseconds
+
+
+async def rewritten_ticks(catalog: Catalog, bundle: Bundle, at: datetime) -> Periods:
+    """Return the spans (after, through) of the ticks whose windows overlap that of a run. Raises BlobError.
+
+    They include the ticks that can fall due before the run ends.
+    """
+    table = catalog.table
+    key = (bundle.project, bundle.job.name)
+    if table.rows.level < levels.REWRITTEN_TICKS or not has_record(table, key):
+        return ()
+    windows = await catalog.windows(*key)
+    if windows is None or windows.latest or not windows.has_length:  # its ticks have no days of their own
+        return ()
+    behavior = bundle.job.behavior
+    until_ms = table.rows.time_ms + round(1000 * (behavior.queue_timeout_s + behavior.timeout_s))
+    try:
+        interval = interval_of(bundle, at)
+        spans = windows.spans_overlapping(milliseconds(interval.start), milliseconds(interval.end), until_ms)
+    except ValueError:  # the run fails with this error before it writes anything
+        return ()
+    return tuple((first_ms - 1, last_ms) for first_ms, last_ms in spans)
 
 
 def notes_on_day(table: Table, key: JobKey, windows: DataWindows | None, at_ms: int, now_ms: int) -> tuple[str, ...]:
@@ -23,7 +57,7 @@ def notes_on_day(table: Table, key: JobKey, windows: DataWindows | None, at_ms: 
     command = _command_for_tick(table, key, windows, at_ms)
     if not job_links.downstreams(table, key):
         return (f"{uncounted}; `{command}` creates one that does",)
-    kept = f"after this manual run, the jobs downstream of {key[1]} keep their old data for {day}"
+    kept = f"this manual run does not rerun the jobs downstream of {key[1]} for {day}"
     return (f"{kept}; `{command} --downstream` reloads it for all of them",)
 
 

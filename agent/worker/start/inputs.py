@@ -20,7 +20,7 @@ from agent.errors import PrimeError
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.given import INPUT, GivenResult
 from agent.jobspec.partitions import inputs_of, member_name
-from agent.jobspec.reads import JobKey, Link, Reader, direct_read, value_ticks
+from agent.jobspec.reads import JobKey, Link, Reader, direct_read
 from agent.jobspec.task_outputs import decode_outputs, explained_outputs, is_own_outputs
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage import partitions
@@ -260,8 +260,8 @@ class Inputs:
         is_scheduled = gate is not None and not gate.replay
         of_gate = () if gate is None else gate.ticks_ms
         ticks: Sequence[int] = ()
-        if self._bundle.job.behavior.wait_for_window or not is_scheduled:
-            ticks = value_ticks(reader, await asyncio.to_thread(direct_read, reader, key, at_ms, TICKS_MAX))
+        if reader.own.has_length or not is_scheduled:
+            ticks = (await asyncio.to_thread(direct_read, reader, key, at_ms, TICKS_MAX)).of_window
         if is_scheduled or (of_gate and {*ticks}.isdisjoint(of_gate)):
             ticks = sorted({*ticks} & {*of_gate}) or of_gate
         found = value_ticks_of_build(table, reader, at_ms, key, ticks) if key in reader.builds else ticks

@@ -180,13 +180,12 @@ async def test_a_report_is_below_each_day_of_its_window_although_it_awaits_other
 
 
 @in_loop
-async def test_with_wait_for_window_a_report_waits_for_the_first_day_of_its_week(tmp_path: Path) -> None:
+async def test_a_report_waits_for_the_first_day_of_its_week(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down.add("load 1 ")
-        reports = weekly("usual", "load", catch_up=True), weekly("whole", "load", catch_up=True, wait_for_window=True)
-        await house.begin(job("load", days=9), *reports, ticks=11)
+        await house.begin(job("load", days=9), weekly("whole", "load", catch_up=True), ticks=10)
         await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 1)
-        assert [(await house.run(name, 9))["state"] for name in ("usual", "whole")] == ["success", "queued"]
+        assert (await house.run("whole", 9))["state"] == "queued"
         house.down.clear()
         await house.repair()
         assert taken(house) == ["load 1", "whole 9"]

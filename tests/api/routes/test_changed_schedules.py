@@ -69,11 +69,11 @@ OLD = ["orders 12-31 02:00 to 01-01 02:00", "orders 01-01 02:00 to 01-02 02:00"]
 async def test_a_replay_runs_the_ticks_of_that_time_and_dependents_find_them(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, "orders", every("0 2 * * *"))
-        await apply(agent, "report", every("0 6 * * *"), "orders")
+        await apply(agent, "report", every("0 2 * * *"), "orders")
         await apply(agent, "orders", every("0 * * * *", "2024-06-01", "location: Asia/Jakarta"))
         await apply(agent, "report", "after: orders")
         assert await planned(agent, asked("orders", reverse=True)) == OLD[::-1]
-        reports = ["report 12-31 06:00 to 01-01 06:00", "report 01-01 06:00 to 01-02 06:00"]
+        reports = ["report 12-31 02:00 to 01-01 02:00", "report 01-01 02:00 to 01-02 02:00"]
         assert await planned(agent, asked("orders", downstream=True)) == [*OLD, *reports]
         done, order = await ran(agent, asked("orders", downstream=True))
         assert (done["state"], order) == ("success", ["orders 01-01", "report 01-01", "orders 01-02", "report 01-02"])

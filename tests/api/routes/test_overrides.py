@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from datetime import datetime
 from pathlib import Path
 
 from tests.api.harness import Prime, in_loop, job_yaml, prime
@@ -27,7 +28,8 @@ async def apply(agent: Prime) -> None:
 async def overrides(agent: Prime) -> list[str]:
     changes = (await agent.ok("GET", "/api/v1/cluster/audit"))["changes"]
     assert VALUE not in str(changes)
-    assert [one["at"] for one in changes] == sorted(one["at"] for one in changes)
+    times = [datetime.fromisoformat(one["at"]) for one in changes]  # a whole second is written without a fraction
+    assert times == sorted(times)
     found = [one for one in changes if one["what"].startswith("override in ")]
     assert all(one["who"] and one["via"] and one["address"] for one in found)
     return [one["what"].removeprefix("override in ") for one in found]

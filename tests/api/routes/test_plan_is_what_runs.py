@@ -147,7 +147,7 @@ async def test_a_replay_that_is_resumed_with_the_latest_job_keeps_its_config(tmp
 async def test_a_pipeline_is_refused_if_a_job_would_get_one_value_of_many(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         await house.apply(daily("load"), daily("sum", "load", inputs=["load"]), weekly("mail", "sum"))
-        await house.apply(weekly("report", "load", wait_for_window=True) | {"inputs": ["load"]})
+        await house.apply(weekly("report", "load") | {"inputs": ["load"]})
         sent = {"scope": "upstream", "scheduled_at": day(9)}
         assert await house.agent.refused("POST", f"{JOB}/report/pipelines", sent) == (422, "incomplete_input")
         assert len((await house.agent.ok("POST", f"{JOB}/mail/pipelines", sent))["pipeline"]["runs"]) == 3

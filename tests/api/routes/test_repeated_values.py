@@ -13,7 +13,9 @@ WEEKDAYS = DAILY | {"interval": "0 2 * * 1-5"}
 
 
 def disabled(name, schedule, *upstream):
-    return job(name, *upstream, inputs=upstream, schedule=schedule, behavior={"starts_disabled": True})
+    return job(
+        name, *upstream, inputs=upstream, schedule=schedule, behavior={"starts_disabled": True, "expect_gaps": True}
+    )
 
 
 def warned_files(response):

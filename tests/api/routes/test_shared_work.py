@@ -273,7 +273,9 @@ async def test_a_retry_in_a_pipeline_stops_at_another_team(tmp_path: Path) -> No
 @in_loop
 async def test_a_team_sees_that_the_job_which_its_own_runs_after_was_deleted(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
-        clicks = job("clicks", schedule={"start_date": "2024-01-01", "interval": "0 0 1 1 *"}, behavior={})
+        clicks = job(
+            "clicks", schedule={"start_date": "2024-01-01", "interval": "0 0 1 1 *"}, behavior={"expect_gaps": True}
+        )
         after = {"bill": "clicks", "mail": "bill", "import": "elsewhere"}
         await apply(house, "ads", clicks)
         followers = (job(name, schedule={"start_date": "2024-01-01", "after": one}) for name, one in after.items())

@@ -11,6 +11,7 @@ import pytest
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
 from agent.runtable.ticks import spared_runs
+from agent.service.schedules import terms
 from tests.api.harness import in_loop
 from tests.api.repairing import PLANS, REPAIRS, Warehouse, day, hook, job, named, short, warehouse
 from tests.project.trees import lib
@@ -230,7 +231,8 @@ async def test_a_tick_that_needs_any_result_of_a_run_that_waits_in_vain_is_left_
 
 
 @in_loop
-async def test_of_a_job_that_needs_its_latest_tick_only_that_and_the_awaited_ones_run(tmp_path: Path) -> None:
+async def test_of_a_job_that_needs_its_latest_tick_only_that_and_the_awaited_ones_run(tmp_path, monkeypatch):
+    monkeypatch.setattr(terms, "rebuilds_by_default", lambda _job: False)  # as for a job that 0.30.0 stored
     async with warehouse(tmp_path) as house:
         house.down = {"load 1", "load 3", "load 4", "load 5"}
         await house.begin(job("load", days=5), job("core", "load", days=3), ticks=8)

@@ -10,7 +10,7 @@ from agent.jobspec.files.keywords import INSTANCE_KEYWORDS, JOB_KEYWORDS
 HEAD = "version: 3\nname: report\nowner: me\n"
 SHELL = "task: {name: shell}"
 DAILY = "schedule: {interval: '@daily', start_date: 2026-01-01}"
-LOADS = "behavior: {needs_ticks: all, wait_for_window: true}"
+LOADS = "behavior: {needs_ticks: all}"
 # keyword -> the job with it, the job without it, and the keys that both need
 FORMS = {
     "run": ("run: make", "task: {name: shell, config: {SCRIPT: make}}", ""),

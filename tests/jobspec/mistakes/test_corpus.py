@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from agent.jobspec.check_names import REJECTING
+from agent.jobspec.check_names import REJECTING, Check
 from agent.jobspec.errors import Severity
 from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
@@ -56,7 +56,7 @@ def test_a_job_gets_its_errors_and_warnings(tmp_path, case):
     assert names(problems, Severity.WARNING) == set(case.get("warnings", ())), problems
 
 
-@pytest.mark.parametrize("check", sorted(REJECTING))
+@pytest.mark.parametrize("check", sorted(REJECTING - {Check.EVENT_DEPENDENCY}))  # it takes two jobs
 def test_each_serious_check_rejects_a_job_unless_it_is_allowed(tmp_path, check):
     case = next(case for case in CORPUS.values() if case.get("errors") == [check])
     assert not any(problem.check for problem in problems_of(tmp_path, case, allow=[check]))

@@ -14,17 +14,7 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec import bundle as bundles
-from agent.jobspec.bundle import (
-    Bundle,
-    Place,
-    check_asset_names,
-    encode,
-    plan,
-    spec_of,
-    used_plugins,
-    variables_of,
-    with_window_rules,
-)
+from agent.jobspec.bundle import Bundle, Place, check_asset_names, encode, plan, spec_of, used_plugins, variables_of
 from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.checks.job_checks import encoding_problems
 from agent.jobspec.errors import PluginError, Severity, SpecError
@@ -38,6 +28,7 @@ from agent.jobspec.render.launch import OWN_VARIABLES, instance_environment, job
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.ticks import schedule_of
 from agent.jobspec.timing.window import Interval
+from agent.jobspec.window_lengths import with_window_rules
 from agent.migrations.blobs import load_bundle
 from agent.plugins import shipped
 from tests.jobspec.specs import AT, STARTED, job, plugin

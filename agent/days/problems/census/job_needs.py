@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from agent.days.spec_facts import SpecFacts
-from agent.jobspec.bundle import preset_of, with_window_rules
-from agent.jobspec.intervals import has_length, is_incremental
+from agent.jobspec.bundle import preset_of
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.timeline import WindowRule
+from agent.jobspec.window_lengths import has_length, is_incremental, with_window_rules
 from agent.runtable.rows.tick_rows import ON_PURPOSE, UNDER_WAY, WROTE, TickRecord, TickState
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog

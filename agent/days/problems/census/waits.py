@@ -9,7 +9,7 @@ from typing import Final
 from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.lineage.job_keys import path_in
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
-from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run, RunState
+from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Overlap, Run, RunState
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.batches import lead_of
 from agent.runtable.runs.past import past_of
@@ -71,8 +71,9 @@ def awaited_by(table: Table, run: Run) -> list[Ticks]:
     # lent its place to another run while it awaited its dependencies (`lends`), and now waits to get it back.
     waits_for_only_place = run.held and run.max_active == 1 and not run.lends
     if waits_for_only_place and not run.batch and run.previous_ms is not None:
-        previous_runs = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
-        if any(run_id in table.rows.runs for run_id in previous_runs):
+        previous_runs = map(table.rows.runs.get, table.awaiting.runs_of(run.project, run.job, run.previous_ms))
+        passes_lenders = run.overlap is Overlap.LATEST
+        if any(previous and not (previous.lends and passes_lenders) for previous in previous_runs):
             awaited_ticks.append(one_tick(path, run.previous_ms, TickState.RUNNING))
     return awaited_ticks
 

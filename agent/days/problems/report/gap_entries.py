@@ -15,6 +15,7 @@ from agent.days.gaps.finder import GapFinder
 from agent.days.gaps.readers import GapReaders
 from agent.days.problems.family_groups import family_of, names_in_command, shared_by
 from agent.days.problems.problem_views import GapView, UncoveredView
+from agent.days.problems.report.repair_options import RISKS
 from agent.days.problems.scopes import Scope
 from agent.jobspec.coverage.gaps import GapCause, Gaps, data_days, days_of
 from agent.jobspec.data_windows import period_of_days
@@ -107,7 +108,10 @@ class GapEntries:
         project, job = job_of(path)
         newest = gaps.periods[-GAPS_MAX:]
         names = names_in_command(table, members)
-        remedy = load_command(table, path, gaps, names)
+        remedy = await load_command(table, self._finder, path, gaps, names)
+        advice = [schedule_advice(path, gaps)] if gaps.note else []
+        if remedy is not None and "older" in remedy.option_names:
+            advice.append(RISKS["older"])
         view = UncoveredView(
             project=project,
             namespace=namespace_of(table, (project, job)),
@@ -121,7 +125,7 @@ class GapEntries:
             readers=await self._readers_of(entry, reach),
             command=str(remedy or ""),
             remedy=remedy,
-            advice=[schedule_advice(path, gaps)] if gaps.note else [],
+            advice=advice,
             dismiss_command=dismiss_command(" ".join(names), gaps),
         )
         view = shared_by(table, view, members)

@@ -83,7 +83,7 @@ def _of_upstreams(graph: WaitGraph, path: str, ending: Ending) -> Iterator[Ticks
 def _is_rebuilt(finder: OpenTickFinder, ticks: Ticks) -> bool:
     """Return whether a later success stands for some ticks, so that a new run would not wait for them."""
     terms = finder.table.rows.schedules[ticks.path].terms
-    # It has `needs_ticks: latest`, or is a function without a window.
+    # It has `needs_ticks: latest`, or has no window.
     replaces_all_data = terms.supersedes or terms.whole_function
     return replaces_all_data and finder.records.is_superseded(ticks.path, ticks.last_ms)
 

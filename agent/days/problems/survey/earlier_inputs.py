@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.tick_ranges import Ticks
-from agent.jobspec.intervals import fixed_window
+from agent.jobspec.window_lengths import fixed_window
 from agent.lineage import job_links
 from agent.lineage.job_keys import job_of, record_of
 from agent.util.time_sets import Period

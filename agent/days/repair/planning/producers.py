@@ -14,7 +14,7 @@ from agent.days.repair.reuse.inheritance import EarlierRuns
 from agent.days.repair.selection.request import Rules, Selection
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.reads import Reader, reads, value_ticks
+from agent.jobspec.reads import Reader, reads
 from agent.lineage import job_links, partitions
 from agent.lineage.builds import value_ticks_of_build
 from agent.lineage.changes import is_forgotten
@@ -156,7 +156,7 @@ class Producers:
         for read in reads(reader, tick.tick_ms, TICKS_MAX, jobs):
             if not read.direct:  # values come only from direct dependencies
                 continue
-            times = list(value_ticks(reader, read))
+            times = list(read.of_window)
             if read.job in reader.builds:  # a build's newest success can stand for the awaited tick
                 times = value_ticks_of_build(table, reader, tick.tick_ms, read.job, times)
             for tick_ms in times:

@@ -99,7 +99,7 @@ async def _add_gaps(
     notes = []
     async for path, of_job in in_slices(sorted((await finder.find(chosen)).items())):
         for gaps in within_days(of_job, request.days):
-            if why := _why_not_loaded(table, path, gaps):
+            if why := await _why_not_loaded(table, finder, path, gaps):
                 notes.append(f"the gaps of {path} ({gaps.data.label}) are not loaded, because {why}")
                 continue
             command = _Command(Backfill(gaps.data.first, gaps.data.last), needs_upstream(table, path))
@@ -115,7 +115,7 @@ async def _add_gaps(
         await _merge(table, await select_days(catalog, backfill, now_ms, selection.reach), selection)
 
 
-def _why_not_loaded(table: Table, path: str, gaps: Gaps) -> str:
+async def _why_not_loaded(table: Table, finder: GapFinder, path: str, gaps: Gaps) -> str:
     """Return why some gaps need the operator's own decision, with what to do. "" = a repair loads them."""
     if gaps.cause is GapCause.SCHEDULE:
         return f"the job's schedule does not cover those periods; {schedule_advice(path, gaps)}"
@@ -123,7 +123,7 @@ def _why_not_loaded(table: Table, path: str, gaps: Gaps) -> str:
         return f"the job sets `on_stale: ignore`; to accept the gaps: `{dismiss_command(path, gaps)}`"
     if gaps.cause is GapCause.EARLIER:
         why = gaps.why if gaps.is_vacated else "they predate the job's schedule"
-        return f"{why}; to load them: `{load_command(table, path, gaps)}`"
+        return f"{why}; to load them: `{await load_command(table, finder, path, gaps)}`"
     return ""
 
 

@@ -12,8 +12,8 @@ from agent.jobspec.checks.mistakes.script_parts import Access, Part
 from agent.jobspec.environment import JOB_VARIABLES, WINDOW_DATES, written_config
 from agent.jobspec.errors import Problem
 from agent.jobspec.instances import written_instances
-from agent.jobspec.intervals import has_length
 from agent.jobspec.jobspec import HookSpec, TaskSpec
+from agent.jobspec.window_lengths import has_length
 from agent.jobspec.workdir import supports_workdir
 
 _MEANINGS: Final = {"PROJECT": "project", "NAMESPACE": "namespace", "JOB_NAME": "job"}

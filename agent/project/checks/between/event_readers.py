@@ -11,13 +11,17 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.util.table_names import short_name
 
 
+def event_dependencies(jobs: JobSet) -> Iterator[Finding]:
+    """Find the dependencies of scheduled jobs that no run can ever satisfy."""
+    event_jobs = set(map(jobs.name_of, _event_jobs(jobs, jobs.jobs)))
+    for _key, spec in jobs.checked_specs() if event_jobs else ():
+        yield from (Finding(spec.name, problem) for problem in endless_waits(jobs.project, spec, event_jobs))
+
+
 def event_reader_warnings(jobs: JobSet) -> Iterator[Finding]:
-    """Warn about waits that never end, and about days that miss the events which arrive late."""
+    """Warn about days that miss the events which arrive late."""
     for key, spec in jobs.checked_specs():
         job = jobs.jobs[key]
-        if awaited := _event_jobs(jobs, job.upstreams):
-            waits = endless_waits(jobs.project, spec, list(map(jobs.name_of, awaited)))
-            yield from (Finding(spec.name, problem) for problem in waits)
         writers = _event_jobs(jobs, job.unscheduled)
         with suppress(ValueError):  # a wrong window has its own message
             if writers and spec.schedule.text and misses_late_events(spec, jobs.windows(key)):

@@ -34,12 +34,11 @@ def _named_set(job: LinkedJob) -> tuple[str, ...]:
 
 def _capacity(jobs: JobSet, key: JobKey, families: Collection[JobKey]) -> int:
     """Return how many keys a fan-in can read, if each of these families has that many."""
-    reads_late = bool(jobs.jobs[key].spec.behavior.wait_for_window)
     ticks_per_key = 0
     for family in families:
         with suppress(ValueError):  # a wrong window has its own message
             windows = jobs.windows(family)
-            of_one_key = Reader(jobs.windows(key), {family: Link(windows.timeline, windows)}, reads_late=reads_late)
+            of_one_key = Reader(jobs.windows(key), {family: Link(windows.timeline, windows)})
             ticks_per_key += awaited_by_next_run(of_one_key, family, milliseconds(jobs.now))
     return min(FAN_IN_GATES_MAX // len(families), FAN_IN_TICKS_MAX // max(1, ticks_per_key))
 

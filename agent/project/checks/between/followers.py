@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
@@ -11,7 +12,7 @@ from agent.jobspec.checks.compare_checks import compare_window_problems
 from agent.jobspec.checks.event_readers import is_event_job, why_not_followed
 from agent.jobspec.checks.job_checks import without_schedule
 from agent.jobspec.checks.lookback_checks import lookback_problems
-from agent.jobspec.checks.window_checks import window_warnings
+from agent.jobspec.checks.window_checks import window_problems
 from agent.jobspec.errors import Problem
 from agent.jobspec.timeline import FOLLOWED_MAX
 from agent.project.checks.between.job_set import Finding, JobSet, warning
@@ -47,10 +48,18 @@ def _misfits(bundle: Bundle) -> list[Problem]:
 
 
 def window_seams(jobs: JobSet) -> Iterator[Finding]:
-    """Warn about gaps and overlaps between the windows that a job has at the followed ticks."""
+    """Find gaps and overlaps between the windows that a job has at the followed ticks.
+
+    The gaps that a followed job expects need not be declared again.
+    """
     for key in _followers(jobs):
-        if jobs.jobs[jobs.leaders(key)[-1]].is_visible:
-            yield from (Finding(key[1], problem) for problem in window_warnings(jobs.timing(key), jobs.now, ""))
+        leaders = [jobs.jobs[leader] for leader in jobs.leaders(key)]
+        if not leaders[-1].is_visible:
+            continue
+        bundle = jobs.timing(key)
+        if any(leader.spec.behavior.expect_gaps for leader in leaders):
+            bundle = replace(bundle, job=replace(bundle.job, behavior=replace(bundle.job.behavior, expect_gaps=True)))
+        yield from (Finding(key[1], problem) for problem in window_problems(bundle, jobs.now, ""))
 
 
 def _followers(jobs: JobSet) -> list[JobKey]:

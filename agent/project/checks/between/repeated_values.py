@@ -9,7 +9,7 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
+from agent.jobspec.reads import Link, Reader, direct_read
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import time_lists
 from agent.project.checks.between.job_set import Finding, JobSet, warning
@@ -40,7 +40,7 @@ def _warning(consumer: Bundle, producer: Bundle, now_ms: int) -> str | None:
     key = (producer.project, producer.job.name)
     reader = Reader(own, {key: Link(producer.timeline, upstream)})
     for tick_ms in (*_ticks_after_end(own, upstream, now_ms), *_ticks_in_break(own, upstream, now_ms)):
-        if ticks := value_ticks(reader, direct_read(reader, key, tick_ms, TICKS_MAX)):
+        if ticks := direct_read(reader, key, tick_ms, TICKS_MAX).of_window:
             return (
                 f"{producer.job.name} has no run for {own.days(tick_ms)[0]}, because its schedule ends or skips days, "
                 f"so {consumer.job.name} receives the value of {upstream.days(ticks[-1])[0]} again; if that would "

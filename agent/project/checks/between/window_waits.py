@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.jobspec import NeedsTicks
-from agent.jobspec.needed_ticks import is_whole_function
+from agent.jobspec.needed_ticks import rebuilds_by_default
 from agent.jobspec.reads import JobKey, Link, Reader, doubt_of_build, reads, takes_whole
 from agent.project.checks.between.job_set import Finding, JobSet, warning
 from agent.runtable.runs.gates import TICKS_MAX
@@ -21,7 +21,6 @@ from agent.util.timestamps import milliseconds, timestamp
 TRIED: Final = 2  # ticks of each job
 SETTLED: Final = timedelta(days=400)  # after the start of a job, when its window has upstream ticks all through
 _HOUR_MS: Final = 3_600_000  # by which days can differ
-_WAIT: Final = "set `behavior.wait_for_window: true`"
 _EARLIEST: Final = "2025-01-01"
 
 
@@ -69,7 +68,7 @@ def _with_builds(reader: Reader, direct: Callable[[JobKey], Reader]) -> Reader:
     for below in line:  # grows in the loop
         for key in (key for key in below.links if key not in builds):
             job = direct(key).own.bundle.job
-            by_default = is_whole_function(job) and takes_whole(reader.own, below.own, key[1])
+            by_default = rebuilds_by_default(job) and takes_whole(reader.own, below.own, key[1])
             if (by_default or job.behavior.needs_ticks is NeedsTicks.LATEST) and not job.state:
                 builds[key] = direct(key)
                 line.append(direct(key))
@@ -101,7 +100,7 @@ def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[
 
     def lack_of(job: Reader, key: JobKey) -> _Lack | None:
         way = (key, *job.links, *job.builds) if job.builds else job.links[key]
-        if (case := (job.own, job.own.bundle.job.behavior.wait_for_window, way)) not in known:
+        if (case := (job.own, job.awaits_open_window, way)) not in known:
             known[case] = _example(job, key)
         return known[case]
 
@@ -109,8 +108,7 @@ def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[
     by_cure = dict[str, dict[str, _Lack]]()
     for key in filter(lambda key: _has_days(reader, reader.links[key]), reader.links):
         if lack := lack_of(alone, key):
-            cure = "schedule this job later" if lack_of(_waiting(alone), key) else _WAIT
-            by_cure.setdefault(cure, {})[key[1]] = lack
+            by_cure.setdefault("schedule this job later", {})[key[1]] = lack
     behind_builds = () if reader.own.latest else reader.behind_builds
     for key in filter(lambda key: _has_days(reader, reader.behind_builds[key]), behind_builds):
         if lack := lack_of(reader, key):
@@ -128,13 +126,6 @@ def _has_days(reader: Reader, link: Link) -> bool:
     """Return whether each tick of an upstream job has its own part of the data that a job reads."""
     above = link.windows
     return above is not None and not above.latest and all((above.has_length, reader.own.has_length))
-
-
-def _waiting(reader: Reader) -> Reader:
-    """Return a job as it would be with `wait_for_window`."""
-    bundle = reader.own.bundle
-    job = replace(bundle.job, behavior=replace(bundle.job.behavior, wait_for_window=True))
-    return replace(reader, own=replace(reader.own, bundle=replace(bundle, job=job)))
 
 
 def _example(reader: Reader, key: JobKey) -> _Lack | None:
@@ -169,7 +160,7 @@ def _first_lacking(reader: Reader, key: JobKey, above: DataWindows, tick_ms: int
     if found is None:
         return None
     if above.timeline.count(found[0] - 1, found[1]) > TICKS_MAX:  # no run can wait for them all
-        return None if reader.builds or reader.own.bundle.job.behavior.wait_for_window else found[0]
+        return None
     return min({*above.timeline.listed(found[0] - 1, found[1], TICKS_MAX)} - {*read.awaited}, default=None)
 
 

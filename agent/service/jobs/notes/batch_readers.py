@@ -33,7 +33,7 @@ class BatchReaders:
         self._project = project
 
     async def closed_ticks(self, blobs: Sequence[JobBlob], namespace: str) -> dict[str, tuple[c.SeenTicks, ...]]:
-        """Return the old failures of the functions that begin to need all their ticks. Call it before they are stored.
+        """Return the old failures of the jobs that begin to need all their ticks. Call it before they are stored.
 
         A reader has failed in March, and its next success has closed that tick. An apply in December must not open it.
         """

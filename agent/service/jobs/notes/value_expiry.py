@@ -14,7 +14,7 @@ from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_called, tasks_of
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
+from agent.jobspec.reads import Link, Reader, direct_read
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import duration
 from agent.runtable.runs.gates import TICKS_MAX
@@ -67,6 +67,6 @@ def _age_ms(reader: Bundle, producer: Bundle, now_ms: int) -> int:
     job = Reader(DataWindows.of(reader), {key: Link(above, DataWindows.of(producer))})
     before = (own.latest_ms(tick_ms - 1) or 0 for tick_ms in above.listed(now_ms, END_MS, SAMPLES))
     for at_ms in {*own.listed(now_ms, END_MS, SAMPLES), *(at_ms for at_ms in before if at_ms > now_ms)}:
-        ticks = value_ticks(job, direct_read(job, key, at_ms, TICKS_MAX))
+        ticks = direct_read(job, key, at_ms, TICKS_MAX).of_window
         ages.append(at_ms - min(ticks, default=at_ms))
     return max(ages)

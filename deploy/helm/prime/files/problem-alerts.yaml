@@ -44,7 +44,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Watchers or continuous jobs are failing ({{ $value }})"
+          summary: "Jobs or watchers are not working ({{ $value }})"
           description: >-
             A failing watcher starts no runs for new files or messages. `prime problems` shows the errors.
           runbook: docs/reference/metrics.md#alerts
