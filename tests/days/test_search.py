@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -42,6 +43,27 @@ OF_MUTANTS = {
     "a repair forgets why a step was skipped": (
         FALSE_GREEN,
         Story((CONDITIONAL,), (Action(72, "fail", "other", hours=8, how="store"),)),
+    ),
+    "a slow rebuild overwrites a newer one": (
+        FALSE_GREEN,
+        Story((LOAD, BUILD), (Action(72, "slow", "build", hours=26),), nights=2, files="job.yaml"),
+    ),
+    "a manual run leaves its readers fresh": (
+        FALSE_GREEN,
+        Story((LOAD, DAILY), (Action(82, "run_by_hand", "load", 1),)),
+    ),
+    "a report runs before its load": (FALSE_GREEN, Story((LOAD, replace(DAILY, at=1)), (), files="job.yaml")),
+    "a job without a window is a rebuild only in Python": (
+        FALSE_GREEN,
+        Story((LOAD, BUILD, REPORT), (Action(82, "mark", "load", 1),), files="prime.yaml"),
+    ),
+    "a report does not wait for a disabled load": (
+        FALSE_GREEN,
+        GapStory("daily", "daily", (Event(30, "disable", "load", 30),), files="jobs.py"),
+    ),
+    "a window has gaps only with needs_ticks": (
+        FALSE_GREEN,
+        GapStory("daily", "after", (Event(30, "disable", "load", 30),), files="this.yaml"),
     ),
     "a step ignores its condition": (FALSE_GREEN, Story((CONDITIONAL,), ())),
     "only the last revision of a rebuild counts": (

@@ -22,7 +22,8 @@ class Alarms:
         changed: the jobs whose reloads may count as changes, since prime last listed nothing.
     """
 
-    def __init__(self, warehouse: Warehouse) -> None:
+    def __init__(self, warehouse: Warehouse, *, declares_builds: bool) -> None:
+        self._declares_builds = declares_builds
         self._warehouse = warehouse
         self.named: set[str] = set()
         self.changed: set[str] = set()
@@ -114,10 +115,12 @@ class Alarms:
         return any(self._is_reloaded(self._warehouse.jobs[name]) for name in job.above)
 
     def _runs_by_itself(self, job: Job) -> bool:
-        """Return whether a job has `on_stale: run`, or is a rebuild above such a job."""
+        """Return whether a job has `on_stale: run`, or is a rebuild with `needs_ticks: latest` above such a job."""
         if job.kind != "build":
             return job.on_stale == "run"
-        return any(job.name in one.above and one.on_stale == "run" for one in self._warehouse.jobs.values())
+        return self._declares_builds and any(
+            job.name in one.above and one.on_stale == "run" for one in self._warehouse.jobs.values()
+        )
 
     def check_listed(self, job: Job, ticks: Iterable[float]) -> None:
         """Raise Broken if one of the ticks that prime lists as missing was dismissed."""

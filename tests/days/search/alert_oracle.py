@@ -102,7 +102,9 @@ class AlertOracle:
             for tick in {job.tick_of(day) for day in job.due_days(until)}:
                 if job.kind == "batch" and tick < self._story.begin * DAY:  # the cursor loads all earlier days at once
                     continue
-                at = max(tick, self._story.backfill_at)
+                inputs = (self._days.jobs[name] for name in job.above)
+                awaited = (one.tick_of(job.days_of(tick)[-1]) for one in inputs if one.kind != "event")
+                at = max(tick, self._story.backfill_at, *awaited)  # a report can be due before its load
                 if self._now < at <= until:
                     yield Fact(at, "due", (job.name, tick))
 

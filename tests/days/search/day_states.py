@@ -260,6 +260,12 @@ class DayStates:
             if not state.unfinished:
                 self._complete(day)
 
+    def rewritten(self, name: str, tick: float) -> None:
+        """A manual run writes the rows of a tick. That changes nothing about the tick, only about its readers."""
+        self._worked_at = self.now
+        for day in self._days(name, tick):
+            self._tell_readers(day)
+
     def skipped(self, name: str, tick: float) -> None:
         """A load finds no data, so its day and those downstream need no run."""
         self._worked_at = self.now

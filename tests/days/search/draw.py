@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from tests.days.data import DAY
-from tests.days.search.stories import ITEMS, MINUTE, Action, Job, Story
+from tests.days.search.stories import FILES, ITEMS, MINUTE, Action, Job, Story
 
 
 def story_of(seed: int) -> Story:
@@ -18,6 +18,26 @@ def story_of(seed: int) -> Story:
     luck = random.Random(seed)
     jobs = tuple(_cursor_jobs(luck) if luck.random() < 0.1 else _daily_jobs(luck))
     return _story_with(luck, jobs)
+
+
+def with_defaults(story: Story, seed: int) -> Story:
+    """Return a story whose jobs often set only the required keys, and in which users also run loads by hand."""
+    luck = random.Random(f"defaults {seed}")
+    jobs = tuple(_before_its_load(job) if luck.random() < 0.25 else job for job in story.jobs)
+    story = replace(story, jobs=_with_followed_times(jobs), files=luck.choice(("", "", *FILES)))
+    manual_runs = (replace(one, at=round(one.at, 3)) for one in _Plots(luck, story).manual_runs())
+    return replace(story, actions=tuple(sorted((*story.actions, *manual_runs), key=lambda action: action.at)))
+
+
+def _before_its_load(job: Job) -> Job:
+    """Return a daily report that is due before the load that it reads directly."""
+    is_direct = job.kind == "report" and job.above == ("load",) and not (job.after or job.weekly)
+    return replace(job, at=1) if is_direct else job
+
+
+def _with_followed_times(jobs: tuple[Job, ...]) -> tuple[Job, ...]:
+    times = {job.name: job.at for job in jobs}
+    return tuple(replace(job, at=times[job.above[0]]) if job.after else job for job in jobs)
 
 
 def conditional_story_of(seed: int) -> Story:
@@ -140,6 +160,19 @@ class _Plots:
             job = favourite if luck.random() < 0.6 else luck.choice(story.jobs)
             yield from plot(job, luck.choice((midnights[0], *midnights)))
         yield from self._half_a_table(midnights[-1])
+
+    def manual_runs(self) -> Iterator[Action]:
+        """Yield up to two manual runs of a load. Some are slow, so that they overlap the scheduled runs.
+
+        Only ticks hand their outputs on, so a manual run cannot load rows for a job that reads values.
+        """
+        luck, story = self._luck, self._story
+        returning = {name for job in story.jobs if job.values for name in job.above}
+        loads = [load for load in self._loads if load.name not in returning]
+        for _ in range(luck.choice((0, 0, 1, 1, 2)) if loads else 0):
+            load, midnight = luck.choice(loads), (story.begin + luck.randrange(story.nights) + 1) * DAY
+            at, day = self._user_time(midnight), self._past_day(midnight)
+            yield Action(at, "run_by_hand", load.name, day, hours=luck.choice((0, 0, 0, 1.5)))
 
     def _half_a_table(self, midnight: int) -> Iterator[Action]:
         """Yield a reload with equal rows that has deleted its day when a rebuild begins.

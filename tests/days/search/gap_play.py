@@ -8,12 +8,14 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from tests.days.data import DAY, WEEK, Period, copied, from_output, to_output
-from tests.days.project import hours, window_in
+from tests.days.project import accepting_gaps, hours, window_in
+from tests.days.search.file_kinds import file_of
 from tests.days.search.gap_oracle import Tables
-from tests.days.search.gap_stories import BEGIN, TIMETABLES, Event, GapStory
+from tests.days.search.gap_stories import BEGIN, ONE_RUN_PER_DAY, TIMETABLES, Event, GapStory
 from tests.days.search.on_call import OnCall
 from tests.days.search.simulation import Simulation
-from tests.days.search.stories import ADVICE, MINUTE, Broken, date_of
+from tests.days.search.stories import ADVICE, FALSE_GREEN, MINUTE, Broken, date_of
+from tests.days.warehouse.api import Refused
 from tests.days.warehouse.tasks import Attempt
 from tests.days.warehouse.timetables import HOUR
 
@@ -34,6 +36,8 @@ class GapPlayer:
         self._failing = ""  # a job
         self._slow: dict[str, float] = {}  # the hours of a job's next task
         self._dismissed: dict[str, list[Period]] = {}  # gaps, by job
+        self._timetables = {story.timetable}  # all that the load has had
+        self._empty_reports = 0
         self._lines_read = 0  # of the transcript, in search of warnings
 
     def play(self) -> None:
@@ -121,9 +125,15 @@ class GapPlayer:
             config = {"IMAGE": "none", "WORK": f"{name} {spec.get('revision', 1)}", **spec["task"].get("config", {})}
             spec["task"] |= {"name": "container", "executor": "sim", "config": config}
             spec["behavior"]["overlap"] = "skip"
-            text = json.dumps({"version": 3, "name": name, "owner": "me", **spec})
-            files.append({"path": f"{name}/job.yaml", "yaml": text})
-        self.simulation.apply({"main": files})
+            files.append(file_of({"version": 3, "name": name, "owner": "me", **spec}, self._story.files))
+        try:
+            self.simulation.apply({"main": files})
+        except Refused as refusal:
+            if "no run covers" not in str(refusal):
+                raise
+            self.simulation.note("the apply rejects a gap, but an earlier release has stored these jobs")
+            with accepting_gaps():
+                self.simulation.apply({"main": files})
 
     def _load(self) -> dict[str, Any]:
         timetable = TIMETABLES[self._timetable]
@@ -145,7 +155,7 @@ class GapPlayer:
         spec: dict[str, Any] = {"schedule": {"after": "load"}, "behavior": {"needs_ticks": "all"}}
         if reader == "batches":
             return spec | {"task": {}, "inputs": ["load"]}
-        spec["behavior"] |= {"wait_for_window": True, "on_stale": "run" if self._story.lookback else "wait"}
+        spec["behavior"] |= {"on_stale": "run" if self._story.lookback else "wait"}
         if reader == "after":
             return spec | {"task": self._window()}
         weekday, size = ("MON", "1w") if reader == "weekly" else ("*", "1d")
@@ -172,6 +182,7 @@ class GapPlayer:
 
         def ended(exit_code: int | None) -> None:
             self.simulation.note(f"{subject} {f'writes {len(rows)} rows' if exit_code == 0 else 'fails'}")
+            self._empty_reports += exit_code == 0 and name == "report" and not rows
             if exit_code == 0 and self._story.reader == "batches":
                 self._rows.tables[name].upsert(rows)
             elif exit_code == 0:
@@ -183,7 +194,11 @@ class GapPlayer:
     def disable(self, event: Event) -> None:
         """A job is disabled for a while."""
         self.simulation.type(f"prime job disable {event.how} -p shop --reason pause")
+        self._empty_reports = 0
         self._wait(event.hours)
+        loads_each_day = self._timetables <= {*ONE_RUN_PER_DAY} and self._story.reader == "daily"
+        if loads_each_day and self._empty_reports and not self.simulation.problems()["findings"]:
+            raise Broken(FALSE_GREEN, "the report has run on a day that was never loaded, and nothing is listed")
         self.simulation.type(f"prime job enable {event.how} -p shop")
 
     def slow(self, event: Event) -> None:
@@ -206,6 +221,7 @@ class GapPlayer:
     def timetable(self, event: Event) -> None:
         """The load gets another schedule and window."""
         self._timetable = event.how
+        self._timetables.add(event.how)
         self._apply()
 
     def zone(self, event: Event) -> None:

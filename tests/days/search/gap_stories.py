@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from tests.days.data import DAY
-from tests.days.search.stories import Plain, without
+from tests.days.search.stories import FILES, Plain, without
 
 BEGIN: Final = 20 * DAY + 10.2  # a Sunday, one week before Berlin's clocks change
 ZONES: Final = ("UTC", "Europe/Berlin", "America/New_York")
@@ -44,7 +44,7 @@ ODD: Final = {
     "office hours": Timetable("0 9,17 * * *", {"size": "8h"}),
 }
 TIMETABLES: Final = FITTING | ODD
-_ONE_RUN_PER_DAY: Final = ("daily", "mornings")
+ONE_RUN_PER_DAY: Final = ("daily", "mornings")
 
 
 @dataclass(frozen=True, repr=False)
@@ -73,6 +73,7 @@ class GapStory(Plain):
         lookback: the load has one whenever its timetable allows that, and the report has `on_stale: run`.
         repairs_all: as in `Story`.
         daily_files: the load overwrites one file per `run.day`, instead of the rows in its window.
+        files: as in `Story`.
         extra_rounds: how many more rounds of advice it may need than usual.
     """
 
@@ -84,6 +85,7 @@ class GapStory(Plain):
     repairs_all: bool = False
     on_call: bool = False
     daily_files: bool = False
+    files: str = ""
     extra_rounds: int = 0
 
     @property
@@ -100,7 +102,7 @@ class GapStory(Plain):
             yield replace(self, events=(*self.events[:position], *later, *self.events[position + 2 :]))
             if later:
                 yield replace(self, events=without(self.events, event))
-        yield from self.with_defaults("zone", "lookback", "repairs_all", "daily_files")
+        yield from self.with_defaults("zone", "lookback", "repairs_all", "daily_files", "files")
         if self.timetable != "daily":
             yield replace(self, timetable="daily")
         if self.reader == "weekly":
@@ -109,7 +111,10 @@ class GapStory(Plain):
 
 def gap_story_of(seed: int) -> GapStory:
     """Return the story of a seed."""
-    luck = random.Random(seed)
+    return replace(_story(random.Random(seed)), files=random.Random(f"defaults {seed}").choice(("", "", *FILES)))
+
+
+def _story(luck: random.Random) -> GapStory:
     if luck.random() < 0.15:
         return _story_with_daily_files(luck)
     timetable = luck.choice([*ODD] if luck.random() < 0.15 else ["daily", "weekly", *FITTING])
@@ -124,11 +129,11 @@ def _story_with_daily_files(luck: random.Random) -> GapStory:
     zone, new_zone = luck.sample(ZONES, 2)
     events = [
         Event(luck.randrange(18, 54), "zone", new_zone, revises=luck.random() < 0.3),
-        Event(luck.randrange(1, 30), "timetable", luck.choice(_ONE_RUN_PER_DAY)),
+        Event(luck.randrange(1, 30), "timetable", luck.choice(ONE_RUN_PER_DAY)),
         Event(luck.randrange(18, 54), luck.choice(("fail", "disable", "slow")), "load", 30),
     ][: luck.choice((1, 2, 3, 3))]
     luck.shuffle(events)
-    timetable, reader = luck.choice(_ONE_RUN_PER_DAY), luck.choice(("daily", "after"))
+    timetable, reader = luck.choice(ONE_RUN_PER_DAY), luck.choice(("daily", "after"))
     return GapStory(timetable, reader, tuple(events), zone, repairs_all=luck.random() < 0.4, daily_files=True)
 
 

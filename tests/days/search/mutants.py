@@ -10,6 +10,7 @@ from agent.days.alerts import day_sets, reconciler, trigger_alerts
 from agent.days.alerts.open_alerts import Comparison
 from agent.days.alerts.pending_work import PendingWork
 from agent.days.alerts.stale_causes import StaleCauses
+from agent.days.gaps import declarations
 from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.repair.reuse import kept_work, new_input
 from agent.days.repair.selection.gap_ticks import GapTicks
@@ -17,6 +18,8 @@ from agent.days.stale import lookback
 from agent.days.stale.inherited_marks import InheritedMarks
 from agent.jobspec import reads
 from agent.jobspec.coverage.gaps import Coverage
+from agent.jobspec.files import implied
+from agent.jobspec.jobspec import JobSpec, NeedsTicks, WhenDisabled
 from agent.lineage import builds
 from agent.runtable.commands import KeptInstance
 from agent.runtable.handlers import operator_commands
@@ -27,7 +30,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import followers, former_windows, repeated_ticks, stale_ticks, tick_record, unchanged_runs
 from agent.runtable.ticks.tick_data import Reading
 from agent.service.actions import retry_selection
-from agent.service.schedules import mixed_zones
+from agent.service.schedules import mixed_zones, terms
 from tests.chaos.mutants import Patch, patched
 from tests.days.search.aged.mutants import AGED_PATCHES, TOO_RARE
 from tests.days.search.batches.mutants import BATCH_PATCHES
@@ -92,6 +95,10 @@ def _discard_steps_of_ended_runs(table: Table, run: Run) -> None:
         _DISCARD_STEPS(table, run)
 
 
+def _sets_needs_ticks(job: JobSpec) -> bool:
+    return job.behavior.needs_ticks is NeedsTicks.ALL
+
+
 async def _nothing(*_arguments: object) -> list[object]:
     return []
 
@@ -135,6 +142,14 @@ MUTANTS: Final = {
     "a rebuild that runs again opens old failures": Mutant(
         [(repeated_ticks, "note", _note_except_rebuilds), (OpenTickFinder, "superseding_repair", _returning(None))]
     ),
+    "a slow rebuild overwrites a newer one": Mutant([(implied, "refreshes_on_schedule", _returning(value=False))]),
+    "a manual run leaves its readers fresh": Mutant([(stale_ticks, "_queue_rewrites", _returning(None))]),
+    "a report runs before its load": Mutant([(reads.Reader, "reads_late", False)]),
+    "a job without a window is a rebuild only in Python": Mutant(
+        [(terms, "rebuilds_by_default", _returning(value=False))]
+    ),
+    "a report does not wait for a disabled load": Mutant([(reads.Link, "when_disabled", WhenDisabled.MET)], "gaps"),
+    "a window has gaps only with needs_ticks": Mutant([(declarations, "says_all_ticks", _sets_needs_ticks)], "gaps"),
     "a past tick gets the present window": Mutant([(former_windows, "ended", _returning(None))], "gaps"),
     "a backfill adds no tick for a gap": Mutant([(GapTicks, "change_selection", _nothing)], "gaps"),
     "first data leaves an earlier reader fresh": Mutant([(reads, "_late_windows", _returning(None))], "gaps"),

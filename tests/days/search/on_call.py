@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import random
 
+import yaml
+
 from tests.days.search.alert_oracle import PATIENCE
 from tests.days.search.simulation import Simulation
 from tests.days.search.stories import MINUTE
@@ -33,8 +35,8 @@ class OnCall(Simulation):
         return super().apply(subscribed, **options)
 
     def _subscribed(self, file):
-        spec = json.loads(file["yaml"])
-        spec["behavior"] |= self._subscriptions
+        spec = yaml.safe_load(file["yaml"])
+        spec["behavior"] = spec.get("behavior", {}) | self._subscriptions
         return file | {"yaml": json.dumps(spec)}
 
     def _unused_messages(self):

@@ -40,6 +40,7 @@ class Warehouse:
         revisions: for each revision of a job, the day of the first tick whose rows it changes.
         edits: the present `Code.edit` of each job that was ever edited.
         written_by: the code that has made each row, by job and day, and then by item.
+        ran_with: the same without manual runs. It is the code of each tick, which prime counts as old or present.
         arrivals: by load and day.
         succeeded: the ticks of each job for which all work has succeeded at some time.
         excused: the jobs and days that are outside the law, because the user has dismissed them.
@@ -52,6 +53,7 @@ class Warehouse:
         self.revisions: dict[str, list[int]] = {name: [] for name in self.jobs}
         self.edits: dict[str, str] = {}
         self.written_by: dict[tuple[str, int], dict[str, Code]] = {}
+        self.ran_with: dict[tuple[str, int], dict[str, Code]] = {}
         self.arrivals: dict[tuple[str, int], list[Arrival]] = {}
         self.succeeded: dict[str, set[float]] = {name: set() for name in self.jobs}
         self.excused: set[tuple[str, int]] = set()
@@ -128,9 +130,9 @@ class Warehouse:
         return right
 
     def old_days(self, name: str) -> list[int]:
-        """Return the days of a job that its present code did not write."""
+        """Return the days of a job whose ticks did not run with its present code."""
         present = {self.code(self.jobs[name])}
-        return [day for (job, day), codes in self.written_by.items() if job == name and {*codes.values()} != present]
+        return [day for (job, day), codes in self.ran_with.items() if job == name and {*codes.values()} != present]
 
     def check_old_code(self, job: Job, shown: int) -> None:
         """Raise Broken unless prime shows as many ticks of old code as a job has. Call it only if it lists nothing."""

@@ -19,7 +19,19 @@ from tests.days.warehouse.timetables import HOUR
 
 MORNING, EVENING = 8, 23  # from the morning on, all jobs of the night have been due
 _OF_THE_USER: Final = frozenset(
-    {"revise", "dismiss", "mark", "reload", "reload_equal", "repair", "repair_job", "edit", "restate", "prune"}
+    {
+        "revise",
+        "dismiss",
+        "mark",
+        "reload",
+        "reload_equal",
+        "repair",
+        "repair_job",
+        "edit",
+        "restate",
+        "prune",
+        "run_by_hand",
+    }
 )
 
 
@@ -29,7 +41,7 @@ class Player:
     def __init__(self, story: Story) -> None:
         self._story = story
         self._warehouse = Warehouse(story.jobs)
-        self._alarms = Alarms(self._warehouse)
+        self._alarms = Alarms(self._warehouse, declares_builds=not story.files)
         self._tasks = Tasks(self._warehouse, self._alarms)
         begin, start_task = story.begin * DAY + NOON, self._tasks.begin
         self.simulation = OnCall(begin, start_task, story.channel) if story.on_call else Simulation(begin, start_task)
@@ -290,6 +302,15 @@ class Player:
         self._disturb(1)  # a day that was never loaded leaves the jobs after it missing
         self.simulation.record("requested", action.job, [action.day], action.how)
         self.simulation.type(f"prime backfill shop/{action.job} --day {date_of(action.day)} --again {action.how} --yes")
+
+    def run_by_hand(self, action: Action) -> None:
+        """The source of a load gets rows for a day, and the user loads them with a manual run that takes `hours`."""
+        assert action.day is not None
+        self._arrive(action.job, action.day)
+        self._disturb(action.hours + 1)
+        self._tasks.manual_hours = action.hours
+        code, output = self.simulation.type(f"prime job run {action.job} -p shop --day {date_of(action.day)}")
+        assert code == 0, output
 
     def repair(self, action: Action) -> None:
         """The user types the printed commands, for all jobs or one. how: only the `first`, or `repair --all`."""

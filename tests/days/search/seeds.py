@@ -12,7 +12,7 @@ from tests.days.search.aged.play import AgedPlayer
 from tests.days.search.aged.stories import AgedStory, aged_story_of
 from tests.days.search.batches.play import BatchPlayer
 from tests.days.search.batches.stories import BatchStory, batch_story_of
-from tests.days.search.draw import conditional_story_of, story_of
+from tests.days.search.draw import conditional_story_of, story_of, with_defaults
 from tests.days.search.gap_play import GapPlayer
 from tests.days.search.gap_stories import GapStory, gap_story_of
 from tests.days.search.keys.draw import key_story_of
@@ -44,8 +44,8 @@ def _usual_kind(seed: int) -> str:
 
 
 DRAWS: Final[dict[str, Callable[[int], AnyStory]]] = {
-    "days": story_of,
-    "when": conditional_story_of,
+    "days": lambda seed: with_defaults(story_of(seed), seed),
+    "when": lambda seed: with_defaults(conditional_story_of(seed), seed),
     "gaps": gap_story_of,
     "wide": wide_story_of,
     "on-call": _on_call_story_of,

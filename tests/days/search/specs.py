@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from tests.days.search.conditions import AUDIT, conditional_steps
+from tests.days.search.file_kinds import file_of
 from tests.days.search.oracle import Code, Warehouse
 from tests.days.search.stories import HOOKS, ITEMS, SKIP_EXIT_CODE, Job, Story, date_of
 
 
-def files_of(story: Story, warehouse: Warehouse) -> dict[str, list[dict[str, str]]]:
+def files_of(story: Story, warehouse: Warehouse) -> dict[str, list[dict[str, Any]]]:
     """Return the files of each namespace, with the present code of each job."""
-    files: dict[str, list[dict[str, str]]] = {}
+    files: dict[str, list[dict[str, Any]]] = {}
     for job in story.jobs:
         if job.name in warehouse.pruned:
             continue
         spec = _spec(job.without_inputs(warehouse.pruned), warehouse)
         if story.alerts:
             spec["behavior"]["notify"] = [{"on": "problem", "channels": ["slack://#data"]}]
-        files.setdefault(job.namespace, []).append({"path": f"{job.name}/job.yaml", "yaml": json.dumps(spec)})
+        files.setdefault(job.namespace, []).append(file_of(spec, story.files))
     return files
 
 
@@ -57,8 +57,6 @@ def _behavior(job: Job) -> dict[str, Any]:
     if job.kind == "build":
         return {"needs_ticks": "latest", "max_active_runs": 1}
     behavior: dict[str, Any] = {"needs_ticks": "all"}
-    if job.has_days and job.above:
-        behavior["wait_for_window"] = True
     if job.lookback:
         behavior["lookback"] = f"{job.lookback}d"
     if job.on_stale or job.kind == "mail":

@@ -20,6 +20,7 @@ NOON: Final = 12
 ITEMS: Final = ("de", "fr")
 HOOKS: Final = ("setup", "teardown")
 SKIP_EXIT_CODE: Final = 99
+FILES: Final = ("job.yaml", "this.yaml", "prime.yaml", "jobs.py")
 
 
 class Broken(AssertionError):
@@ -149,6 +150,7 @@ class Story(Plain):
         repairs_all: at the end, the user types `prime repair --all` instead of the command of each problem.
         on_call: the user acts only on notifications.
         channel: where the on-call user gets them, `slack` or `webhook`.
+        files: the jobs set only the required keys, in one of FILES. "" = they spell out what they need.
     """
 
     jobs: tuple[Job, ...]
@@ -160,6 +162,7 @@ class Story(Plain):
     repairs_all: bool = False
     on_call: bool = False
     channel: str = "slack"
+    files: str = ""
 
     @property
     def backfill_at(self) -> float:
@@ -177,7 +180,7 @@ class Story(Plain):
                 yield self._without_job(job.name)
         for action in self.actions:
             yield replace(self, actions=without(self.actions, action))
-        yield from self.with_defaults("alerts", "spares_mail", "repairs_all", "channel")
+        yield from self.with_defaults("alerts", "spares_mail", "repairs_all", "channel", "files")
         for job in self.jobs:
             keys = ("stages", "shape", "lookback", "on_stale", "deletes", "namespace", "compares", "skips")
             for plainer in job.with_defaults("conditional", *keys):

@@ -29,6 +29,7 @@ class Tasks:
         failures: the actions that make tasks fail while they last.
         delays: the actions that each make the next matching task slow.
         failed_at: when a task last failed.
+        manual_hours: how long the tasks of manual runs take; 0 = as usual.
     """
 
     simulation: Simulation
@@ -39,6 +40,7 @@ class Tasks:
         self.failures: list[Action] = []
         self.delays: list[Action] = []
         self.failed_at = 0.0
+        self.manual_hours = 0.0
         self._done_items: dict[tuple[str, float], set[str]] = {}
         self._staged: set[tuple[str, float]] = set()  # the jobs and ticks whose staging folder contains rows
 
@@ -52,6 +54,8 @@ class Tasks:
         job = self._warehouse.jobs[name]
         tick = job.tick_of(int(environment["NUMBER"])) if job.kind == "event" else hours(environment["SCHEDULED_AT"])
         now = self.simulation.now
+        if self.simulation.is_manual(environment["PRIME_RUN_ID"]):
+            return self._by_hand(job, tick, role, code)
         if role in HOOKS:
             return self._hook(job, tick, role)
         if job.days_of(tick)[0] in job.skips:
@@ -94,6 +98,25 @@ class Tasks:
             outputs["_state"] = {"last": max(_days(rows), default=int(environment["LAST"]))}
         attempt = Attempt(round(takes * HOUR), planned_exit_code, outputs, ended, error=exception_of(name))
         return replace(attempt, data_report=report_of(f"w.{name}", rows)) if job.compares else attempt
+
+    def _by_hand(self, job: Job, tick: float, role: str, code: Code) -> Attempt:
+        """Start an instance of a load's manual run. It never fails, and reads the source when it writes its rows."""
+        (day,) = job.days_of(tick)
+        subject = f"the manual run of {job.name} {date_of(day)} {role}"
+
+        def ended(exit_code: int | None) -> None:
+            if exit_code != 0:
+                return
+            present = self._warehouse.code(job)
+            rows = {day * DAY: self._warehouse.row(job, present, day, ())}
+            self.simulation.note(f"{subject} writes {', '.join(rows.values())}")
+            self.simulation.record("rewritten", job.name, tick)
+            self._alarms.changed.add(job.name)
+            self._store(job, _item(role), rows, present)
+
+        if role in (*HOOKS, "fetch"):
+            return Attempt(1000, 0, {"rows": "{}", "code": json.dumps(code), "odd": conditions.is_odd("{}")})
+        return Attempt(round((self.manual_hours or MINUTE) * HOUR), 0, {}, ended)
 
     def _hook(self, job: Job, tick: float, role: str) -> Attempt:
         """Start a setup or teardown hook. A teardown removes the staged rows immediately."""
@@ -157,6 +180,16 @@ class Tasks:
         return {day * DAY: self._warehouse.row(job, code, day, above) for day in days}
 
     def _write(self, job: Job, tick: float, item: str, rows: Rows, code: Code) -> None:
+        done = self._done_items.setdefault((job.name, tick), set())
+        done.add(item)
+        if not item or done == set(ITEMS):
+            self._alarms.succeeded(job, tick, self.simulation.now)
+            self._warehouse.succeeded[job.name].add(tick)
+        for day in _days(rows):
+            self._warehouse.ran_with.setdefault((job.name, day), {})[item] = code
+        self._store(job, item, rows, code)
+
+    def _store(self, job: Job, item: str, rows: Rows, code: Code) -> None:
         warehouse = self._warehouse
         table = warehouse.tables[job.name]
         if job.kind == "build":
@@ -165,11 +198,6 @@ class Tasks:
             table.upsert(rows, item)
         for day in _days(rows):
             warehouse.written_by.setdefault((job.name, day), {})[item] = code
-        done = self._done_items.setdefault((job.name, tick), set())
-        done.add(item)
-        if not item or done == set(ITEMS):
-            self._alarms.succeeded(job, tick, self.simulation.now)
-            warehouse.succeeded[job.name].add(tick)
         for one in warehouse.jobs.values():
             if one is job or job.name in one.above:
                 self.simulation.record("compared", one.name, warehouse.outdated(one, _days(rows)))

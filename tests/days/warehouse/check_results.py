@@ -110,7 +110,7 @@ def outdated_input(model: Model, table: str, tick: int, shown: Shown) -> str:
         return ""
     for item in sorted(load.loaded):
         for key, written in load.read[item].items():
-            is_build = any(spec.needs_ticks == "latest" for _since, spec in model.jobs[key[0]].versions)
+            is_build = any(spec.is_build_for(load.spec) for _since, spec in model.jobs[key[0]].versions)
             is_newer = model.partition(*key).written > written and not is_build  # `tests/days` judges builds
             is_newer |= bool(written) and shown.get(key, {}).get("stale", False) and is_revised(model, *key)
             if (

@@ -206,7 +206,7 @@ class Start:
 
     def _inputs(self, table: str) -> list[int]:
         """Return the ticks that the task reads. The incremental window of a time that is no tick meets no other."""
-        load, ticks = self._load, self._model.inputs(self._spec, self._load.tick, table)
+        load, ticks = self._load, self._model.inputs(self._load, table)
         if self._spec.window.incremental and not self._model.is_tick(load.table, load.tick):
             return [tick for tick in ticks if tick > load.window[0] or tick == ticks[-1]]
         return ticks
@@ -216,7 +216,7 @@ class Start:
         model, created = self._model, ms_of(run["created_at"])
         if need.rule != "all_success" and await self._was_skipped(need.table, tick):
             return True
-        replaces = any(spec.needs_ticks == "latest" for _since, spec in model.jobs[need.table].versions)
+        replaces = any(spec.is_build_for(self._spec) for _since, spec in model.jobs[need.table].versions)
         if replaces and model.written_after(need.table, tick) <= self._load.began:
             return True
         if model.jobs[need.table].paused(min(tick, created), created, "deleted"):

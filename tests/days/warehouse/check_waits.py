@@ -54,8 +54,12 @@ class Waits:
         chain = model.followed(table, tick)
         if any(job.paused(min(tick, ms_of(run["created_at"])), NEVER, "deleted") for job in chain):
             return ""
+        if tick > ms_of(run["created_at"]):  # if a new schedule has dropped it since, the next tick stands for it
+            tick = next(iter(model.between(table, tick - 1, NEVER)), tick)
         if not model.is_tick(table, tick):
             return "which is no tick of that job"
+        if tick > model.now():
+            return ""
         replay = await replay_of(model, self._api, run)
         if replay and len(replay["jobs"]) > 1:
             return ""  # it waits for the runs of its own replay

@@ -205,13 +205,25 @@ class Model:
         after = job.spec_at(tick).after
         return [job, *(self.followed(after, tick) if after else ())]
 
-    def inputs(self, spec: Spec, tick: int, table: str) -> list[int]:
+    def inputs(self, load: Load, table: str) -> list[int]:
         """Return the ticks of a table that a run reads (docs/reference/schedules.md)."""
+        spec, tick = load.spec, load.tick
+        assert spec is not None
         latest = self.before(table, tick + 1)
         if latest is None:
             return []
         after = (self.before(spec.table, tick) or latest) if spec.window.incremental else spec.window.before(latest)
-        return self.between(table, min(after, latest - 1), latest)
+        by_time = self.between(table, min(after, latest - 1), latest)
+        if (later := self._completing(load, table)) is None:
+            return by_time
+        lag = later.tick - later.window[1]
+        return [one for one in by_time if one - lag > load.window[0]]
+
+    def _completing(self, load: Load, table: str) -> Load | None:
+        """Return the later tick with the end of its window that a run has waited for. Then only windows count."""
+        later = (self.partition(table, tick) for tick in self.between(table, load.tick, load.began))
+        loads = (one.last for one in later if one.last and one.since <= load.began)
+        return next((one for one in loads if one.window[0] < load.window[1] <= one.window[1]), None)
 
     # -- data --------------------------------------------------------------------------------------------------------
 

@@ -29,6 +29,11 @@ class Window:
     incremental: bool = False
     more: Mapping[str, str] = field(default_factory=dict)
 
+    @property
+    def has_length(self) -> bool:
+        """Whether it covers any time."""
+        return bool(self.incremental or self.days or self.hours)
+
     def before(self, end_ms: int) -> int:
         """Return the time that is one `size` earlier."""
         return ms_of(moment(end_ms, self.zone) - timedelta(days=self.days)) - self.hours * HOUR
@@ -96,8 +101,12 @@ class Spec:
     @property
     def needs_all(self) -> bool:
         """Whether each of its ticks has data of its own (docs/schedules.md)."""
-        has_length = self.window.incremental or self.window.days or self.window.hours
-        return self.needs_ticks == "all" if self.needs_ticks else bool(self.catch_up or self.past or has_length)
+        implied = self.catch_up or self.past or self.window.has_length
+        return self.needs_ticks == "all" if self.needs_ticks else implied
+
+    def is_build_for(self, reader: Spec) -> bool:
+        """Return whether a later success stands for its earlier ticks in the runs of a reader."""
+        return not self.needs_all and (self.needs_ticks == "latest" or reader.window.has_length)
 
     @property
     def upstreams(self) -> list[str]:
@@ -128,6 +137,7 @@ def document(spec: Spec, names: Mapping[str, str]) -> dict[str, Any]:
         "behavior.needs_ticks": spec.needs_ticks,
         "behavior.max_active_runs": spec.limit,
         "behavior.overlap": spec.overlap,
+        "behavior.expect_gaps": True,  # it draws windows and schedules independently
         "behavior.workspace": spec.workspace,
         "revision": spec.revision != 1 and spec.revision,
         "revision_since": spec.revision_since and str(spec.revision_since),

@@ -81,7 +81,7 @@ class Tasks:
         load.began, load.complete = min(load.began, model.now()), False
         load.working += 1
         load.loaded.discard(item)
-        inputs = [(need.table, tick) for need in spec.needs for tick in model.inputs(spec, load.tick, need.table)]
+        inputs = [(need.table, tick) for need in spec.needs for tick in model.inputs(load, need.table)]
         if spec.past and (before := model.before(load.table, load.tick)) is not None:
             inputs.append((load.table, before))
         load.read[item] = {key: model.partition(*key).written for key in inputs}

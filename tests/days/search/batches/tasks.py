@@ -39,7 +39,7 @@ def file_of(story: BatchStory, job: str, size: int, minute: int) -> dict[str, st
         spec["task"] = {"name": "container", "window": {"size": "1d"}, **_task(job, "copy")}
     if position:
         spec["dependencies"] = [{"job": JOBS[position - 1]}]
-        spec["behavior"] |= {"wait_for_window": True, "on_stale": "run" if story.reruns else "wait"}
+        spec["behavior"] |= {"on_stale": "run" if story.reruns else "wait"}
     elif story.lookback:
         spec["behavior"]["lookback"] = f"{story.lookback}d"
     if job == "clean" and story.follows:

@@ -71,8 +71,8 @@ def _behavior(job: KeyJob) -> dict[str, Any]:
     if job.kind == "build":
         return {"needs_ticks": "latest", "max_active_runs": 1}
     behavior: dict[str, Any] = {"needs_ticks": "all"}
-    if job.above:
-        behavior["wait_for_window"] = True
+    if job.period > 1:  # its cron leaves a gap at the end of each month
+        behavior["expect_gaps"] = True
     if job.lookback:
         behavior["lookback"] = f"{job.lookback}d"
     if job.on_stale or job.kind == "mail":
