@@ -8,7 +8,7 @@ from tests.chaos.mutants import patched
 from tests.days.search.aged.mutants import AGED_PATCHES
 from tests.days.search.aged.stories import AgedStory, Bounds
 from tests.days.search.seeds import ERROR, outcome_of, played
-from tests.days.search.stories import RESOLUTION, SILENCE, Action, Job
+from tests.days.search.stories import Action, Job
 from tests.framework.effort import effort
 
 pytestmark = pytest.mark.system
@@ -104,13 +104,8 @@ def test_the_forgotten_days_of_an_email_are_sent_by_following_the_plan(repairs_a
     assert any(advice in line for line in outcome.transcript), str(outcome)
 
 
-KNOWN_FAILURES = {18: RESOLUTION, 30: SILENCE}  # explained in search/README.md
-
-
-@pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
+@pytest.mark.parametrize("seed", sorted({*range(effort(short=8, long=200)), 18, 30}))
 def test_forgetting_never_hides_a_missing_day_p13(seed):
-    """A known failure must still fail, and in the same way, so that the list cannot outlive a fix."""
+    """In 18, a lookback makes repaired days stale at once. In 30, a build runs beside a stale report."""
     outcome = outcome_of(seed, "aged")
-    assert outcome.check == KNOWN_FAILURES.get(seed, ""), str(outcome)
-    if outcome.check:
-        pytest.xfail(outcome.check)
+    assert outcome.check == "", str(outcome)

@@ -62,7 +62,8 @@ class Comparison[F: Finding]:
             listed = now.get((told.root, told.job), replace(told, days=()))
             days = listed.days
             if unlisted := without(told.days, days):
-                days = union(days, common(unlisted, source.unfixed(told.job, unlisted)))
+                unfixed = common(unlisted, source.unfixed(told.job, unlisted))
+                days = union(days, without(unfixed, source.rerun_since(told.job, unfixed, row.sent_ms)))
             if part := expired_parts.get((told.root, told.job)):
                 days = union(days, common(told.days, part.days))
             now[told.root, told.job] = replace(listed, days=days, named=told.named)

@@ -77,6 +77,10 @@ class Source[F: Finding](ABC):
         """Return the days of a job that have neither succeeded nor been dismissed, even if no finding lists them."""
         return self.in_progress(job, days)
 
+    def rerun_since(self, _job: str, _days: Periods, _since_ms: int, /) -> Periods:
+        """Return those of some unlisted days that have succeeded after a time, and are now wrong for another reason."""
+        return ()
+
     async def needs(self, _findings: Sequence[F], /) -> set[str]:
         """Return what a command must provide for to fix the findings of one group. Without any, no follow-up is sent.
 

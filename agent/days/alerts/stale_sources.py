@@ -19,13 +19,18 @@ from agent.days.findings import Sources
 from agent.days.problems.report.lost_inputs import dismissed_inputs
 from agent.days.problems.report.repair_options import stale_options
 from agent.days.problems.survey.wait_graph import WaitGraph
-from agent.days.problems.tick_ranges import Ticks
+from agent.days.problems.tick_ranges import Ticks, one_tick
+from agent.lineage.changes import finished_run
+from agent.lineage.job_keys import job_of, record_of
+from agent.runtable.rows.model import RunState
 from agent.runtable.rows.notification_rows import Announcement, ProblemFacts, Told
+from agent.runtable.rows.tick_rows import ROOTS_MAX, TickState
 from agent.runtable.ticks import job_names
+from agent.runtable.ticks.stale_ticks import by_root
 from agent.service.data_days import JobWindows
 from agent.service.job_groups import job_groups
 from agent.util.pacing import in_slices, paced
-from agent.util.time_sets import Periods, union
+from agent.util.time_sets import Periods, union, without
 
 
 class StaleSource(Source[Cause]):
@@ -100,6 +105,20 @@ class _StaleTicks(StaleSource):
             return ()
         finder = self._finder
         return self._work.days_of(job, [*finder.stale_ticks(job), *finder.ended(job), *finder.unfinished_ticks(job)])
+
+    def rerun_since(self, job: str, days: Periods, since_ms: int) -> Periods:
+        """A lookback can make a day stale again while its repair runs. That day then belongs to the load's alert."""
+        table = self._finder.table
+        key = job_of(job)
+        if not days or len(by_root(record_of(table, key))) >= ROOTS_MAX:  # the alert's root may have been merged
+            return ()
+        rerun = []
+        for after_ms, through_ms in days:
+            for tick_ms in table.past.within(key, after_ms, through_ms):
+                row = finished_run(table, key, tick_ms)
+                if row is not None and row.state is RunState.SUCCESS and row.finished_at_ms > since_ms:
+                    rerun.append(one_tick(job, tick_ms, TickState.SUCCESS))
+        return without(self._work.days_of(job, rerun), self.in_progress(job, days))
 
     def is_blocked(self, job: str, days: Periods) -> bool:
         """Ignore stale rebuilds, because their own commands also run the stale days that they hold up."""
