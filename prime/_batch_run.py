@@ -1,18 +1,19 @@
 """Watches the `run` of a batch, to notice if a function takes its days from anything but the whole window.
 
-An apply warns about what the function's own source shows. This also sees the code that the function passes `run` to.
+An apply rejects what the function's own source shows. This also sees the code that the function passes `run` to.
 """
 
 from __future__ import annotations
 
 import inspect
+import os
 import re
 import sys
 from collections.abc import Callable
 from typing import Any, Final
 
 import prime
-from prime._contract import IN_A_BATCH
+from prime._contract import ALLOW, IN_A_BATCH
 
 _WINDOW: Final = frozenset({"start", "end"})
 _COPIED: Final = frozenset({"__dict__", "__reduce_ex__"})  # by `vars`, `copy` or `pickle`, whose reads are not seen
@@ -34,18 +35,25 @@ class BatchRun(prime.Run):
         return text
 
 
-def warn(function: Callable[..., Any]) -> None:
-    """Print a warning if the function has read the scheduled time, or only one end of the window."""
-    ends = _WINDOW & _read
-    if len(ends) == 1 and _COPIED.isdisjoint(_read):
+def check(function: Callable[..., Any]) -> None:
+    """Fail the task if the function has read only one end of the window, or the scheduled time in its place.
+
+    The scheduled time beside the whole window gets a warning, because a logger may have read it.
+    """
+    ends = _WINDOW if _COPIED & _read else _WINDOW & _read
+    if len(ends) == 1:
         what = f"only run.{min(ends)}"
     elif "scheduled_at" in _read:
         what = "run.scheduled_at"
     else:
         return
-    if not _is_silenced(function):
-        advice = "use run.start and run.end, then reload the days with `prime backfill --again`"
-        sys.stderr.write(f"warning: the function read {what} {IN_A_BATCH}; {advice}\n")
+    if _is_silenced(function):
+        return
+    text = f"the function read {what} {IN_A_BATCH}; use run.start and run.end"
+    if ends == _WINDOW:
+        sys.stderr.write(f"warning: {text}, then reload the days with `prime backfill --again`\n")
+    elif "batch_window" not in os.environ.get(ALLOW, "").split(","):
+        raise prime.Fail(f"{text}. If the code is correct, set `allow: [batch_window]`")
 
 
 def _is_silenced(function: Callable[..., Any]) -> bool:

@@ -1716,6 +1716,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     failed_event_count: int
     failed_callbacks: list[FailedCallbackView]
     failed_callback_count: int
+    undelivered_alerts: list[UndeliveredAlertView]
+    undelivered_alert_count: int
     ending_schedules: list[EndingScheduleView]
     ending_schedule_count: int
     asking_runs: int
@@ -2013,6 +2015,7 @@ class RetryBody(TypedDict):
     assume_stopped: NotRequired[bool]
     downstream: NotRequired[bool]
     latest: NotRequired[bool]
+    older: NotRequired[bool]
     params: NotRequired[Mapping[str, Any]]
     config: NotRequired[Mapping[str, str]]
     reason: NotRequired[str]
@@ -2020,6 +2023,7 @@ class RetryBody(TypedDict):
 class RetryRunsBody(TypedDict):
     runs: Sequence[str]
     assume_stopped: NotRequired[bool]
+    older: NotRequired[bool]
     reason: NotRequired[str]
 
 class RiskView(TypedDict, closed=True):
@@ -2080,6 +2084,7 @@ class RunPlanAnswer(TypedDict, closed=True):
     ends: dict[str, str]
     later_runs: list[str]
     dependents: list[str]
+    needs_older: bool
 
 class RunPlanBody(TypedDict):
     action: Literal["cancel", "clear", "mark", "retry"]
@@ -2554,6 +2559,18 @@ class UncoveredView(TypedDict, closed=True):
     dismiss_command: str
     remedy: SuggestedCommand | None
     members: list[str]
+
+class UndeliveredAlertView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    endpoint: str
+    count: int
+    since: str
+    error: str
+    is_abandoned: bool
+    events: list[str]
+    command: str
 
 class UnsentView(TypedDict, closed=True):
     event: str

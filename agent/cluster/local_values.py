@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -68,6 +68,10 @@ async def _unknown_demand(_held: Held) -> Demand:
     return Demand.OPEN
 
 
+async def _none_unread(_job: JobKey, _values: Iterable[Held]) -> list[Held]:
+    return []
+
+
 class LocalValues:
     """The values that this agent has.
 
@@ -78,6 +82,7 @@ class LocalValues:
         causes: why it has deleted or refused others, by id.
         sizes: by project and job, that of the largest result that this agent has had or was offered.
         demand: returns how much a value is still wanted.
+        unread_batches: returns those of a job's results that must never be deleted, see `Needs`.
         upload_uses: finds the uploads of unfinished runs. None until the worker sets it.
         workspaces: None until the worker sets them.
         evictions: how many values and workspaces were deleted early since the agent started, by kind.
@@ -97,6 +102,7 @@ class LocalValues:
         results = sorted((held for held in stored if held.kind is Kind.RESULT), key=lambda held: held.size)
         self.sizes = {(held.project, held.job): held.size for held in results}
         self.demand: DemandOf = _unknown_demand
+        self.unread_batches: Callable[[JobKey, Iterable[Held]], Awaitable[list[Held]]] = _none_unread
         self.upload_uses: UploadUses | None = None
         self.causes: dict[str, str] = {}
         self.workspaces: WorkspaceStore | None = None
@@ -242,8 +248,10 @@ class LocalValues:
         return Snapshot(self.limits.bytes_max, free_bytes, disk_bytes, self.stored, [*self._coming.values()], folders)
 
     async def needs(self) -> Needs:
-        """Return what the unfinished runs need."""
+        """Return what the unfinished runs need, and the unread batches."""
         needs = Needs()
+        async for job, results in in_slices([*self.of_jobs.items()]):
+            needs.unread.update(held.id for held in await self.unread_batches(job, results.values()))
         with_uploads = {held.scope for held in self.held.values() if held.kind is Kind.UPLOAD}
         possible_users = []
         async for run in in_slices([*self._replica.table.rows.runs.values()]):
@@ -338,7 +346,7 @@ class LocalValues:
                 await self._evict_folders([folder])
         if not await asyncio.to_thread(has_room):
             async with self._evicting:
-                await self._carry_out(disk_budget.last_resort, 0)
+                await self._carry_out(partial(disk_budget.last_resort, unread=(await self.needs()).unread), 0)
 
     async def expire(self) -> None:
         """Delete the expired values that no unfinished run needs, and surplus files. Raises OSError."""

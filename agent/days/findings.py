@@ -19,6 +19,7 @@ from agent.days.problems.failing_jobs import failing_paths, failing_views
 from agent.days.problems.problem_views import FindingView, ProblemReport
 from agent.days.problems.problems import Problems
 from agent.days.problems.scopes import ALL_JOBS, Scope
+from agent.days.problems.undelivered_alerts import undelivered_alerts
 from agent.days.problems.wait_notes import absence_notes, needs_agents, upstream_notes
 from agent.days.tables.doubts import Doubts
 from agent.days.tables.outdated_models import OutdatedModels
@@ -185,6 +186,13 @@ async def _failed_callbacks(sources: Sources, question: Question, report: Proble
     return Found(report, count=len(callbacks), entries=len(callbacks), shown=len(views))
 
 
+async def _undelivered_alerts(sources: Sources, question: Question, report: ProblemReport) -> Found:
+    found = await undelivered_alerts(sources.context, question.scope, question.reach)
+    views = found[: question.limit]
+    report = replace(report, undelivered_alerts=views, undelivered_alert_count=len(found))
+    return Found(report, count=len(found), entries=len(found), shown=len(views))
+
+
 async def _deadlocks(sources: Sources, question: Question, report: ProblemReport) -> Found:
     visible = (one for one in deadlocks(sources.table) if question.reach.has(one.project, one.namespace))
     found = [one for one in visible if any(question.scope.has(sources.table, job) for job in one.jobs)]
@@ -259,6 +267,12 @@ KINDS: Final = (  # the most urgent first
         find=_failed_callbacks,
         words=counted("failed callback", "failed callbacks"),
         verdict="Some callbacks have failed",
+    ),
+    Kind(
+        name="undelivered_alerts",
+        find=_undelivered_alerts,
+        words=counted("undelivered alert", "undelivered alerts"),
+        verdict="Some alerts could not be delivered",
     ),
     Kind(
         name="stale",

@@ -67,6 +67,7 @@ REJECTING: Final = frozenset(
         Check.EVENT_DEPENDENCY,
         Check.LOST_TICKS,
         Check.SHARED_ITEMS,
+        Check.BATCH_WINDOW,
         Check.DLT_FOLDER,
         Check.DLT_CURSOR,
         Check.COMPARISON,

@@ -127,6 +127,11 @@ def in_text_order(problems: Iterable[Problem], file: str) -> list[Problem]:
     )
 
 
+def errors_first(problems: Iterable[Problem]) -> list[Problem]:
+    """Sort problems so that a list which is cut short keeps its errors."""
+    return sorted(problems, key=lambda problem: problem.severity is Severity.WARNING)
+
+
 def as_forecast(problem: Problem) -> Problem:
     """Turn an error that only an apply raises into a warning for `job validate` or `job plan`. A warning stays."""
     if problem.severity is Severity.WARNING:

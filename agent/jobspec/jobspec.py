@@ -432,7 +432,7 @@ class HookSpec:
     retry: HookRetrySpec | UnsetType = key(UNSET, edit=Edit.NONE)
     """Overrides of the job's retry settings."""
     discards_steps: bool | UnsetType = key(UNSET, edit=Edit.NONE)
-    """Whether this teardown hook removes the output of the steps. UNSET if the job does not say."""
+    """Whether this teardown hook may remove the output of the steps. UNSET counts as true."""
     when: str | UnsetType = key(UNSET, edit=Edit.CODE)
     """A template that decides whether it runs."""
 

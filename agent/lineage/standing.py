@@ -13,6 +13,7 @@ from agent.lineage.ledger import Draft
 from agent.lineage.ledger_rows import Backfill, OutdatedCause, joined, weightier
 from agent.lineage.ledger_sources import DbtJob
 from agent.lineage.native_refresh import NativeRefresh, native_refresh
+from agent.migrations.old_repairs import with_old_repairs
 from agent.runtable.indexes.dependencies import JobKey
 from agent.util.time_sets import Periods, union
 
@@ -54,7 +55,7 @@ class Standing:
 
     def __init__(self, job: DbtJob, draft: Draft, readers: ModelReaders, *, with_old_code: bool = False) -> None:
         self.job = job
-        self.mode = dbt_models.mode_of_job(job.reader.own.bundle.job)
+        self.mode = dbt_models.mode_of_job(with_old_repairs(job.reader.own.bundle.job), job.listing.graph)
         self._flow = job.listing.flow
         self._draft = draft
         self._readers = readers

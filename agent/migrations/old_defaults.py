@@ -31,6 +31,7 @@ from agent.migrations.old_attempts import may_leave_processes, may_mask_artifact
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
+from agent.migrations.old_repairs import has_undeclared_teardown, may_add_batches, may_read_one_end
 from agent.migrations.old_schedules import may_await_open_window, may_overlap_refreshes, may_pass_disabled_job
 from agent.migrations.old_shell import with_old_shell
 from agent.migrations.old_warehouses import (
@@ -402,6 +403,25 @@ _OF_LEVEL_27: Final = (
         "set `allow: [empty_selector]`",
         may_select_nothing,
         _allowing(Check.EMPTY_SELECTOR),
+    ),
+    Change(
+        "teardown_discards_steps",
+        "once a teardown hook has run, a retry or repair reruns the steps that had succeeded",
+        "set `discards_steps: false` on a hook that leaves their output alone",
+        has_undeclared_teardown,
+    ),
+    Change(
+        "incremental_repairs",
+        "microbatch models get the days that were loaded late, and a repair skips the readers of out-of-date models",
+        "set `INCREMENTAL: show`",
+        may_add_batches,
+    ),
+    Change(
+        "half_read_batch_fails",
+        "a batch fails if its function reads only one end of the window",
+        "use run.start and run.end, or set `allow: [batch_window]`",
+        may_read_one_end,
+        _allowing(Check.BATCH_WINDOW),
     ),
     Change(
         "serial_dbt_runs",

@@ -414,7 +414,9 @@ class Pipelines:
         if not chosen:
             raise nothing_to_retry(f"pipeline {pipeline} that has finished")
         index = await run_again(self._context, self._queries, chosen, caller)
-        return AcceptedPipeline(index, await self._accepted(pipeline, caller), notes=retry_warnings(chosen))
+        return AcceptedPipeline(
+            index, await self._accepted(pipeline, caller), notes=await retry_warnings(self._context, chosen)
+        )
 
 
 def _require_operator(caller: Caller, scopes: Sequence[tuple[str, str]]) -> None:

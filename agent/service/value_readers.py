@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -10,22 +11,25 @@ from agent.jobspec.reads import readers
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage import job_links
 from agent.lineage.builds import newest_tick
+from agent.lineage.job_keys import job_of, path_of, record_of, schedule_of
 from agent.lineage.readers import upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import RUN_SUCCESSFUL
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.replay_ticks import claimants
-from agent.runtable.ticks.tick_data import is_stale
+from agent.runtable.ticks.tick_data import has_newer_data, is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.catalog import Catalog
 from agent.store.disk_budget import Demand
 from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
 from agent.util.value_file import Held
 
 AHEAD_MS: Final = 400 * 86_400_000  # after a tick, in which its readers are sought
 TICKS_MAX: Final = 50  # of one reader that are looked at, beside its last one
 KNOWN_MAX: Final = 20_000
+_DONE: Final = frozenset({TickState.SUCCESS, TickState.SKIPPED, TickState.FORGOTTEN})
 _Tick = tuple[str, str, int]
 
 
@@ -36,16 +40,13 @@ class ValueReaders:
         self._catalog = catalog
         self._job_changes = -1
         self._known: dict[_Tick, list[_Tick]] = {}
+        self._needing_latest: set[JobKey] = set()  # the readers whose success closes their earlier ticks
 
     async def demand(self, held: Held) -> Demand:
         """Return how much a value is still wanted."""
         table = self._catalog.table
-        if self._job_changes != table.job_changes or len(self._known) > KNOWN_MAX:
-            self._job_changes = table.job_changes
-            self._known = {}
         job = job_names.meant(table, f"{held.project}/{held.job}").partition("/")[2]
         tick = (held.project, job, held.tick_ms)
-        known = self._known
         if (state := state_of(table, *tick)) is TickState.MARKED_FAILED:
             return Demand.SPENT
         if state is not TickState.SUCCESS:  # a repair keeps the values of successful steps
@@ -55,12 +56,48 @@ class ValueReaders:
         key = held.project, job
         if job_links.may_be_build(table, key) and newest_tick(table, key, timeline_of(table, *key)) == held.tick_ms:
             return Demand.AWAITED  # it stands for all earlier ticks
-        if tick not in known:
-            with suppress(Refusal, BlobError, ValueError):  # its readers are unknown, and it is neither first nor last
-                known[tick] = await self._readers(key, held.tick_ms)
-        if tick not in known:
+        found = await self._known_readers(tick)
+        if found is None:  # it is neither first nor last
             return Demand.OPEN
-        return max(map(self._demand_of, known[tick]), default=Demand.NO_READER)
+        return max(map(self._demand_of, found), default=Demand.NO_READER)
+
+    async def unread_batches(self, job: JobKey, values: Iterable[Held]) -> list[Held]:
+        """Return those results of a job that its state has moved past, and that a consumer has yet to read."""
+        table = self._catalog.table
+        key = job_of(job_names.meant(table, path_of(job)))
+        schedule = schedule_of(table, key)
+        if schedule is None or not schedule.terms.has_state:
+            return []
+        unread = []
+        async for held in in_slices([held for held in values if not held.spare]):
+            if state_of(table, *key, held.tick_ms) is TickState.SUCCESS:
+                found = await self._known_readers((*key, held.tick_ms))
+                if found is None or any(map(self._has_yet_to_read, found)):
+                    unread.append(held)
+        return unread
+
+    def _has_yet_to_read(self, reader: _Tick) -> bool:
+        """Return whether a consumer's tick is still needed: it has neither succeeded nor been closed."""
+        table = self._catalog.table
+        project, name, tick_ms = reader
+        record = record_of(table, (project, name))
+        if state_of(table, *reader) in _DONE or record.dismissed.covers(tick_ms):
+            return False
+        if record.states.at(tick_ms) is TickState.NONE or (project, name) in self._needing_latest:
+            return not has_newer_data(table, *reader)  # it is older than its job, or a later tick has superseded it
+        return True
+
+    async def _known_readers(self, tick: _Tick) -> list[_Tick] | None:
+        """Return the ticks that read the value of a tick, or None if a job cannot be read just now."""
+        table = self._catalog.table
+        if self._job_changes != table.job_changes or len(self._known) > KNOWN_MAX:
+            self._job_changes = table.job_changes
+            self._known = {}
+        known = self._known
+        if tick not in known:
+            with suppress(Refusal, BlobError, ValueError):
+                known[tick] = await self._readers(tick[:2], tick[2])
+        return known.get(tick)
 
     def _is_on_demand_result(self, held: Held, tick: _Tick) -> bool:
         """Return whether a value comes from a run without a tick, and neither its retry nor a pipeline may read it."""
@@ -79,6 +116,10 @@ class ValueReaders:
             job = await jobs.of_job(reader)
             if job is None or key not in map(upstream_keys(table, job.own.bundle).get, job.own.bundle.job.inputs or ()):
                 continue
+            if job.own.kind.closes_earlier:
+                self._needing_latest.add(reader)
+            else:
+                self._needing_latest.discard(reader)
             for first_ms, last_ms in readers(job, key, tick_ms - 1, tick_ms, tick_ms + AHEAD_MS):
                 ticks = {*job.own.timeline.listed(first_ms - 1, last_ms, TICKS_MAX), last_ms}
                 found += ((*reader, one) for one in ticks)

@@ -69,8 +69,14 @@ DemandOf = Callable[[Held], Awaitable[Demand]]
 
 @dataclass(slots=True)
 class Needs:
-    """The values that unfinished runs need: their own, those that they keep, and those of what they await."""
+    """The values that unfinished runs need: their own, those that they keep, and those of what they await.
 
+    Attributes:
+        unread: the IDs of the batches that a job with state has returned, and that a consumer has yet to read. They
+            are needed too, because no run can return them again.
+    """
+
+    unread: set[str] = field(default_factory=set)
     _runs: set[str] = field(default_factory=set)
     _ticks: set[tuple[str, str, str, int]] = field(default_factory=set)
     _uploads: set[str] = field(default_factory=set)
@@ -96,6 +102,8 @@ class Needs:
             return held.id in self._uploads or held.scope in self._all_uploads_of
         if held.kind is not Kind.RESULT:
             return False
+        if held.id in self.unread:
+            return True
         return held.run in self._runs or (held.project, held.namespace, held.job, held.tick_ms) in self._ticks
 
 
@@ -225,12 +233,14 @@ def folders_for_runs(folders: Collection[Folder]) -> list[Folder]:
     return _fair_order(unresumable) + _fair_order([folder for folder in finished if folder.is_resumable])
 
 
-def last_resort(snapshot: Snapshot) -> Plan:
+def last_resort(snapshot: Snapshot, unread: Collection[str] = ()) -> Plan:
     """Return the values that restore the smallest reserve, even if unfinished runs need them.
 
     Without room for the log, those runs could never finish, and so would never release their values (P1).
+
+    unread: see `Needs`. These stay even now, and the agent waits for space.
     """
-    victims = evicted(snapshot.values, RESERVE_BYTES[0] - snapshot.free_bytes, Needs())
+    victims = evicted(snapshot.values, RESERVE_BYTES[0] - snapshot.free_bytes, Needs(set(unread)))
     return Plan(values=dict.fromkeys(victims, Limit.DISK))
 
 

@@ -112,7 +112,7 @@ class AttemptRunner:
         self._settings = settings
         self._lease = lease
         self._keyring = renderer.keyring
-        self._states = RunStates(replica, renderer)
+        self._states = RunStates(replica, renderer, reporter)
         self._ledgers = RunLedgers(replica, renderer, reporter)
         self.hashes = DataHashes(replica, renderer, preparer)
         self._artifacts = ArtifactCollector(replica, renderer, reporter.values, workspaces, settings)

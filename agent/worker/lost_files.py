@@ -229,9 +229,11 @@ def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str
 
 
 def python_variables(job: JobSpec, executor: str) -> dict[str, str]:
-    """Return the variables that tell a Python task which of its files it need not report itself."""
+    """Return the variables that tell a Python task which files it need not report, and what its job allows."""
     variables = {EDITS_WATCHED: "true"} if executor in EXECUTORS else {}
-    if allowed := [check for check in (Check.EDITED_FILES, Check.NEW_FILES) if is_allowed(job, check)]:
+    if allowed := [
+        check for check in (Check.EDITED_FILES, Check.NEW_FILES, Check.BATCH_WINDOW) if is_allowed(job, check)
+    ]:
         variables[ALLOW] = ",".join(allowed)
     return variables
 

@@ -24,6 +24,7 @@ from agent.lineage.ledger_sources import DbtJob, News, can_have_ledger, find_new
 from agent.lineage.listing import Listing
 from agent.lineage.native_refresh import is_native_refresh
 from agent.lineage.readers import Readers
+from agent.migrations.old_repairs import with_old_repairs
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
@@ -152,8 +153,7 @@ class RunLedgers:
         if run is None or instance is None:
             return None
         bundle = await asyncio.to_thread(self._renderer.bundle, run.bundle)
-        task = listed_tasks(bundle).get(instance.plan.in_job)
-        if task is None or LISTING not in bundle.assets:
+        if instance.plan.in_job not in listed_tasks(bundle) or LISTING not in bundle.assets:
             return None
         table = self._replica.table
         job = await DbtJob.read(table, (run.project, run.job), Readers(table, self._jobs.windows), self._listing_of)
@@ -171,7 +171,7 @@ class RunLedgers:
             readers=ModelReaders(table, job.key, job.listing),
             listing=listing,
             revision=run.revision,
-            mode=dbt_models.mode_of(task),
+            mode=dbt_models.modes_of(with_old_repairs(bundle.job), listing.graph)[instance.plan.in_job],
             asked=msgspec.json.decode(bundle.overrides.get(REFRESH, "[]"), type=frozenset[str]),
             asks_for_old_code=OLD_CODE in bundle.overrides,
             backfill=msgspec.json.decode(days, type=Backfill) if days else None,

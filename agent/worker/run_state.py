@@ -17,16 +17,22 @@ from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.python_calls import is_from_airflow
 from agent.jobspec.yaml_document import shorten
+from agent.lineage import job_links
+from agent.lineage.job_keys import job_named, job_of
+from agent.lineage.partitions import family_key
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.messages import Message
-from agent.runtable.rows.model import SIDE_KINDS, InstancePlan, Run
+from agent.runtable.rows.model import SIDE_KINDS, InstanceKind, InstancePlan, Run
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
 from agent.runtable.runs import state_hooks
+from agent.runtable.ticks import job_names
 from agent.util.text import listed
+from agent.worker.applied_jobs import AppliedJobs
 from agent.worker.attempt import EndNote, LocalAttempt
+from agent.worker.reporter import Reporter
 from agent.worker.results.output_collector import CollectedOutputs
 from prime._contract import STATE_BYTES_MAX, STATE_KEY, STATE_LOAD, WARNINGS_FACT
 
@@ -50,9 +56,10 @@ class _Versioned(msgspec.Struct, frozen=True):
 class RunStates:
     """The states of one worker's runs. Methods raise ValueError with the reason why an attempt fails, and BlobError."""
 
-    def __init__(self, replica: Replica, renderer: Renderer) -> None:
+    def __init__(self, replica: Replica, renderer: Renderer, reporter: Reporter) -> None:
         self._replica = replica
         self._renderer = renderer
+        self._reporter = reporter
         self._read = lru_cache(maxsize=32)(self._read_loaded)
 
     async def run_hook(self, attempt: LocalAttempt) -> bytes | EndNote:
@@ -83,15 +90,32 @@ class RunStates:
             self._unmoved(run, await self._loaded(run))
 
     async def check_end(self, attempt: LocalAttempt, run: Run, outputs: CollectedOutputs) -> None:
-        """Refuse the outputs of successful work if its changes cannot be saved."""
+        """Refuse the outputs of successful work if its changes cannot be saved, or its return value is lost."""
         if state_hooks.load_of(run) is None or (plan := _plan(run, attempt)).sensor is not None:
             return
+        if outputs.is_gone and _returns_result(run, plan) and (consumers := await self._consumers(run)):
+            raise ValueError(
+                f"the state was not saved, because {listed(consumers)} would never receive this run's return value"
+            )
         if (changes := await asyncio.to_thread(state.changes_in, outputs.data, dropped=outputs.dropped)) == {}:
             return
         if plan.item_of or plan.kind in SIDE_KINDS:
             what = "an item of for_each" if plan.item_of else f"a {plan.kind} hook"
             raise ValueError(f"{what} {state.READ_ONLY}")
         state.changed((await self._loaded(run)).value, changes)
+
+    async def _consumers(self, run: Run) -> list[str]:
+        """Return the applied jobs that have the run's job among their `inputs`."""
+        table = self._replica.table
+        jobs = AppliedJobs(self._replica, self._renderer.blobs, self._reporter.network)
+        key = job_of(job_names.meant(table, f"{run.project}/{run.job}"))
+        found = []
+        for reader in job_links.downstreams(table, key):
+            blob = await jobs.job(reader)
+            inputs = (job_named(reader[0], name) for name in (blob.job.inputs if blob else None) or ())
+            if any(job_links.meant(table, reader, named) in (key, family_key(table, key)) for named in inputs):
+                found.append(reader[1])
+        return found
 
     async def _load(self, run: Run) -> _Versioned:
         job = await asyncio.to_thread(self._job, run.bundle)
@@ -194,6 +218,13 @@ class RunStates:
         found = (state.changes_in(self._renderer.blobs.get(digest)) for digest in outputs)
         merged = state_merge.merged(loaded, map(state.as_changes, found))
         return state.changed(loaded, merged.changes), merged.conflicts
+
+
+def _returns_result(run: Run, plan: InstancePlan) -> bool:
+    """Return whether other jobs receive an instance's return value. A later step that lacks its input fails itself."""
+    if any(one.plan.is_result for one in run.instances):
+        return any(one.plan.is_result and one.plan.name == plan.in_job for one in run.instances)
+    return plan.kind is InstanceKind.TASK
 
 
 def _upstreams(run: Run, name: str) -> set[str]:

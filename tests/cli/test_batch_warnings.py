@@ -32,6 +32,16 @@ def by_start(run):
     return read(run, "start")
 
 
+@prime.job(**BATCHED, allow=["batch_window"])
+def allowed(run):
+    return read(run, "start")
+
+
+@prime.job(**BATCHED)
+def by_both(run):
+    return read(run, "days", "scheduled_at")
+
+
 @prime.job(**BATCHED)
 def by_days(run):
     return read(run, "days")
@@ -54,13 +64,15 @@ def warnings_in(done):
     return [line for line in done.err.splitlines() if "warning: " in line and "batch" in line]
 
 
-def test_a_backfill_warns_once_per_job_about_what_its_batches_read(applied, folder):
+def test_a_batch_fails_unless_its_function_reads_the_whole_window(applied, folder):
     write(folder, {"jobs/jobs.py": JOBS})
     assert warnings_in(applied("job", "apply")) == []
-    backfill = ("backfill", "by_*", "silenced", "--from", "2024-03-01", "--to", "2024-03-04", "--yes", "--wait")
+    days = ("--from", "2024-03-01", "--to", "2024-03-04", "--yes", "--wait")
 
-    by_start, by_time = warnings_in(applied(*backfill))
+    (warning,) = warnings_in(applied("backfill", "by_both", "by_days", "by_copy", "silenced", "allowed", *days))
+    assert warning.startswith("warning: by_both: the function read run.scheduled_at")
 
-    assert by_start.startswith("warning: by_start: the function read only run.start")
-    assert by_time.startswith("warning: by_time: the function read run.scheduled_at")
+    for job, what in (("by_start", "only run.start"), ("by_time", "run.scheduled_at")):
+        assert applied("backfill", job, *days).code == 1
+        assert f"the function read {what}" in applied("problems", "--job", job).out
     assert warnings_in(applied("backfill", "by_time", "--day", "2024-03-09", "--yes", "--wait")) == []

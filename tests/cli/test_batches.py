@@ -51,7 +51,7 @@ FUNCTION = """
 import prime
 
 @prime.job(cron="0 2 * * *", start="2024-01-01", window="1d", batch_size=30, partitions=["eu"])
-def export(run, path: str = ""):
+def export(run, path: str = ""):  # prime: ignore partitions, batch_size
     with open(path, "a") as file:
         file.writelines(str(day.day) for day in %s)
 """
@@ -199,7 +199,14 @@ def test_a_long_plan_mentions_the_key_once_if_the_sql_could_be_batched(project):
     ]
 
 
-@pytest.mark.parametrize(("rest", "state"), [("", "failed"), ("GROUP BY day", "passed"), ("LIMIT 0", "error")])
+@pytest.mark.parametrize(
+    ("rest", "state"),
+    [
+        ("/* prime: ignore batch_size */", "failed"),
+        ("GROUP BY day", "passed"),
+        ("LIMIT 0 /* prime: ignore batch_size */", "error"),
+    ],
+)
 def test_a_batch_test_compares_the_selected_rows(project, rest, state):
     project.job("totals", "{{ .secret.DB }}", TOTALS % rest, 30, COMPARE=f"SELECT * FROM totals WHERE {DAYS}")
     result = project.test("totals", {"secrets": {"DB": "sqlite:///{{ .test.dir }}/shop.db"}}, {"state": "success"})

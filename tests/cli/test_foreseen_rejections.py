@@ -1,6 +1,7 @@
 """What `job apply` rejects, `job plan` reports first. So does `job validate`, unless that takes a cluster."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -36,6 +37,15 @@ def write_jobs(folder, jobs):
         (folder / "jobs" / name / "job.yaml").write_text(json.dumps(job | keys, indent=1))
 
 
+def family(query, table):
+    config = {"URL": "sqlite:////a.db", "QUERY": query, "TABLE": table}
+    return {"partitions": ["eu"], "task": {"name": "sql", "config": config}}
+
+
+OWN_ROWS = "customer = {{ sqlQuote .partition }}"
+ORDERS = family(f"DELETE FROM orders WHERE {OWN_ROWS}", "orders")
+TOTALS = family(f"INSERT INTO totals SELECT c.customer FROM customers c, orders o WHERE c.{OWN_ROWS}", "totals")
+
 # The applied jobs, the jobs in the folder, words of the rejection, and the exit code of `validate` if it sees that too.
 CASES = {
     "one end of the window": ({}, {"load": BATCHED | {"script": "load $DSTART"}}, "only the start", 1),
@@ -43,6 +53,9 @@ CASES = {
     "a reserved name": ({}, {"load": {"partitions": ["eu"]}, "load.us": {}}, "reserve", 1),
     "a consumed batch": ({}, {"load": BATCHED, "total": CONSUMER}, "consumes the return value", 1),
     "an unknown plugin": ({}, {"load": {"plugin": "nothing"}}, "no plugin", 1),
+    "a change to other keys": ({}, {"totals": family("DELETE FROM totals", "totals")}, "other keys' rows", 1),
+    "the rows of other keys": ({}, {"orders": ORDERS, "totals": TOTALS}, "other keys' rows in orders", 1),
+    "the rows of an applied family": ({"orders": ORDERS}, {"totals": TOTALS}, "other keys' rows in orders", None),
     "an applied consumer": ({"load": {}, "total": CONSUMER}, {"load": BATCHED}, "consumes the return value", None),
     "an applied batch": ({"load": BATCHED}, {"total": CONSUMER}, "consumes the return value", None),
     "a cycle with an applied job": ({"load": after("total")}, {"total": after("load")}, "cycle", None),
@@ -61,6 +74,8 @@ CASES = {
         None,
     ),
 }
+# An agent may have its own copy of a plugin, so a plan leaves these jobs to it.
+WITH_PLUGINS = ("an unknown plugin", "a change to other keys", "the rows of other keys")
 
 
 def reports(done, words):
@@ -79,7 +94,7 @@ def test_validate_and_plan_report_what_apply_rejects(ask, folder, case):
 
     assert (applied.code, words in applied.err) == (REJECTED, True), applied.err
     assert reports(planned, words), planned.err
-    assert planned.code == (REJECTED if offline_code and case != "an unknown plugin" else CHANGES)
+    assert planned.code == (REJECTED if offline_code and case not in WITH_PLUGINS else CHANGES)
     assert validated.code == (offline_code or 0)
     assert offline_code is None or reports(validated, words), validated.err
 
@@ -97,10 +112,9 @@ def test_a_plan_warns_that_a_job_needs_to_be_moved(ask, folder):
     assert ask("job", "apply").code == REJECTED
 
 
-def test_all_three_print_the_same_warnings_about_code(ask, folder):
-    replaces = {"name": "sql", "config": {"URL": "sqlite:////a.db", "QUERY": "DELETE FROM totals"}}
+def test_all_three_print_the_same_errors_about_code(ask, folder):
     script = BATCHED | {"script": "sh export.sh", "files": ["export.sh"]}
-    write_jobs(folder, {"totals": {"partitions": ["eu"], "task": replaces}, "export": script})
+    write_jobs(folder, {"export": script})
     (folder / "export.sh").write_text("load $START_DATE\n")
     (folder / "jobs" / "shop_jobs.py").write_text(
         "import prime\n"
@@ -111,7 +125,8 @@ def test_all_three_print_the_same_warnings_about_code(ask, folder):
 
     done = [ask("job", command) for command in ("validate", "plan", "apply")]
 
-    assert [one.code for one in done] == [0, CHANGES, 0]
-    validated, planned, applied = (sorted(line for line in one.err.splitlines() if "warning" in line) for one in done)
-    assert validated == planned == applied
-    assert len(applied) == 4
+    assert [one.code for one in done] == [1, REJECTED, REJECTED]
+    validated, planned, applied = (sorted(re.findall(r"error: (.*prime: ignore \w+)", one.err)) for one in done)
+    assert validated == applied
+    assert planned == [error for error in applied if "function" not in error]  # it stops before it asks the agent
+    assert len(applied) == 3

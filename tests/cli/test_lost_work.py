@@ -54,7 +54,7 @@ def test_a_day_option_accepts_a_number_of_days_ago(ask: Prime, folder: Path) -> 
     assert (last - first).days == 3
 
 
-def test_a_clear_with_the_applied_job_warns_about_steps_that_a_teardown_removed(ask: Prime, folder: Path) -> None:
+def test_a_clear_with_the_applied_job_reruns_the_steps_that_a_teardown_removed(ask: Prime, folder: Path) -> None:
     step = {"task": "shell", "config": {"SCRIPT": "true"}}
     hooks = [shell("true", instance="up", hooktype="setup"), shell("true", instance="down", hooktype="teardown")]
     apply(
@@ -67,8 +67,5 @@ def test_a_clear_with_the_applied_job_warns_about_steps_that_a_teardown_removed(
         },
     )
     assert ask("job", "run", "load", "--wait").code == 0
-    (warning,) = warnings(ask, "run", "clear", "load", "--instance", "publish", "--latest")
-    assert ("stage" in warning, "down" in warning) == (True, True)
-    assert ask("run", "wait", "load").code == 0
-    assert warnings(ask, "run", "clear", "load", "--instance", "stage", "--latest") == []
+    assert "rerunning: stage, publish" in ask("run", "clear", "load", "--instance", "publish", "--latest").err
     assert ask("run", "wait", "load").code == 0

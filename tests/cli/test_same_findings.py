@@ -29,7 +29,7 @@ ON_EVENTS = RUN | {"trigger": {"webhook": {"secret": "HOOK"}}}
 ORDERS = ["postgres://db/shop/orders"]
 CLICKS = ["postgres://db/shop/clicks"]  # the cases share a cluster, so no two write one table
 SALES = ["postgres://db/shop/sales"]
-DELETES_ALL = {"name": "sql", "config": {"URL": "sqlite:////a.db", "QUERY": "DELETE FROM totals"}}
+UNPARSED = {"name": "sql", "config": {"URL": "sqlite:////a.db", "QUERY": "DELETE FROM totals WHERE (("}}
 BAD_WEBHOOK = {"on": "failure", "endpoints": [{"url": "https://{{ .nothing }}"}]}
 CHAIN = {f"job{number + 1}": RUN | {"after": f"job{number}"} for number in range(FOLLOWED_MAX)}
 
@@ -77,7 +77,7 @@ DOUBTFUL = {
     "an early run": Case("no run covers", {"load": DAILY | {"task": {"window": {"shift_by": "1d"}}}}),
     "a script": Case("missing_repository", {"load": {"run": "git log"}}),
     "a family's SQL": Case(
-        "totals", {"load": {"cron": "@daily", "start": "2099-01-01", "partitions": ["eu"], "task": DELETES_ALL}}
+        "cannot parse", {"load": {"cron": "@daily", "start": "2099-01-01", "partitions": ["eu"], "task": UNPARSED}}
     ),
     "a plugin's input": Case("main.py", {"load": {"task": {"name": "python"}}}),
     "an unsent file": Case("unsent_file", {"load": {"run": "sh load.sh"}}, {"load.sh": "true\n"}),

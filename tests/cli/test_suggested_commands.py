@@ -149,7 +149,7 @@ def run_explain(shop: Shop) -> None:
 @case
 def note_of_a_retry_that_cannot_start(shop: Shop) -> None:
     failed_day(shop)
-    noted = shop.ask("run", "retry", shop.run("sums", 2))
+    noted = shop.ask("run", "retry", shop.run("sums", 2), "--older")
     until(shop.rests, "the retry has ended")
     assert shop.typed(noted, "repair") == BOTH
 
@@ -159,7 +159,7 @@ def note_of_a_retry_with_an_old_spec(shop: Shop) -> None:
     failed_day(shop)
     shop.apply("load", timeout="1h")
     (shop.folder / "load.broken").touch()
-    noted = shop.ask("run", "retry", shop.run("load", 2))
+    noted = shop.ask("run", "retry", shop.run("load", 2), "--older")
     until(shop.rests, "the retry has ended")
     (shop.folder / "load.broken").unlink()
     assert "load 2" in shop.typed(noted, "run retry")

@@ -179,3 +179,20 @@ async def test_a_lone_upload_expires_in_an_idle_store_and_a_sweep_logs_one_line(
         await local.expire()
         assert [(record.levelname, record.count) for record in caplog.records] == [("INFO", 2)]
         assert not local.evictions.total()
+
+
+@in_virtual_time
+async def test_an_unread_batch_outlives_its_expiry_and_the_last_resort(tmp_path):
+    async with cluster(tmp_path, 1) as one:
+        values = values_of(one.members[1], keep_s=1)
+        batch, _other = [await put(values, value(job, age_ms=9000, job=job)) for job in ("cursor", "export")]
+        unread = [batch]
+        values.local.unread_batches = lambda _job, held: asyncio.sleep(0, [*{*held}.intersection(unread)])
+        await values.local.expire()
+        assert values.local.stored == [batch]
+        full = disk_budget.Snapshot(values_max=1000, free_bytes=0, disk_bytes=1000, values=[batch])
+        assert not disk_budget.last_resort(full, {batch.id}).values
+        assert [*disk_budget.last_resort(full).values] == [batch]
+        unread.clear()
+        await values.local.expire()
+        assert values.local.stored == []

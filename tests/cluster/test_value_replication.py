@@ -174,7 +174,7 @@ async def test_a_needed_value_is_evicted_only_if_the_agent_would_stop_accepting_
         async with cluster(tmp_path, 1) as one:
             values = values_of(one.members[1], disk / "values")
             needed = await put(values, "needed")
-            values.local.needs = lambda: asyncio.sleep(0, lambda _held: True)
+            values.local.needs = lambda: asyncio.sleep(0, Needs(_runs={needed.run}))
             fill(disk)
             await values.local.make_room_for_runs(lambda: True)
             assert await cause(values, needed) == ""

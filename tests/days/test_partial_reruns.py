@@ -82,15 +82,16 @@ def advised(output):
     "command",
     [REPAIR, RETRY, f"{RETRY} --downstream", f"prime run clear {LOAD_DAY} --instance publish --latest"],
 )
-def test_all_steps_rerun_after_a_teardown_that_discards_them(shop, command):
-    shop.apply_steps("remove", discards_steps=True)
+@pytest.mark.parametrize("keys", [{}, {"discards_steps": True}])
+def test_all_steps_rerun_after_a_teardown(shop, command, keys):
+    shop.apply_steps("remove", **keys)
     shop.load(failing=["publish"])
     assert "warning" not in shop.type(command)
     assert shop.published == "rows"
 
 
-def test_a_repair_honours_discards_steps_that_was_added_after_the_failure(shop):
-    shop.apply_steps("remove")
+def test_a_repair_honours_discards_steps_that_was_corrected_after_the_failure(shop):
+    shop.apply_steps("remove", discards_steps=False)
     shop.load(failing=["publish"])
     shop.apply_steps("remove", discards_steps=True)
     shop.type(REPAIR)
@@ -104,22 +105,21 @@ def test_retrying_only_a_failed_teardown_reruns_no_step(shop):
     assert shop.started == ["stage", "publish", "remove", "remove"]
 
 
-@pytest.mark.parametrize("command", [REPAIR, RETRY, f"{RETRY} --downstream"])
-def test_without_the_key_a_rerun_warns_and_prints_a_command_that_restores_the_data(shop, command):
-    shop.apply_steps("remove")
+@pytest.mark.parametrize("command", [f"{REPAIR} --stale", f"prime run clear {LOAD_DAY} --instance publish --latest"])
+@pytest.mark.parametrize(("earlier", "stagings"), [("unlock", 1), ("remove", 2)])
+def test_opting_out_after_the_failure_keeps_the_steps_only_if_the_same_hook_ran(shop, command, earlier, stagings):
+    shop.apply_steps(earlier)
     shop.load(failing=["publish"])
-    output = shop.type(command)
-    assert shop.published is None
-    shop.type(advised(output))
-    assert shop.published == "rows"
+    shop.apply_steps("unlock", discards_steps=False)
+    shop.type(command)
+    assert (shop.started.count("stage"), shop.published) == (stagings, "rows")
 
 
 @pytest.mark.parametrize("command", [REPAIR, RETRY])
-@pytest.mark.parametrize("keys", [{}, {"discards_steps": False}])
-def test_a_teardown_that_only_unlocks_repeats_no_side_effect_as_in_0_26(shop, command, keys):
-    shop.apply_steps("unlock", **keys)
+def test_a_teardown_that_opts_out_repeats_no_side_effect(shop, command):
+    shop.apply_steps("unlock", discards_steps=False)
     shop.load(failing=["publish"])
-    assert ("warning" in shop.type(command)) == (not keys)
+    assert "warning" not in shop.type(command)
     assert (shop.started.count("stage"), shop.published) == (1, "rows")
 
 

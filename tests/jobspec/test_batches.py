@@ -110,8 +110,8 @@ def test_a_script_may_use_both_ends_of_its_window_or_neither(script):
     assert severities(bundle(task=shell(script), schedule={"after": "source"})) == set()
 
 
-@pytest.mark.parametrize(("kind", "expected"), [("pre", {"warning"}), ("fail", set())])
-def test_a_hook_that_names_one_day_is_at_most_a_warning(kind, expected):
+@pytest.mark.parametrize(("kind", "expected"), [("pre", {"error"}), ("fail", set())])
+def test_a_hook_that_names_one_day_is_rejected_unless_it_only_reports(kind, expected):
     hook = {"name": "shell", "hooktype": kind, "config": {"SCRIPT": "echo {{ .START_DATE }}"}}
     assert severities(bundle(hooks=[hook])) == expected
 
@@ -150,7 +150,7 @@ def test_an_invalid_schedule_is_left_to_other_checks():
         (f"UPDATE t SET day = {START}", "error"),
         ("INSERT INTO t SELECT * FROM read_json('/data/{{ .START_DATE }}.json')", "error"),
         ('INSERT INTO t SELECT * FROM s_{{ .START_DATE | replace "-" "" }}', "error"),
-        ("INSERT INTO t VALUES ('{{ .SCHEDULE_DATE }}')", "warning"),
+        ("INSERT INTO t VALUES ('{{ .SCHEDULE_DATE }}')", "error"),
         (f"CALL reload({START}, {END})", "warning"),
         (f"ALTER SESSION FROBNICATE {START} NOW", "warning"),
         ("SELECT ((", "warning"),

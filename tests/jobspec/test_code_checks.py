@@ -1,4 +1,4 @@
-"""The warnings about scripts and functions that miss their window or their partition key."""
+"""The errors about scripts and functions that miss their window or their partition key."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.checks.code_checks import code_problems
+from agent.jobspec.checks.review import review
 from agent.jobspec.file_archive import pack
 from agent.plugins import shipped
 from prime._contract import CALL, VALUES, call_text
@@ -18,18 +19,18 @@ PARTITIONED = {"partitions": ["eu", "us"]}
 RUN = {"run": {"run": True}}
 
 
-def warned_keys(task, files, keys):
-    return [problem.key for problem in warnings_about(task, files, keys)]
+def rejected_keys(task, files, keys):
+    return [problem.key for problem in errors_about(task, files, keys)]
 
 
-def warnings_about(task, files, keys):
+def errors_about(task, files, keys):
     schedule = {"start_date": "2026-01-01", "interval": "0 2 * * *"}
     task = {"window": {"size": "1d"}} | task
     spec = job(json.dumps({"version": 3, "name": "load", "owner": "me", "schedule": schedule, "task": task} | keys))
     bundle = Bundle(job=spec, project="p", namespace="n", plugins=used_plugins(spec, shipped()))
     archive, _listing = pack({path: text.encode() for path, text in files.items()})
-    problems = code_problems(bundle, {}, "job.yaml", [archive])
-    assert all(problem.severity == "warning" for problem in problems)
+    problems = review(spec, code_problems(bundle, {}, "job.yaml", [archive]))
+    assert all(problem.severity == "error" for problem in problems)
     return problems
 
 
@@ -39,7 +40,7 @@ def function(sources, **config):
 
 
 @pytest.mark.parametrize(
-    ("script", "files", "warns"),
+    ("script", "files", "is_wrong"),
     [
         ('load "$SCHEDULED_AT"', {}, True),
         ("load ${SCHEDULE_DATE}", {}, True),
@@ -62,14 +63,14 @@ def function(sources, **config):
         pytest.param("python a.py", {"a.py": "get('DSTART')" + " + 1" * 500}, True, id="a long expression"),
     ],
 )
-def test_a_batched_script_gets_a_warning_unless_it_reads_its_whole_window(script, files, warns):
+def test_a_batched_script_is_rejected_unless_it_reads_its_whole_window(script, files, is_wrong):
     task = {"name": "shell", "config": {"SCRIPT": script}}
-    assert warned_keys(task, files, BATCHED) == ["behavior.batch_size"] * warns
-    assert warned_keys(task, files, {}) == []
+    assert rejected_keys(task, files, BATCHED) == ["behavior.batch_size"] * is_wrong
+    assert rejected_keys(task, files, {}) == []
 
 
 @pytest.mark.parametrize(
-    ("source", "sources", "warns"),
+    ("source", "sources", "is_wrong"),
     [
         ("def load(run): replace(run.start, run.end)", RUN, False),
         ("async def load(run): return len(run.days)", RUN, False),
@@ -85,12 +86,12 @@ def test_a_batched_script_gets_a_warning_unless_it_reads_its_whole_window(script
         ("def other(): pass  # prime: ignore batch_size\n\n\ndef load(): replace()", {}, True),
     ],
 )
-def test_a_batched_function_gets_a_warning_unless_it_may_read_its_whole_window(source, sources, warns):
-    assert warned_keys(function(sources), {"shop_jobs.py": source}, BATCHED) == ["behavior.batch_size"] * warns
+def test_a_batched_function_is_rejected_unless_it_may_read_its_whole_window(source, sources, is_wrong):
+    assert rejected_keys(function(sources), {"shop_jobs.py": source}, BATCHED) == ["behavior.batch_size"] * is_wrong
 
 
 @pytest.mark.parametrize(
-    ("task", "source", "warns"),
+    ("task", "source", "is_wrong"),
     [
         (function(RUN), "def load(run): replace(run.day)", True),
         (function(RUN), "def load(run): replace(run.day)  # prime: ignore partitions", False),
@@ -104,20 +105,22 @@ def test_a_batched_function_gets_a_warning_unless_it_may_read_its_whole_window(s
         ({"name": "python", "config": {CALL: '{"function": "shop_jobs:load"}'}}, "def load(): pass", True),
     ],
 )
-def test_a_partitioned_function_gets_a_warning_if_it_cannot_know_its_key(task, source, warns):
-    assert warned_keys(task, {"shop_jobs.py": source}, PARTITIONED) == ["partitions"] * warns
+def test_a_partitioned_function_is_rejected_if_it_cannot_know_its_key(task, source, is_wrong):
+    assert rejected_keys(task, {"shop_jobs.py": source}, PARTITIONED) == ["partitions"] * is_wrong
 
 
 def test_an_upstream_value_can_stand_for_the_key():
     keys = PARTITIONED | {"dependencies": [{"job": "orders"}], "inputs": ["orders"]}
-    assert warned_keys(function({"orders": {"job": "orders"}}), {"shop_jobs.py": "def load(orders): pass"}, keys) == []
+    assert (
+        rejected_keys(function({"orders": {"job": "orders"}}), {"shop_jobs.py": "def load(orders): pass"}, keys) == []
+    )
 
 
 WINDOW_IN_ENV = BATCHED | {"env": {"FROM": "{{ .START_DATE }}", "TO": "{{ .END_DATE }}"}}
 
 
 @pytest.mark.parametrize(
-    ("script", "files", "warns"),
+    ("script", "files", "is_wrong"),
     [
         ("load {{ .START_DATE }}", {}, True),
         ("load $FROM --into TOTALS  # not $TO", {}, True),
@@ -128,17 +131,17 @@ WINDOW_IN_ENV = BATCHED | {"env": {"FROM": "{{ .START_DATE }}", "TO": "{{ .END_D
         ("opaque-program", {}, False),
     ],
 )
-def test_the_env_of_a_batched_job_counts_only_for_code_that_names_its_variables(script, files, warns):
-    found = warnings_about({"name": "shell", "config": {"SCRIPT": script}}, files, WINDOW_IN_ENV)
-    assert [problem.check for problem in found] == ["batch_window"] * warns
+def test_the_env_of_a_batched_job_counts_only_for_code_that_names_its_variables(script, files, is_wrong):
+    found = errors_about({"name": "shell", "config": {"SCRIPT": script}}, files, WINDOW_IN_ENV)
+    assert [problem.check for problem in found] == ["batch_window"] * is_wrong
 
 
-@pytest.mark.parametrize(("source", "warns"), [("replace(run.start)", True), ("get('FROM'), get('TO')", False)])
-def test_the_env_of_a_batched_job_counts_only_for_functions_that_name_its_variables(source, warns):
-    found = warnings_about(function(RUN), {"shop_jobs.py": f"def load(run): {source}"}, WINDOW_IN_ENV)
-    assert [problem.check for problem in found] == ["batch_window"] * warns
+@pytest.mark.parametrize(("source", "is_wrong"), [("replace(run.start)", True), ("get('FROM'), get('TO')", False)])
+def test_the_env_of_a_batched_job_counts_only_for_functions_that_name_its_variables(source, is_wrong):
+    found = errors_about(function(RUN), {"shop_jobs.py": f"def load(run): {source}"}, WINDOW_IN_ENV)
+    assert [problem.check for problem in found] == ["batch_window"] * is_wrong
 
 
-def test_a_warning_that_does_not_depend_on_the_env_is_given_once_and_unchanged():
+def test_an_error_that_does_not_depend_on_the_env_is_given_once_and_unchanged():
     task = {"name": "shell", "config": {"SCRIPT": "load $SCHEDULED_AT"}}
-    assert warnings_about(task, {}, WINDOW_IN_ENV) == warnings_about(task, {}, BATCHED)
+    assert errors_about(task, {}, WINDOW_IN_ENV) == errors_about(task, {}, BATCHED)

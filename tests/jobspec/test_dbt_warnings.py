@@ -6,6 +6,7 @@ import dataclasses
 import json
 from datetime import timedelta
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -63,9 +64,19 @@ def test_event_times_can_come_from_env() -> None:
     assert not job_resources(bundle, [], AT, {}, {LISTING: dbt_models.encode(Graph((EVENTS,)))}).problems
 
 
-def test_another_value_of_the_config_counts_as_show() -> None:
-    modes = [dbt_models.mode_of_job(dbt_job("latest", {"INCREMENTAL": text})) for text in ("refresh", "true")]
-    assert modes == ["refresh", "show"]
+@pytest.mark.parametrize(
+    ("config", "dbt2", "mode"),
+    [
+        ({}, False, "repair"),
+        ({}, True, "show"),
+        ({"INCREMENTAL": "true"}, False, "repair"),
+        ({"INCREMENTAL": "show"}, False, "show"),
+        ({"INCREMENTAL": "refresh"}, False, "refresh"),
+    ],
+)
+def test_the_mode_is_repair_wherever_dbt_supports_it(config: dict[str, str], dbt2: bool, mode: str) -> None:
+    graph = Graph((msgspec.structs.replace(EVENTS, dbt2=dbt2),))
+    assert dbt_models.mode_of_job(dbt_job("latest", config), graph) == mode
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.checks.job_checks import check_job
-from agent.jobspec.checks.partition_sql import partition_sql_warnings
+from agent.jobspec.checks.partition_sql import partition_sql_problems
 from agent.jobspec.errors import SecretsNeeded
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.job_blob import JobBlob, member_blob
@@ -176,7 +176,7 @@ def test_a_declared_dependency_needs_matching_keys(own, upstream, after, is_vali
 def test_sql_that_touches_the_rows_of_other_keys_gets_a_warning(statement, warns):
     family = job(text_of(task=None, steps={"a": {"task": "shell"}, "b": {"task": "sql"}}))
     assets = {"query.sql": f"SELECT '{{{{ .partition }}}}'; /* two\nlines */\n{statement};".encode()}
-    warnings = partition_sql_warnings(bundle_of(family), assets, {"sql://p/raw.orders"})
+    warnings = partition_sql_problems(bundle_of(family), assets, {"sql://p/raw.orders"})
     assert [(warning.file, warning.line) for warning in warnings] == [("query.sql", 3)] * warns
 
 

@@ -101,6 +101,7 @@ _MEANINGS: Final = {  # for codes whose messages differ, have variable parts, or
     "not_applied_yet": "the agent has not reached the requested log index yet",
     "not_stored": "a scheduled run could not be stored; the leader will retry",
     "nothing_to_retry": "everything has already succeeded",
+    "older_tick": "a later tick has run, so the retry needs `older`",
     "outcome_unknown": "the request may or may not have been carried out; repeat it with the same key",
     "outdated": "the job has a new `revision`, so the run's results cannot be kept",
     "output_away": "the logs are on a lost agent, and unavailable until it returns",

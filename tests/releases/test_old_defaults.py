@@ -148,7 +148,8 @@ def staged(load):
     steps = {name: {"task": "shell", "config": {"SCRIPT": script}} for name, script in scripts.items()}
     steps["load"]["after"] = ["fetch"]
     schedule = {"start_date": "2026-03-01", "end_date": "2026-03-02T12:00:00Z", "interval": "0 2 * * *"}
-    return {"schedule": schedule, "window": {"size": "1d"}, "workdir": "shared", "steps": steps}
+    unlock = {"name": "shell", "instance": "unlock", "hooktype": "teardown", "config": {"SCRIPT": "true"}}
+    return {"schedule": schedule, "window": {"size": "1d"}, "workdir": "shared", "steps": steps, "hooks": [unlock]}
 
 
 class Site:
@@ -300,11 +301,12 @@ def test_the_first_apply_stops_until_the_defaults_are_accepted(site):
     assert site.prime("job", "apply", "--force").code == 0
 
 
-def test_a_repair_under_new_code_keeps_the_folder_and_the_steps(site):
+def test_a_repair_under_new_code_and_after_a_teardown_keeps_the_folder_and_the_steps(site):
     assert site.prime("repair", "staged", "--yes", "--wait").code == 0
     (run, _failed) = site.agent.client().get(("runs",), job="staged")["runs"]
     assert site.output(run["id"], "load") == ("success", "fetched once")
-    assert [instance["name"] for instance in site.agent.run(run["id"])["instances"] if instance["attempts"]] == ["load"]
+    repeated = [instance["name"] for instance in site.agent.run(run["id"])["instances"] if instance["attempts"]]
+    assert repeated == ["load", "unlock"]
 
 
 def test_a_revert_gives_a_job_with_an_edition_its_code_version_back(site):

@@ -51,6 +51,7 @@ class RunPlanAnswer(s.View, frozen=True):
     - `ends`: unfinished instances that would end without running, with their final states.
     - `later_runs`: runs of later ticks that would run again too, because they depend on their past.
     - `dependents`: jobs whose runs wait for this run now.
+    - `needs_older`: a later tick has run, so a retry repeats a task only with `older`.
     """
 
     refused: str | None
@@ -60,6 +61,7 @@ class RunPlanAnswer(s.View, frozen=True):
     ends: dict[str, str]
     later_runs: list[str]
     dependents: list[str]
+    needs_older: bool
 
 
 @ROUTES.preview("/api/v1/runs/{run}/plans", "planRunAction", Within.RUN, refusals=(409,))
@@ -70,14 +72,15 @@ async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
 
     async def act(actions: RunActions) -> Accepted:
         if sent.action == "retry":
-            return await actions.retry(run_id, who, only_failed=sent.only_failed)
+            return await actions.retry(run_id, who, only_failed=sent.only_failed, older=True)
         if sent.action == "clear":
             return await actions.clear(run_id, who, instances=sent.instances, downstream=sent.downstream)
         if sent.action == "cancel":
             return await actions.cancel(run_id, who, teardown=sent.teardown)
         return await actions.mark(run_id, sent.instance, sent.state, who.stating("a plan"))
 
-    plan = await context_of(request).service.run_plans.plan(run_id, act)
+    plans = context_of(request).service.run_plans
+    plan = await plans.plan(run_id, act)
     return RunPlanAnswer(
         refused=plan.refused or None,
         runs=list(plan.runs),
@@ -86,4 +89,5 @@ async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
         ends=dict(plan.ends),
         later_runs=list(plan.later),
         dependents=list(plan.dependents),
+        needs_older=sent.action == "retry" and not plan.refused and await plans.needs_older(run_id),
     )

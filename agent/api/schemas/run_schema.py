@@ -129,6 +129,7 @@ class RetryBody(Request, frozen=True):
       missing downstream ticks, and without `only_failed` the successful ones too.
     - `latest`: create a new run for the same time, with the job, plugins and variables that are applied now. It takes
       the place of this run, and the ticks that this run has held up follow.
+    - `older`: repeat a task although a later tick has run, whose data it may overwrite.
     - `params`, `config`: with `latest`, values to change, as in `JobRunBody`. The others are those of this run.
     """
 
@@ -136,6 +137,7 @@ class RetryBody(Request, frozen=True):
     assume_stopped: bool = False
     downstream: bool = False
     latest: bool = False
+    older: bool = False
     params: dict[str, Any] = {}
     config: Config = {}
     reason: Words = ""
@@ -145,10 +147,12 @@ class RetryRunsBody(Request, frozen=True):
     """The ids of runs of one job to retry, all or none.
 
     - `assume_stopped`, `reason`: as in `CancelBody`.
+    - `older`: as in `RetryBody`.
     """
 
     runs: Annotated[list[str], msgspec.Meta(min_length=1, max_length=200)]
     assume_stopped: bool = False
+    older: bool = False
     reason: Words = ""
 
 

@@ -48,6 +48,7 @@ if TYPE_CHECKING:
         | api.StaleGroupView
         | api.FailedEventView
         | api.FailingJobView
+        | api.UndeliveredAlertView
         | api.EndingScheduleView
         | api.DoubtfulTickView
         | api.UncoveredView
@@ -191,6 +192,8 @@ def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]
             yield from ("", f"to retry all failed events of {job}: {completed(f'prime run retry {job} --events')}")
     for callback in response["failed_callbacks"]:
         yield from ("", *_callback(callback, names))
+    for alerts in response.get("undelivered_alerts", []):  # 0.30.0 does not send it
+        yield from ("", *_undelivered(alerts, names))
     for ending in response["ending_schedules"]:
         yield from ("", f"{names.one(ending)}: {ending['why']}", _line("note", ending["advice"]))
 
@@ -212,6 +215,7 @@ def show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     uncovered = response["grouped_uncovered"] or response["uncovered"]
     failing = response["failing_jobs"]
     everything: list[OfJob] = [*entries, *failing, *events, *ending, *doubts, *callbacks, *uncovered]
+    everything += response.get("undelivered_alerts", [])
     names = _Names(with_project=len({entry["project"] for entry in everything}) > 1)
     for entry in uncovered:
         lines += ["", *_gaps(entry, names)]
@@ -509,6 +513,15 @@ def _resend_note(event: api.FailedEventView) -> str:
         f"a later version of this file was loaded by run {event['later_run']}; "
         f"dismiss run {event['run']}, because a retry could load the file twice"
     )
+
+
+def _undelivered(alerts: api.UndeliveredAlertView, names: _Names) -> Iterator[str]:
+    what = f"{count(alerts['count'], 'alert')} not delivered to {formatting.cell(alerts['endpoint'])}"
+    yield f"{names.one(alerts)}: {what} (since {when(alerts['since'])})"
+    yield f"  {formatting.cell(alerts['error'])}"
+    if not alerts["is_abandoned"]:
+        yield _line("note", "prime keeps trying for a day; fix the endpoint or its secret")
+    yield _line("resend", alerts["command"])
 
 
 def _callback(callback: api.FailedCallbackView, names: _Names) -> Iterator[str]:

@@ -452,6 +452,7 @@ def _cancel_with_children(client: api.Client, run_id: str, body: api.CancelBody)
 @click.option("--latest", is_flag=True, help="Replace the run with a new one, using the currently applied job.")
 @click.option("--config", multiple=True, help="With --latest: override a task config value.", metavar="NAME=VALUE")
 @click.option("--param", multiple=True, help="With --latest: change a parameter.", metavar="NAME=VALUE")
+@click.option("--older", is_flag=True, help="Retry even if a later run has succeeded. May overwrite newer data.")
 @click.option("--events", is_flag=True, help="With a job name: retry all its failed events, oldest first.")
 @reason_option
 @assume_stopped_option
@@ -465,6 +466,7 @@ def retry(
     latest: bool,  # noqa: FBT001
     config: tuple[str, ...],
     param: tuple[str, ...],
+    older: bool,  # noqa: FBT001
     events: bool,  # noqa: FBT001
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
@@ -480,6 +482,8 @@ def retry(
             fail("--events cannot be combined with --downstream, --config or --param", USAGE)
         _retry_events(client, run_id, body, latest=latest)
         return
+    if older:
+        body["older"] = True
     if downstream:
         body["downstream"] = True
     if latest:

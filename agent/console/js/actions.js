@@ -20,6 +20,7 @@ const WORDS = { retry: "Retry", clear: "Clear", cancel: "Cancel", mark: "Mark" }
 const DONE = { retry: "Retrying", clear: "Rerunning", cancel: "Cancelling", mark: "Marked" };
 const ACTIONS = /** @type {Action[]} */ (Object.keys(WORDS));
 const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "unknown"]);
+const OLDER = "A later run has written its data, so this retry needs your confirmation.";
 const AT_ONCE = 4; // requests for the plans of several runs
 export const NAMED = 5; // items in a sentence, and failed ones with their reasons
 
@@ -172,6 +173,11 @@ const results = (chosen) =>
     ["success", "failed"].map((state) => [state, word(state)]),
   );
 
+/** @param {string} text */
+const olderChoice = (text) => check({ name: "older" }, text, "Old data may overwrite the data of a later run");
+/** @param {HTMLFormElement} form */
+const older = (form) => (new FormData(form).has("older") ? { older: true } : {});
+
 // ---- one run ----
 /** @param {Schemas["InstanceView"]} one */
 const lacksApproval = (one) => isApproval(one) && !["success", "skipped"].includes(one.state);
@@ -200,7 +206,10 @@ function open(action, run, result) {
             ["own", "Use the run's original definition", "Ignores the changes"],
           ]),
       ];
-    return differs(spec) && specChoice("The job has changed since this run", [run]);
+    return [
+      differs(spec) && specChoice("The job has changed since this run", [run]),
+      (await planOf(run, action)).needs_older && olderChoice("Retry although a later run has written its data"),
+    ];
   };
   const marks = action === "mark" && result && `Mark as ${word(result).toLowerCase()}`;
   ask({
@@ -212,6 +221,7 @@ function open(action, run, result) {
       if (action === "clear" && !new FormData(form).has("instance")) throw new Error("Select at least one instance.");
       const plan = await planOf(run, action, sent(form));
       if (plan.refused) throw new Error(effectOf(plan, run));
+      if (plan.needs_older && !older(form).older) throw new Error(OLDER);
       const all = run.instances.filter((one) => !one.item_of).map((one) => one.name);
       const bad = action === "mark" && run.state === "success";
       const unapproved = sent(form).state === "success" && run.instances.some(lacksApproval);
@@ -235,7 +245,7 @@ function open(action, run, result) {
     },
     act: async (form) => {
       const more = action === "mark" ? { reason: form.reason.value } : wantsApplied(form) ? { latest: true } : {};
-      const answer = await send(run, action, { ...sent(form), ...more });
+      const answer = await send(run, action, { ...sent(form), ...older(form), ...more });
       if (answer.run.id === run.id) session.refresh();
       else session.go(runPath(answer.run.id));
       return withCode([`${DONE[action]} ${titleOf(run)}.`, ...answer.notes.map(sentence)].join(" "));
@@ -328,15 +338,21 @@ export function openMany(action, selected, done) {
     if (action !== "retry") return action === "mark" && [results(opposite(runs[0])), reasonField(true)];
     const [planned, specs] = await Promise.all([plansFor(el("form")), readAll(runs, specOf)]);
     changed = runs.filter((run) => !planned.get(run)?.refused && differs(/** @type {Spec} */ (specs.get(run))));
-    return changed.length > 0 && specChoice(`The job has changed for ${changed.length} of these runs`, changed);
+    const overtaken = runs.filter((run) => planned.get(run)?.needs_older).length;
+    return [
+      changed.length > 0 && specChoice(`The job has changed for ${changed.length} of these runs`, changed),
+      overtaken > 0 && olderChoice(`Include ${count(overtaken, "older run")}`),
+    ];
   };
+  /** Why a run is skipped, if it is. @param {Plan | undefined} plan @param {HTMLFormElement} form */
+  const whySkipped = (plan, form) => plan?.refused || (plan?.needs_older && !older(form).older ? OLDER : "");
   ask({
     title: `${WORDS[action]} ${count(runs.length, "run")}`,
     word: action === "cancel" ? "Cancel runs" : WORDS[action],
     body: body(),
     effect: async (form) => {
       const planned = await plansFor(form);
-      const left = runs.filter((run) => planned.get(run)?.refused);
+      const left = runs.filter((run) => whySkipped(planned.get(run), form));
       const possible = runs.filter((run) => !left.includes(run));
       const jobs = (/** @type {Run[]} */ some) => listed([...new Set(some.map(fullName))], NAMED);
       const verb = { retry: "Retries", cancel: "Cancels", mark: "Marks" }[action];
@@ -352,7 +368,7 @@ export function openMany(action, selected, done) {
         action === "retry" && possible.length > 0 && el("p", {}, spec),
         left.length > 0 && [
           el("p", {}, `Skips ${count(left.length, "run")}:`),
-          reasons(left.map((run) => [run, planned.get(run)?.refused ?? ""])),
+          reasons(left.map((run) => [run, whySkipped(planned.get(run), form)])),
         ],
       ];
       return { told, possible: possible.length > 0 };
@@ -361,13 +377,13 @@ export function openMany(action, selected, done) {
       const planned = await plansFor(form);
       /** @type {[Run, string][]} */
       const failed = [];
-      const possible = runs.filter((run) => !planned.get(run)?.refused);
+      const possible = runs.filter((run) => !whySkipped(planned.get(run), form));
       const along = new Set(possible.flatMap((run) => planned.get(run)?.later_runs ?? []));
       for (const run of possible) {
         const latest = wantsApplied(form) && changed.includes(run);
         const more = action === "mark" ? { reason: form.reason.value } : latest ? { latest } : {};
         try {
-          await send(run, action, { ...sent(form), ...more });
+          await send(run, action, { ...sent(form), ...older(form), ...more });
         } catch (error) {
           const { message, code } = /** @type {Problem} */ (error);
           if (!along.has(run.id) || code !== "run_not_final") {

@@ -58,6 +58,7 @@ import {
 } from "./states.js";
 import { failingLines, fileSearch, readWatchers, watcherSection } from "./watchers.js";
 import { MANY } from "./steps.js";
+import { undeliveredLines } from "./undelivered.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["JobStateView"]} Job */
@@ -136,7 +137,7 @@ export default function job(project, name) {
       const lines = problems
         ? [...problemLines(problems), ...eventLines(problems), ...callbackLines(problems), ...staleLines(problems)]
         : [];
-      if (problems) lines.push(...outdatedLines(problems));
+      if (problems) lines.push(...outdatedLines(problems), ...undeliveredLines(problems));
       if (problems) lines.unshift(...failingLines(problems));
       const watchesFiles = Boolean(/** @type {any} */ (detail.spec.trigger)?.files);
       const hidden = grid.instances.length - gridLines(grid).size;

@@ -40,6 +40,7 @@ import { guardedButton, lacks } from "./rights.js";
 import { kindOf, ran, splitBar } from "./replay-grid.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, icon, jobName, jobPath, progress, projectMark, runPath } from "./states.js";
+import { undeliveredLines } from "./undelivered.js";
 import { failingLines } from "./watchers.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -99,6 +100,7 @@ export default function overview() {
         (problems?.problem_count ?? 0) +
           (problems?.failing_job_count ?? 0) +
           (problems?.failed_event_count ?? 0) +
+          (problems?.undelivered_alert_count ?? 0) +
           (problems?.failed_callback_count ?? 0) || (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
     },
@@ -112,6 +114,7 @@ export default function overview() {
         approvals.view(),
         problems && failedEvents(problems, more),
         problems && failedCallbacks(problems, more),
+        problems && undeliveredAlerts(problems, more),
         problems && outdatedModels(problems),
         problems && stale(problems, more),
         problems && uncovered(problems, more),
@@ -260,6 +263,14 @@ const failedCallbacks = (problems, more) =>
     },
     el("ul", { class: "attention" }, callbackLines(problems)),
     others(problems.failed_callbacks.length, problems.failed_callback_count, more),
+  );
+/** @param {Problems} problems @param {() => void} more */
+const undeliveredAlerts = (problems, more) =>
+  problems.undelivered_alert_count > 0 &&
+  titledSection(
+    { title: "Undelivered alerts", titleId: "undelivered-title", key: "undelivered-alerts" },
+    el("ul", { class: "attention" }, undeliveredLines(problems)),
+    others(problems.undelivered_alerts.length, problems.undelivered_alert_count, more),
   );
 /** @param {Problems} problems @param {() => void} more */
 const failedEvents = (problems, more) =>

@@ -382,6 +382,26 @@ class DeadlockView(msgspec.Struct, frozen=True, kw_only=True):
     advice: list[str]
 
 
+class UndeliveredAlertView(msgspec.Struct, frozen=True, kw_only=True):
+    """The alerts of a job that have not reached one endpoint.
+
+    - `since`: the time of the oldest. `error`: why the newest was not delivered.
+    - `is_abandoned`: prime has stopped trying to deliver at least one of them.
+    - `events`: the IDs of the oldest, which `command` sends again.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    endpoint: str
+    count: int
+    since: datetime
+    error: str
+    is_abandoned: bool
+    events: list[str]
+    command: str
+
+
 class FindingView(msgspec.Struct, frozen=True, kw_only=True):
     """A kind of problem that a report lists.
 
@@ -418,6 +438,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `failed_event_jobs`: the jobs of all those runs, as `project/job`.
     - `failing_jobs`: the first of the `failing_job_count` selected jobs and watchers that are not working.
     - `failed_callbacks`: the newest of the `failed_callback_count` failed callbacks of the selected DAGs, on any day.
+    - `undelivered_alerts`: the newest of the `undelivered_alert_count` entries of the selected jobs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `deadlocks`: those that involve the selected jobs, on any day.
     - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
@@ -425,8 +446,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
     - `uncovered`: the first of the `uncovered_count` entries about gaps that the selected jobs have or have read.
     - `counts`: a number for each kind. `missing`, `stale` and `doubtful` count ticks. `uncovered`, `outdated_models`,
-      `failed_events`, `failing_jobs`, `failed_callbacks`, `deadlocks` and `ending_schedules` count the entries of these
-      lists, before the limit.
+      `failed_events`, `failing_jobs`, `failed_callbacks`, `undelivered_alerts`, `deadlocks` and `ending_schedules`
+      count the entries of these lists, before the limit.
     - `findings`: the kinds that are listed, the most urgent first. If it is empty, nothing is wrong.
     - `offers_repair_all`: several problems are listed, and a repair with `all` can mend some of them.
     """
@@ -445,6 +466,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     failed_event_count: int = 0
     failed_callbacks: list[FailedCallbackView] = []
     failed_callback_count: int = 0
+    undelivered_alerts: list[UndeliveredAlertView] = []
+    undelivered_alert_count: int = 0
     ending_schedules: list[EndingScheduleView] = []
     ending_schedule_count: int = 0
     asking_runs: int = 0

@@ -14,7 +14,7 @@ from agent.jobspec.data_windows import labelled
 from agent.lineage.job_keys import path_in
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceKind, Run, RunState
-from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.actions.older_runs import is_older, retry_command
 from agent.service.actions.run_again import as_named_now
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import Rights
@@ -78,18 +78,12 @@ class RerunNotes:
         text = "the run uses its original job spec, but the job has changed since"
         if run.pipeline:
             return f"{text}; `prime job run {run.project}/{run.job} --pipeline` starts over with the current specs"
-        command = f"`prime run retry {run.id} --latest` uses the current spec"
+        command = f"`{await retry_command(self._context, run, '--latest')}` uses the current spec"
         return f"{text}; once it finishes, {command} (or `prime run clear --latest` for selected instances)"
 
     async def _old_data(self, run: Run) -> str:
         """Return a note if a run may overwrite newer data, as that of 3 March does after 4 March has run. Else ""."""
-        # The run is of no tick, or the cluster keeps no tick records.
-        if run.origin not in TICK_ORIGINS or not self._problems.available:
-            return ""
-        if not has_newer_data(self._context.replica.table, run.project, run.job, run.scheduled_at_ms):
-            return ""
-        finder = await self._problems.finder()
-        if not finder.needs(path_in(run)).kind.may_replace_all:
+        if not await is_older(self._context, run):
             return ""
         return "a later day has already run; if each run replaces all data, rerun the latest day after this one"
 

@@ -27,6 +27,7 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.runs import state_hooks
 from agent.service.actions.kept_steps import rerun_warning, retry_warnings, risks_of_keeping
+from agent.service.actions.older_runs import refuse_older
 from agent.service.actions.retry_selection import NAMES_SHOWN, for_clear, for_retry, held_up_by, to_clear
 from agent.service.actions.run_actions import RunActions, later_note
 from agent.service.actions.run_again import (
@@ -94,16 +95,16 @@ class Retries:
         selected = to_clear(run, instances, downstream=False, only_failed=only_failed)
         if only_failed and not selected:
             raise Refusal("nothing_to_clear", f"none of the selected instances failed in run {run.id}", 409)
-        with_later = for_clear(self._context, run, selected, downstream=True, only_failed=False)
-        done = await self.repeat(run.id, request, caller, only_failed=False, cleared=with_later.names)
+        with_later = for_clear(self._context, run, selected, downstream=True, only_failed=False, is_replaced=True)
+        done = await self.repeat(run.id, request, caller, only_failed=False, older=True, cleared=with_later.names)
         assert done.run is not None
         kept = {instance.plan.name for instance in done.run.instances if instance.kept is not None}
         repeated = {instance.plan.name for instance in run.instances} - kept
-        risks = list(risks_of_keeping(run, repeated, [instance.plan for instance in done.run.instances]))
+        risks = list(risks_of_keeping(run, repeated))
         if kept:
             earlier = EarlierRuns(self._context, self._catalog)
             risks += await earlier.risks_of_old_files(run, await earlier.bundle(done.run.bundle), repeated)
-        warnings = [rerun_warning(done.run.id, risk) for risk in risks]
+        warnings = [await rerun_warning(self._context, done.run, risk) for risk in risks]
         return replace(done, notes=(_note_on_kept_tasks(done.run), *warnings, *done.notes))
 
     async def repeat(
@@ -114,6 +115,7 @@ class Retries:
         *,
         only_failed: bool = True,
         downstream: bool = False,
+        older: bool = False,
         cleared: Collection[str] = (),
     ) -> Accepted:
         """Create a run for the same scheduled time, with the job, plugins and variables that are applied now.
@@ -127,6 +129,7 @@ class Retries:
             caller: the operator.
             only_failed: refuse a run that has succeeded.
             downstream: all open ticks below it follow; without `only_failed` also the successful ones.
+            older: also if a later tick has run.
             cleared: these instances run again, and the others keep their results. Default: all run again.
         """
         context = self._context
@@ -136,6 +139,8 @@ class Retries:
         key, keep_ms = request_key(context, request, run.project, caller)
         if key not in context.replica.table.rows.requests:  # a repeated request has passed these checks before
             await self._refuse_repetition(run, caller, only_failed=only_failed)
+            if not older:
+                await refuse_older(context, [for_retry(context, run, only_failed=False)])
         check_request(request)
         retry = await self._prepare(run, request, caller)
         later = held_up_by(context.replica.table, run)  # later runs that `depends_on_past` has ended
@@ -255,10 +260,13 @@ class Retries:
             return (f"run {run.id} may reappear in `prime problems`; if so, dismiss it ({refusal.message})",)
         return ()
 
-    async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> Accepted:
+    async def retry_downstream(
+        self, run_id: str, caller: Caller, *, only_failed: bool = True, older: bool = False
+    ) -> Accepted:
         """Retry the run of a tick, and repair the open ticks below it. Raises Refusal.
 
         only_failed: if not, all its instances run again, and so do the successful ticks below it.
+        older: also if a later tick has run.
         """
         context = self._context
         run = as_named_now(self._context, await self._queries.run(run_id))
@@ -267,10 +275,12 @@ class Retries:
         if run.state is RunState.SUCCESS and only_failed:
             text = f"run {run.id} already succeeded; use --all to rerun it, or `prime repair` for downstream jobs"
             raise Refusal("nothing_to_retry", text, 409)
+        if not older:
+            await refuse_older(context, [chosen])
         command = await command_for(context, self._queries, [chosen], caller)
         rules = Rules(retried=_tick_of(run), stale=not only_failed)
         applied, notes = await self._repairs.after_retry(command, rules, caller)
-        notes += retry_warnings([chosen])
+        notes += await retry_warnings(context, [chosen])
         return Accepted(applied.index, await self._queries.accepted(run.id), names=chosen.names, notes=notes)
 
     def _refuse_downstream(self, run: Run) -> None:

@@ -19,7 +19,7 @@ from agent.jobspec.timeline import Timeline
 def batch_problems(
     bundle: Bundle, assets: Mapping[str, bytes], file: str, scripts: Mapping[str, str] | None = None
 ) -> list[Problem]:
-    """Return the errors about a job's `batch_size`, or else the warnings. `scripts` has those in its `files`."""
+    """Return the problems of a job's `batch_size`. `scripts` has those in its `files`."""
     if not bundle.job.behavior.batch_size:
         return []
     if conflict := next(_conflicts(bundle), ""):
@@ -28,11 +28,11 @@ def batch_problems(
         trial = BatchTrial(bundle, assets, file)
     except (SpecError, PluginError) as error:
         return [Problem(file, 1, 1, KEY, f"the job cannot be rendered for a batch: {error}")]
-    return batch_window_problems(bundle, file) + trial.errors() or trial.warnings(scripts or {})
+    return batch_window_problems(bundle, file) + trial.errors() or trial.findings(scripts or {})
 
 
 def is_fit_for_batches(bundle: Bundle, assets: Mapping[str, bytes]) -> bool:
-    """Return whether a job with `batch_size` uses its whole window, and passes all checks without a warning."""
+    """Return whether a job with `batch_size` uses its whole window, and passes all checks without a finding."""
     return not batch_problems(bundle, assets, "") and BatchTrial(bundle, assets, "").uses_window
 
 

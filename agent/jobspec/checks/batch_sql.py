@@ -1,4 +1,4 @@
-"""Warnings about SQL statements that write other data for a batch than they would for its ticks one by one."""
+"""Findings about SQL statements that write other data for a batch than they would for its ticks one by one."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ Finding = tuple[str, str]  # what a statement does, and the advice
 
 DATE_RANGE: Final = "`day >= '{{ .START_DATE }}' AND day < '{{ .END_DATE }}'`"
 TIME_RANGE: Final = "`at >= '{{ .DSTART }}' AND at < '{{ .DEND }}'`"
+UNPARSED: Final = ("cannot be parsed, so it was not checked for batches", "set DIALECT, or test it with `with.batch`")
 _BOUNDS: Final = frozenset({Mark.START, Mark.END})
 _UPSERTS: Final = (Action.UPSERT, Action.BLIND_UPSERT)
 _UNBLEND: Final = {
@@ -40,7 +41,7 @@ class BatchJudge:
         """Yield what is wrong with a statement, the worst first."""
         bounds = statement.marks & _BOUNDS
         if not statement.is_parsed and (bounds or statement.may_touch_rows):
-            yield "cannot be parsed, so it was not checked for batches", "set DIALECT, or test it with `with.batch`"
+            yield UNPARSED
         if statement.misuse:
             yield f"{statement.misuse}, which is wrong for a batch", f"{self._filter}, and use the row's own date"
         for change in statement.changes:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
 from agent.jobspec.check_names import Check
-from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE, BatchJudge
+from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE, UNPARSED, BatchJudge
 from agent.jobspec.checks.code_reads import Reads, reads_of, unread_variables
 from agent.jobspec.checks.rendered_code import (
     END,
@@ -23,7 +23,7 @@ from agent.jobspec.checks.rendered_code import (
     statements_of,
     working_instances,
 )
-from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
+from agent.jobspec.errors import PluginError, Problem, Severity, SpecError, errors_first
 from agent.jobspec.instances import TemplateSource, templates_of
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.python_calls import Kind, step_kind
@@ -35,7 +35,7 @@ from agent.jobspec.timing.window import Interval
 from agent.util.timestamps import milliseconds, moment
 
 KEY: Final = "behavior.batch_size"
-_WARNINGS_MAX: Final = 10  # about the statements of one instance
+_PROBLEMS_MAX: Final = 10  # about the statements of one instance
 _LATER: Final = END + timedelta(days=33, hours=2, minutes=22)
 _START_VARIABLE: Final = re.compile(r"\b(DSTART|START_DATE)\b")  # a script can also read its environment
 _END_VARIABLE: Final = re.compile(r"\b(DEND|END_DATE)\b")
@@ -85,13 +85,13 @@ class BatchTrial:
         return all(one.templated >= _BOUNDS for one in self._instances if one.planned.place is Place.TASK)
 
     def errors(self) -> list[Problem]:
-        """Return the reasons for which the job is rejected."""
+        """Return the errors that no comment can silence."""
         messages = [message for instance in self._instances for message in _rejections(instance)]
         if self._declares_dated_table or any(map(_has_dated_destination, self._instances)):
             messages.append("conflicts with a date in a table name, because a batch would use one table for all days")
         return [Problem(self._file, 1, 1, KEY, message) for message in dict.fromkeys(messages)]
 
-    def warnings(self, scripts: Mapping[str, str]) -> list[Problem]:
+    def findings(self, scripts: Mapping[str, str]) -> list[Problem]:
         """Return the other signs that a batch would write wrong data. `scripts` has those in the job's `files`."""
         instances = self._with_distinct_times()
         found = self._of_code(instances, scripts)
@@ -107,7 +107,7 @@ class BatchTrial:
         found: list[Problem] = []
         of_tasks = []
         for instance in instances:
-            found += list(self._of_statements(instance))[:_WARNINGS_MAX]
+            found += errors_first(self._of_statements(instance))[:_PROBLEMS_MAX]
             if instance.code.is_sql:
                 continue
             spec = spec_of(self._bundle.job, instance.planned.name)
@@ -118,7 +118,7 @@ class BatchTrial:
             of_tasks += [reads] if is_function else []
         if of_tasks and not any(one.marks or one.may_read_more or BATCH_SIZE in one.ignored for one in of_tasks):
             message = "the function never reads its window, so one call would mark all days of a batch as loaded"
-            found.append(self._warning(message, "add a `run` argument, and use run.start and run.end, or run.days"))
+            found.append(self._error(message, "add a `run` argument, and use run.start and run.end, or run.days"))
         return list(dict.fromkeys(found))
 
     def _without_unread_variables(self, instance: _Instance, scripts: Mapping[str, str]) -> _Instance:
@@ -141,8 +141,8 @@ class BatchTrial:
                 return list(_instances(*_renderings(self._bundle, self._assets, _LATER)))
         return self._instances
 
-    def _warning(self, message: str, advice: str) -> Problem:
-        return Problem(self._file, 1, 1, KEY, message, Severity.WARNING, hint=or_ignore(advice, BATCH_SIZE, "#"))
+    def _error(self, message: str, advice: str) -> Problem:
+        return Problem(self._file, 1, 1, KEY, message, hint=or_ignore(advice, BATCH_SIZE, "#"))
 
     def _of_reads(self, name: str, reads: Reads, *, is_function: bool) -> Iterator[Problem]:
         if BATCH_SIZE in reads.ignored:
@@ -151,9 +151,9 @@ class BatchTrial:
         advice = "use run.start and run.end, or run.days" if is_function else "use both ends of the window"
         bounds = reads.marks & _BOUNDS
         if len(bounds) == 1 and not reads.may_read_more:
-            yield self._warning(f"{subject} uses only {_NAMES[next(iter(bounds))]}, so a batch would skip days", advice)
+            yield self._error(f"{subject} uses only {_NAMES[next(iter(bounds))]}, so a batch would skip days", advice)
         elif Mark.SCHEDULED_TIME in reads.marks:
-            yield self._warning(f"{subject} uses its scheduled time, which is the same for all days of a batch", advice)
+            yield self._error(f"{subject} uses its scheduled time, which is the same for all days of a batch", advice)
 
     def _of_statements(self, instance: _Instance) -> Iterator[Problem]:
         window = _window_of_tick(self._bundle)
@@ -169,12 +169,14 @@ class BatchTrial:
             if BATCH_SIZE not in statement.ignored and (finding := next(judge.findings(statement), None)):
                 place = statement_place(self._bundle, instance.planned, query, statement.line)
                 hint = or_ignore(finding[1], BATCH_SIZE)
-                yield replace(place, key=place.key or KEY, message=f"this statement {finding[0]}", hint=hint)
+                severity = Severity.WARNING if finding == UNPARSED else Severity.ERROR
+                message = f"this statement {finding[0]}"
+                yield replace(place, key=place.key or KEY, message=message, hint=hint, severity=severity)
 
 
 def _about_unread_env(problem: Problem) -> Problem:
     message = f"ignoring the job's `env` variables that it never reads, {problem.message}"
-    return replace(problem, message=message, check=Check.BATCH_WINDOW)
+    return replace(problem, message=message, severity=Severity.WARNING, check=Check.BATCH_WINDOW)
 
 
 def _renderings(bundle: Bundle, assets: Mapping[str, bytes], at: datetime) -> tuple[Rendering, dict[Mark, Rendering]]:

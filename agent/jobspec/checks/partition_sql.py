@@ -1,4 +1,4 @@
-"""Warnings about SQL with which one member of a family would read or change the rows of the others."""
+"""Errors about SQL with which one member of a family would read or change the rows of the others."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from agent.jobspec.checks.rendered_code import (
     statements_of,
     working_instances,
 )
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Problem, Severity, errors_first
 from agent.jobspec.files.asset_parsers import sources_of
 from agent.jobspec.render.compile import raw_config
 from agent.jobspec.statements.ignore_comments import PARTITIONS, or_ignore
@@ -26,7 +26,7 @@ from agent.jobspec.statements.model import Action, Change, Limit, Mark, Statemen
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import MASK
 
-_WARNINGS_MAX: Final = 10
+_PROBLEMS_MAX: Final = 10
 _CALLS: Final = ("CALL", "EXEC", "EXECUTE")
 _CONDITION: Final = "`customer = {{ sqlQuote .partition }}`"
 _FILTER: Final = f"add a filter such as {_CONDITION}"
@@ -35,18 +35,26 @@ _DELETE_AND_INSERT: Final = (
 )
 _NO_BYPASS: Final = ", where no OR, UNION or outer join bypasses it"
 _OWN_TABLE: Final = "or put the key in the name"
+_UNPARSED: Final = ("prime cannot parse this statement, so it may touch other keys' rows", "set DIALECT in the config")
 
 _Finding = tuple[str, str]  # a message and its advice
 
 
-def partition_sql_warnings(family: Bundle, assets: Mapping[str, bytes], shared: Collection[str]) -> list[Problem]:
-    """Return the warnings about a family's queries and checks. Raises SpecError and PluginError.
+def shared_read_problems(family: Bundle, assets: Mapping[str, bytes], shared: Collection[str]) -> list[Problem]:
+    """Return those of `partition_sql_problems` that only the tables of other families reveal."""
+    found = partition_sql_problems(family, assets, shared)
+    own = partition_sql_problems(family, assets) if found else ()
+    return [problem for problem in found if problem not in own]
 
-    `shared` has the full names of the tables that partitioned jobs write, in lowercase.
+
+def partition_sql_problems(family: Bundle, assets: Mapping[str, bytes], shared: Collection[str] = ()) -> list[Problem]:
+    """Return the errors in a family's queries and checks, and warnings for SQL that cannot be parsed.
+
+    `shared` has the full names of the tables that partitioned jobs write, in lowercase. Raises SpecError, PluginError.
     """
     base = Rendering(family, assets, key=KEY)
     other = Rendering(family, assets, key=OTHER_KEY)
-    warnings = []
+    problems = []
     for instance in working_instances(family):
         if family.plugins[instance.plugin].origin != "sql":
             continue
@@ -59,8 +67,10 @@ def partition_sql_warnings(family: Bundle, assets: Mapping[str, bytes], shared: 
             findings = _of_spelling(statement) if is_isolated else judge.findings(statement)
             if PARTITIONS not in statement.ignored and (finding := next(findings, None)):
                 place = statement_place(family, instance, query, statement.line)
-                warnings.append(replace(place, message=finding[0], hint=or_ignore(finding[1], PARTITIONS)))
-    return list(dict.fromkeys(warnings))[:_WARNINGS_MAX]
+                severity = Severity.WARNING if finding == _UNPARSED else Severity.ERROR
+                hint = or_ignore(finding[1], PARTITIONS)
+                problems.append(replace(place, message=finding[0], hint=hint, severity=severity))
+    return errors_first(dict.fromkeys(problems))[:_PROBLEMS_MAX]
 
 
 def has_own_database(family: Bundle, instance: Planned, code: Code) -> bool:
@@ -106,7 +116,7 @@ class _Judge:
             if statement.verb in _CALLS and not has_key:
                 yield "each key's run would make the same call", "pass `{{ sqlQuote .partition }}` as an argument"
             elif statement.may_touch_rows or (statement.verb == "CREATE" and has_key):
-                yield "prime cannot parse this statement, so it may touch other keys' rows", "set DIALECT in the config"
+                yield _UNPARSED
         for change in statement.changes:
             yield from () if change.is_own else self._of_target(change)
             yield from _of_source(change, has_key=has_key)

@@ -98,7 +98,7 @@ def read_hook(reader: Reader, freed: Collection[str]) -> HookSpec:
         latest_only=reader.boolean("latest_only", False),
         alert=_alert(reader),
         retry=read_hook_retry(reader),
-        discards_steps=reader.boolean("discards_steps", False) if reader.has("discards_steps") else UNSET,
+        discards_steps=reader.boolean("discards_steps", True) if reader.has("discards_steps") else UNSET,
         when=read_when(reader),
         **read_artifacts(reader),
     )

@@ -1,4 +1,4 @@
-"""The comment that silences a warning about code: `prime: ignore partitions` or `prime: ignore batch_size`."""
+"""The comment that silences a finding about code: `prime: ignore partitions` or `prime: ignore batch_size`."""
 
 from __future__ import annotations
 
@@ -17,5 +17,5 @@ def ignored_checks(comments: str) -> frozenset[str]:
 
 
 def or_ignore(advice: str, check: str, comment: str = "--") -> str:
-    """Return a hint that also says how to silence the warning."""
+    """Return a hint that also says how to silence the finding."""
     return f"{advice}. If the code is correct, add the comment `{comment} prime: ignore {check}`"

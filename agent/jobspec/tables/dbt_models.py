@@ -184,15 +184,24 @@ def asking_tasks(job: JobSpec) -> dict[str, TaskSpec]:
     return {name: task for name, task in tasks_of(job).items() if task.config.get(KEY, "false") != "false"}
 
 
-def mode_of(task: TaskSpec) -> Incremental:
-    """Return the config `INCREMENTAL`. Any other value is `show`, because a job may have a variable of this name."""
+def written_mode(task: TaskSpec) -> Incremental | None:
+    """Return the config `INCREMENTAL`. Any other value counts as unset, because a job may have such a variable."""
     written = task.config.get(MODE_KEY)
-    return next((mode for mode in Incremental if mode == written), Incremental.SHOW)
+    return next((mode for mode in Incremental if mode == written), None)
 
 
-def mode_of_job(job: JobSpec) -> Incremental:
-    """Return the config `INCREMENTAL` of that task or step with models which does the most."""
-    return max(map(mode_of, asking_tasks(job).values()), key=list(Incremental).index, default=Incremental.SHOW)
+def modes_of(job: JobSpec, graph: Graph) -> dict[str, Incremental]:
+    """Return the mode of each task or step with models. The default is `repair`, except on dbt 2."""
+    on_dbt2 = {model.instance for model in graph.models if model.dbt2}
+    return {
+        name: written_mode(task) or (Incremental.SHOW if name in on_dbt2 else Incremental.REPAIR)
+        for name, task in asking_tasks(job).items()
+    }
+
+
+def mode_of_job(job: JobSpec, graph: Graph) -> Incremental:
+    """Return the mode of that task or step with models which does the most."""
+    return max(modes_of(job, graph).values(), key=list(Incremental).index, default=Incremental.SHOW)
 
 
 def assets_of(job: JobSpec, assets: Mapping[str, str]) -> dict[str, str]:

@@ -10,7 +10,7 @@ from agent.jobspec.environment import written_config
 from agent.jobspec.errors import Problem
 from agent.jobspec.instances import task_path
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, TaskSpec
-from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, KEY, MICROBATCH, MODE_KEY, Graph, Incremental, mode_of
+from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, KEY, MICROBATCH, MODE_KEY, Graph, Incremental, written_mode
 from agent.util.text import listed
 from prime._dbt_contract import needing_dbt_1
 
@@ -45,7 +45,7 @@ def unbuilt_days(job: JobSpec, tasks: Mapping[str, TaskSpec], graph: Graph) -> I
         microbatch = [model.name for model in graph.models if model.instance == name and model.kind == MICROBATCH]
         if microbatch and not _has_event_times(job, task):
             text = f"dbt always builds today's batches of the microbatch models {listed(microbatch, _NAMED_MAX)}"
-            cure = f"set `needs_ticks: latest` and `{MODE_KEY}: repair`, or add {_EVENT_TIMES}"
+            cure = f"set `needs_ticks: latest`, or add {_EVENT_TIMES}"
             message = f"{text}, so a repair or backfill does not build the requested days"
             yield warning_of(Check.LOST_TICKS, f"{task_path(task)}.config.ARGS", message, cure)
 
@@ -54,7 +54,7 @@ def _why_without_effect(job: JobSpec, task: TaskSpec, graph: Graph) -> str:
     written = task.config.get(MODE_KEY, Incremental.SHOW)
     if written == Incremental.SHOW:
         return ""
-    if mode_of(task) is Incremental.SHOW:
+    if written_mode(task) is None:
         matters = keeps_ledger(job) and any(model.is_incremental for model in graph.models)
         return "the value must be `show`, `repair` or `refresh`" if matters else ""
     if not graph.models:

@@ -13,7 +13,7 @@ from agent.jobspec.checks.job_checks import (
     dependency_key,
     relocate,
 )
-from agent.jobspec.checks.partition_sql import partition_sql_warnings
+from agent.jobspec.checks.partition_sql import shared_read_problems
 from agent.jobspec.checks.trigger_checks import Links
 from agent.jobspec.errors import (
     PluginError,
@@ -103,14 +103,14 @@ class FolderLinks:
         files = ((self._jobs[name].file, problem) for name, problem in findings)
         return [relocate(problem, file.path, file.parsed.positions) for file, problem in files]
 
-    def shared_table_warnings(self, names: Collection[str]) -> Iterator[Problem]:
-        """Yield the warnings about the SQL of these families that is not limited to one key's rows."""
+    def shared_table_errors(self, names: Collection[str]) -> Iterator[Problem]:
+        """Yield the errors about these families' SQL that reads all keys' rows from another family's table."""
         written = (self._resources[name] for name in names)
         shared = {table.lower() for one in written for table in (one.destination, *one.destinations)}
         for name in names:
             job, file = self._jobs[name], self._jobs[name].file
             with suppress(PluginError, SpecError):  # the trial reports what fails for a real key
-                found = partition_sql_warnings(bundle_of(self._folder, job, self._specs[name]), file.assets, shared)
+                found = shared_read_problems(bundle_of(self._folder, job, self._specs[name]), file.assets, shared)
                 yield from (relocate(problem, file.path, file.parsed.positions, file.assets) for problem in found)
 
 

@@ -96,10 +96,10 @@ def _between(
     if is_whole:
         by_path = [(file.path, file.parsed) for file in files]
         problems += dependency_problems(folder.valid_project.name, by_path, unreadable)
-    if elsewhere:  # the agent finds the warnings, among all the jobs that it has
+    if elsewhere:  # the agent finds the rest, among all the jobs that it has
         return problems
     valid = (one.job.file.parsed.job for one in checked if not has_errors(one.problems))
-    problems += links.shared_table_warnings([spec.name for spec in valid if spec and spec.partitions])
+    problems += links.shared_table_errors([spec.name for spec in valid if spec and spec.partitions])
     if is_whole and not has_errors([*earlier, *problems]):
         problems += links.warnings()
     return problems

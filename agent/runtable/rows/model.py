@@ -254,7 +254,7 @@ class InstancePlan(FrozenRow, frozen=True):
         is_result: it calls the main function of a job with steps. If it is skipped, so is the run.
         max_active: how many attempts of its step may be open across all runs of the job; 0 = any.
         memory_bytes: the memory that each attempt reserves on its agent.
-        discards_steps: whether this teardown hook removes the steps' output; None = the job does not say.
+        discards_steps: whether this teardown hook may remove the steps' output; None counts as False.
         conditional: the worker evaluates its `when` before it starts (`conditions.py`).
         side_steps: of a job's function, the steps in `after` that it does not need. They only serve a warning.
     """

@@ -40,9 +40,12 @@ class Chosen(NamedTuple):
     names: tuple[str, ...]
 
 
-def choose(run: Run, selected: Collection[str]) -> Chosen:
-    """Return these instances with their companions, none if none is selected. Discarded steps are companions too."""
-    if needs_discarded_output(run, selected):
+def choose(run: Run, selected: Collection[str], applied: Sequence[InstancePlan] = ()) -> Chosen:
+    """Return these instances with their companions, none if none is selected. Discarded steps are companions too.
+
+    applied: see `teardowns_run`.
+    """
+    if needs_discarded_output(run, selected, applied):
         selected = [instance.plan.name for instance in _current(run) if instance.final]
     return Chosen(run, with_companions(run, selected) if selected else ())
 
@@ -53,12 +56,23 @@ def for_retry(context: Context, run: Run, *, only_failed: bool = True) -> Chosen
     return _without_workspace(run, selected) if lacks_workspace(context, run) else choose(run, selected)
 
 
-def for_clear(context: Context, run: Run, names: Collection[str], *, downstream: bool, only_failed: bool) -> Chosen:
-    """Return what a clear of a run repeats, see `to_clear`. Raises Refusal("unknown_instance", "workspace_lost")."""
+def for_clear(
+    context: Context,
+    run: Run,
+    names: Collection[str],
+    *,
+    downstream: bool,
+    only_failed: bool,
+    is_replaced: bool = False,
+) -> Chosen:
+    """Return what a clear of a run repeats, see `to_clear`. Raises Refusal("unknown_instance", "workspace_lost").
+
+    is_replaced: a new run takes its place, so the applied job decides whether a teardown has discarded the steps.
+    """
     selected = to_clear(run, names, downstream=downstream, only_failed=only_failed)
     selected = _with_outdated(context.replica.table, run, selected)
     if not lacks_workspace(context, run):
-        return choose(run, selected)
+        return Chosen(run, with_companions(run, selected)) if is_replaced and selected else choose(run, selected)
     chosen = _without_workspace(run, selected)
     added = set(chosen.names) - set(choose(run, selected).names)
     done = (i.plan.name for i in run.instances if i.plan.kind is InstanceKind.TASK and i.state is InstanceState.SUCCESS)
@@ -72,12 +86,12 @@ def for_clear(context: Context, run: Run, names: Collection[str], *, downstream:
 def teardowns_run(run: Run, applied: Sequence[InstancePlan] = ()) -> list[InstancePlan]:
     """Return the teardown hooks that started in a run. Even a failed one may have removed files.
 
-    applied: the instances of the applied job, so that a `discards_steps` that was added after the run counts too.
+    applied: the instances of the applied job, so that a `discards_steps` that was set after the run counts.
     """
     declared = {plan.name: plan for plan in applied if plan.discards_steps is not None}
     teardowns = (one for one in run.instances if one.plan.kind is InstanceKind.TEARDOWN)
     started = (one.plan for one in teardowns if one.current and not one.skipped_by_condition)
-    return [plan if plan.discards_steps else declared.get(plan.name, plan) for plan in started]
+    return [declared.get(plan.name, plan) for plan in started]
 
 
 def needs_output(run: Run, selected: Collection[str]) -> bool:
@@ -87,8 +101,20 @@ def needs_output(run: Run, selected: Collection[str]) -> bool:
 
 
 def needs_discarded_output(run: Run, selected: Collection[str], applied: Sequence[InstancePlan] = ()) -> bool:
-    """Return whether all steps must rerun with these instances, because a `discards_steps` hook has run."""
-    return any(hook.discards_steps for hook in teardowns_run(run, applied)) and needs_output(run, selected)
+    """Return whether all steps must rerun with these instances, because a teardown may have removed their output."""
+    keeps_output = any(name not in selected for name in producers(run))
+    return keeps_output and has_discarded(run, applied) and needs_output(run, selected)
+
+
+def has_discarded(run: Run, applied: Sequence[InstancePlan] = ()) -> bool:
+    """Return whether a teardown hook has run that may remove the steps' output."""
+    return any(hook.discards_steps for hook in teardowns_run(run, applied))
+
+
+def producers(run: Run) -> list[str]:
+    """Return the pre hooks, steps and items that have succeeded, and whose output later ones may read."""
+    done = (one.plan for one in _current(run) if one.state is InstanceState.SUCCESS)
+    return [plan.name for plan in done if plan.kind in (InstanceKind.PRE, InstanceKind.TASK) and plan.needs_files]
 
 
 def lacks_workspace(context: Context, run: Run) -> bool:

@@ -54,6 +54,7 @@ from agent.service.jobs.job_validation import (
     scope_of,
 )
 from agent.service.jobs.linked_jobs import LinkedJobs
+from agent.service.jobs.shared_tables import family_resources, shared_table_errors
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of, within_budget
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
@@ -118,9 +119,21 @@ class JobChecker:
         accepted = await asyncio.to_thread(self._accept, files, checked, surroundings)
         if trial_namespace is not None:
             namespaces = {blob.job.name: trial_namespace for blob in accepted.blobs}
-            if errors := await LinkedJobs(self._catalog, project).errors(accepted.blobs, namespaces):
+            errors = await LinkedJobs(self._catalog, project).errors(accepted.blobs, namespaces)
+            if errors := errors or await self._shared_tables(project, trial_namespace, accepted, caller):
                 raise invalid(errors)
         return accepted
+
+    async def _shared_tables(self, project: str, namespace: str, jobs: CheckedJobs, caller: Caller) -> list[Problem]:
+        """Check the families among some jobs against the tables that all families would write after the apply."""
+        blobs = [(namespace, blob) for blob in jobs.blobs if blob.job.partitions]
+        if not blobs:
+            return []
+        resources = family_resources(self._catalog.table, project, Reach.of(caller.rights))
+        for blob in jobs.blobs:
+            written = jobs.resources.get(blob.job.name) if blob.job.partitions else None
+            resources[blob.job.name] = written or JobResources()
+        return await shared_table_errors(self._context, self._catalog, project, blobs, resources)
 
     def _accept(self, files: Sequence[JobFile], checked: Sequence[CheckedFile], surroundings: str) -> CheckedJobs:
         """Store the assets of checked jobs, or raise Refusal. It blocks. surroundings: "" = they get no verdicts."""

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from msgspec import UNSET
 
-from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
+from agent.jobspec.bundle import Bundle, Place, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, of_step, pool_of
 from agent.jobspec.instances import condition_of
 from agent.jobspec.jobspec import (
@@ -21,8 +21,9 @@ from agent.jobspec.jobspec import (
     TaskSpec,
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
-from agent.jobspec.python_calls import has_sources, with_no_retry
+from agent.jobspec.python_calls import has_sources, is_dag, with_no_retry
 from agent.jobspec.volumes import volume_names
+from agent.migrations.old_repairs import with_old_repairs
 from agent.runtable.rows.model import (
     InstanceKind,
     InstancePlan,
@@ -85,9 +86,18 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         is_result=_is_result(bundle.job, planned),
         max_active=(spec.max_active or 0) if isinstance(spec, StepSpec) else 0,
         memory_bytes=reserved_bytes(bundle.job, spec, scope.executor_of(planned)),
-        discards_steps=spec.discards_steps if isinstance(spec, HookSpec) and spec.discards_steps is not UNSET else None,
+        discards_steps=_discards_steps(bundle.job, planned),
         conditional=bool(condition_of(spec)),
     )
+
+
+def _discards_steps(job: JobSpec, planned: Planned) -> bool | None:
+    """Return whether a teardown hook may remove the steps' output. The one that runs a DAG's callbacks never does."""
+    if planned.place is not Place.TEARDOWN or is_dag(job):
+        return None
+    hook = spec_of(with_old_repairs(job), planned.name)
+    assert isinstance(hook, HookSpec)
+    return hook.discards_steps is UNSET or hook.discards_steps
 
 
 def _is_result(job: JobSpec, planned: Planned) -> bool:

@@ -82,7 +82,7 @@ async def test_p13_a_rejected_day_is_missing_until_its_repair_is_approved(tmp_pa
 async def test_one_decision_serves_all_items_and_retries_but_no_repair(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"report.publish.1", "report.publish.2"}
-        hooks = [hook("open", "setup"), hook("close", "teardown")]
+        hooks = [hook("open", "setup"), hook("close", "teardown") | {"discards_steps": False}]
         await house.apply(report({"for_each": {"values": [*"abc"]}, "retry": {"count": 1, "delay": "0s"}}, hooks=hooks))
         ended = await decide(house, reason="first")
         house.down = {"report.publish.2"}

@@ -26,6 +26,7 @@ NOTHING = {
     "failed_events": 0,
     "deadlocks": 0,
     "failed_callbacks": 0,
+    "undelivered_alerts": 0,
     "ending_schedules": 0,
 }
 

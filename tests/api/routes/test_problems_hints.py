@@ -341,12 +341,16 @@ async def test_the_ticks_that_the_cancel_of_a_repair_has_ended_name_its_resume(t
 
 @pytest.mark.parametrize(("behavior", "warned"), [(LATEST, True), ({}, True), ({"needs_ticks": "all"}, False)])
 @in_loop
-async def test_a_task_that_runs_again_after_a_later_tick_gets_a_warning(
+async def test_a_task_that_runs_again_after_a_later_tick_needs_older_or_gets_a_warning(
     tmp_path: Path, behavior: dict[str, Any], *, warned: bool
 ) -> None:
     async with warehouse(tmp_path) as house:
 
         async def warns(action: str, number: int, **sent: Any) -> bool:
+            if action == "retry" and warned:
+                route = f"{RUNS}/{(await house.run('load', number))['id']}/retry"
+                assert await house.agent.refused("POST", route, sent) == (409, "older_tick")
+                sent["older"] = True
             notes = (await house.act("load", action, number, **sent))["notes"]
             await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
             return any("later day" in note for note in notes)

@@ -82,7 +82,7 @@ def _work(job: Job, code: Code) -> dict[str, Any]:
         work: dict[str, Any] = {"steps": {name: {"task": "container", **step} for name, step in steps.items()}}
         if job.stages:
             setup, teardown = ({"name": "container", "instance": kind, "hooktype": kind} for kind in HOOKS)
-            work["hooks"] = [setup | container("setup"), teardown | container("teardown") | {"discards_steps": True}]
+            work["hooks"] = [setup | container("setup"), teardown | container("teardown")]
         return work | window
     task = container("task")
     if job.skips:

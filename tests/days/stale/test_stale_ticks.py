@@ -71,7 +71,7 @@ async def test_a_success_marked_as_failed_makes_ticks_stale_until_they_have_run_
         assert await stale(agent) == {"p/facts": [2], "p/week": [2, 3]}
         await agent.replica.history_settled()
         assert [each["id"] for each in (await agent.ok("GET", "/api/v1/runs?state=failed"))["runs"]] == [run["id"]]
-        await agent.ok("POST", f"{path}/retry", {})
+        await agent.ok("POST", f"{path}/retry", {"older": True})
         run = await agent.ended(run["id"])
         assert (run["state"], [len(each["attempts"]) for each in run["instances"]]) == ("success", [2, 2])
         assert await stale(agent) == {"p/facts": [2], "p/week": [2, 3]}

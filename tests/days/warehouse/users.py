@@ -216,23 +216,23 @@ class Users:
     async def retry(self) -> None:
         """Retry what has failed of a run."""
         if run := await self._run(*UNSUCCESSFUL):
-            await self._again(run, "retryRun", {}, whole=False)
+            await self._again(run, "retryRun", {"older": True}, whole=False)
 
     async def retry_all(self) -> None:
         """Retry all instances of a run."""
         if run := await self._run("success", "failed", "skipped"):
-            await self._again(run, "retryRun", {"only_failed": False}, whole=True)
+            await self._again(run, "retryRun", {"only_failed": False, "older": True}, whole=True)
 
     async def retry_several(self) -> None:
         """Retry the failed runs of a job."""
         job = self._job()
         if runs := await self._api.runs(job=job.name, state="failed", limit=3):
-            await self._ask(job, "retryRuns", {"runs": [run["id"] for run in runs]}, job=job.name)
+            await self._ask(job, "retryRuns", {"runs": [run["id"] for run in runs], "older": True}, job=job.name)
 
     async def retry_latest(self) -> None:
         """Repeat a run with the job as it is applied."""
         run = await self._run(*UNSUCCESSFUL, "success")
-        response = run and await self._ask(self._load(run), "retryRun", {"latest": True}, run=run["id"])
+        response = run and await self._ask(self._load(run), "retryRun", {"latest": True, "older": True}, run=run["id"])
         if response and run["id"] in self._model.manual:
             self._model.manual[response["run"]["id"]] = False
 

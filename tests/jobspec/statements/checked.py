@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from agent.jobspec.bundle import Bundle, used_plugins
 from agent.jobspec.checks.batch_checks import batch_problems
-from agent.jobspec.checks.partition_sql import partition_sql_warnings
+from agent.jobspec.checks.partition_sql import partition_sql_problems
 from agent.jobspec.errors import Problem
 from agent.plugins import shipped
 from tests.jobspec.specs import job
@@ -34,7 +34,7 @@ def sql_job(config: dict[str, str], *, cron: str = "0 2 * * *", window: str = "1
 def key_problems(query: str, **config: str) -> list[Problem]:
     """Check a partitioned job in a project where another one writes `refunds`."""
     family = sql_job(config, partitions="customers")
-    return partition_sql_warnings(family, {"query.sql": query.encode()}, {"sql://p/refunds"})
+    return partition_sql_problems(family, {"query.sql": query.encode()}, {"sql://p/refunds"})
 
 
 def window_problems(query: str, *, cron: str = "0 2 * * *", window: str = "1d", **config: str) -> list[Problem]:

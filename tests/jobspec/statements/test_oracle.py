@@ -71,7 +71,7 @@ def test_an_idiom_loads_wrong_data_if_it_has_a_fix_and_each_fix_loads_correct_da
 
 
 @pytest.mark.parametrize(("feature", "name"), WRONG)
-def test_a_wrong_idiom_gets_a_warning_and_its_fix_follows_the_advice(feature, name):
+def test_a_wrong_idiom_is_rejected_and_its_fix_follows_the_advice(feature, name):
     idiom = IDIOMS[feature][name]
     messages = [problem.message for problem in CHECKS[feature](idiom.sql)]
 
@@ -82,7 +82,7 @@ def test_a_wrong_idiom_gets_a_warning_and_its_fix_follows_the_advice(feature, na
 
 
 @pytest.mark.parametrize("feature", IDIOMS)
-def test_at_most_one_correct_idiom_in_ten_gets_a_warning_and_a_comment_silences_it(feature):
+def test_at_most_one_correct_idiom_in_ten_is_rejected_and_a_comment_silences_it(feature):
     correct = {name: idiom.sql for name, idiom in IDIOMS[feature].items() if not idiom.fix}
     warned = {name: problems for name, sql in correct.items() if (problems := CHECKS[feature](sql))}
 

@@ -6,7 +6,7 @@ import pytest
 
 from agent.jobspec.checks.batch_checks import batch_problems, is_fit_for_batches
 from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE
-from agent.jobspec.checks.partition_sql import partition_sql_warnings
+from agent.jobspec.checks.partition_sql import partition_sql_problems
 from tests.jobspec.statements.checked import END, KEY, OWN, RANGE, START, key_problems, sql_job, window_problems
 
 OWN_ROWS = f"SELECT * FROM orders WHERE {OWN}"
@@ -89,8 +89,9 @@ def test_other_dialects_and_statements_are_checked_for_their_key(dialect, query,
     steps = {"a": {"task": "shell", "config": {"SCRIPT": "true"}}, "b": {"task": "sql", "after": ["a"]}}
     steps["b"]["config"] = {"DIALECT": dialect, "TABLE": "totals"}
     family = sql_job({}, partitions="customers", task=None, steps=steps)
-    warnings = partition_sql_warnings(family, {"query.sql": query.encode()}, {"sql://p/refunds"})
+    warnings = partition_sql_problems(family, {"query.sql": query.encode()}, {"sql://p/refunds"})
     assert len(warnings) == warns
+    assert all((problem.severity == "warning") == ("cannot parse" in problem.message) for problem in warnings)
 
 
 @pytest.mark.parametrize(
@@ -133,7 +134,9 @@ def test_a_key_may_replace_the_tables_of_its_own_database(url, warns):
     ],
 )
 def test_other_statements_are_checked_for_their_window(query, warns):
-    assert {problem.severity for problem in window_problems(query)} == ({"warning"} if warns else set())
+    problems = window_problems(query)
+    assert bool(problems) == warns
+    assert all((problem.severity == "warning") == ("cannot be parsed" in problem.message) for problem in problems)
 
 
 @pytest.mark.parametrize(
@@ -173,10 +176,10 @@ def test_a_comment_does_not_lift_a_rejection():
     assert {problem.severity for problem in window_problems(query)} == {"error"}
 
 
-def test_a_warning_about_a_hook_points_to_its_config():
+def test_an_error_about_a_hook_points_to_its_config():
     hook = {"name": "sql", "instance": "tidy", "hooktype": "post", "config": {"QUERY": "TRUNCATE totals"}}
     family = sql_job({"QUERY": OWN_ROWS}, partitions=["eu"], hooks=[hook])
-    assert [problem.key for problem in partition_sql_warnings(family, {}, ())] == ["hooks[0].config.QUERY"]
+    assert [problem.key for problem in partition_sql_problems(family, {}, ())] == ["hooks[0].config.QUERY"]
 
 
 def test_a_batched_job_may_have_a_sql_hook():

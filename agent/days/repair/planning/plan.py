@@ -127,6 +127,7 @@ class PlannedTick:
         other_work_is_stuck: it is left to other work, which has failed or waits for a tick that nothing runs.
         keeps: the instances that do not run again.
         risks_of_keeping: why the output of those instances may be gone or wrong.
+        has_newer_data: a later tick has run. It is set only together with `risks_of_keeping`.
         stale_input: an awaited tick that stays stale.
         covers_all_days: this one run serves all days of the plan, so its own day is of no interest.
         relies_on: the job of an input that is left to other work.
@@ -153,6 +154,7 @@ class PlannedTick:
     action: RepairAction = RepairAction.RUN
     keeps: tuple[str, ...] = ()
     risks_of_keeping: tuple[str, ...] = ()
+    has_newer_data: bool = False
     stale_input: Tick | None = None
     covers_all_days: bool = False
     relies_on: JobKey | None = None

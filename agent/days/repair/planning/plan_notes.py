@@ -21,6 +21,7 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_data import has_newer_data
 from agent.runtable.views.tick_names import replay_command
 from agent.service.actions.kept_steps import RUNS_SHOWN
+from agent.service.actions.older_runs import may_restore_old_data
 from agent.service.auth.reach import stopped_at
 from agent.service.day_options import days_option, period_option
 from agent.service.job_groups import listed_jobs, once_per_family
@@ -114,7 +115,9 @@ def _full_retry(job: PlannedJob, tick: PlannedTick) -> str:
     if job.windows is not None and days_option(job.windows, tick.tick_ms, tick.tick_ms):
         first_day, _last_day = job.windows.days(tick.tick_ms)
         run = f"{job.path} --day {first_day}"
-    return f"prime run retry {run} --all --latest"
+    is_overtaken = tick.has_newer_data or any(other.tick_ms > tick.tick_ms for other in job.ticks_to_run)
+    needs_older = is_overtaken and job.windows is not None and may_restore_old_data(job.windows.kind)
+    return f"prime run retry {run} --all --latest{' --older' if needs_older else ''}"
 
 
 def _notes_on_older_batches(planning: Planning) -> Iterator[str]:

@@ -36,7 +36,7 @@ from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceState, Run
 from agent.runtable.rows.tick_rows import UNDER_WAY, StaleCause, TickState
 from agent.runtable.runs import past
-from agent.runtable.ticks.tick_data import awaited, is_stale, last_run
+from agent.runtable.ticks.tick_data import awaited, has_newer_data, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.kept_steps import risks_of_keeping
 from agent.service.submit.gates import Upstreams
@@ -378,11 +378,11 @@ class TickPlanner:
             return
         plans = case.job.prepared.plans
         if is_discarded(case.run, plans):
-            case.tick.why += "; all steps are rerun, because of `discards_steps`"
+            case.tick.why += "; all steps are rerun, because its teardown hook lacks `discards_steps: false`"
         elif kept:
             finished = {one.name for one in kept if one.state is not InstanceState.PENDING}
             repeated = {one.plan.name for one in case.run.instances} - finished
-            risks = list(risks_of_keeping(case.run, repeated, plans))
+            risks = list(risks_of_keeping(case.run, repeated))
             bundle = case.job.prepared.bundle
             changed = await self._earlier.changed_hooks(case.run, bundle) if case.tick.job_changed else []
             if hooks := [name for name in changed if name in finished]:
@@ -390,6 +390,7 @@ class TickPlanner:
             if case.tick.job_changed:
                 risks += await self._earlier.risks_of_old_files(case.run, bundle, repeated)
             case.tick.risks_of_keeping = tuple(risks)
+            case.tick.has_newer_data = bool(risks) and has_newer_data(self._table, *case.tick.key, case.tick.tick_ms)
 
     def _input_left_to_other_work(self, case: Candidate) -> JobKey | None:
         """Return the job of a tick's first input that another run, replay or schedule has yet to deliver."""

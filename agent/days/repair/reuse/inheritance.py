@@ -9,6 +9,7 @@ from typing import Final
 from agent.days.gone_values import without_gone
 from agent.days.repair.reuse.job_edits import BEFORE_TASK, changed_hooks, changed_steps
 from agent.days.repair.reuse.kept_work import (
+    has_other_teardowns,
     has_worked,
     is_discarded,
     kept_instances,
@@ -43,6 +44,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.runs import workspaces
 from agent.runtable.ticks import revisions
+from agent.service.actions.older_runs import retry_command
 from agent.service.actions.retry_selection import lacks_workspace, needs_discarded_output
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -106,7 +108,8 @@ class EarlierRuns:
             if await self.lacks_outputs(run, bundle) or await self._needs_new_folder(run, bundle):
                 return ()
             old = await self.bundle(run.bundle)
-            if await self._would_fail_again(run, old, bundle):
+            was_discarded = is_discarded(run, ()) and has_other_teardowns(old, bundle)
+            if was_discarded or await self._would_fail_again(run, old, bundle):
                 return ()
             edits = await self._edits_between(old, bundle)
             valid = kept_instances(run, old, bundle, plans, edits)  # without edited steps and those after them
@@ -167,11 +170,13 @@ class EarlierRuns:
         """
         if needs_discarded_output(run, cleared, plans):
             return ()
+        if needs_discarded_output(run, cleared) and has_other_teardowns(await self.bundle(run.bundle), bundle):
+            return ()
         others = not_cleared(run, plans, cleared)
         # A step runs again if its returned value is needed and gone.
         with_values = await without_gone(self._context, run, bundle, plans, others)
         kept = without_lone_approvals(plans, with_values)  # a step that runs again needs a new approval
-        advice = f"`prime run retry {run.id} --latest --all` reruns all instances"
+        advice = f"`{await retry_command(self._context, run, '--latest --all')}` reruns all instances"
         if kept and self._is_outdated(run, bundle):
             raise Refusal("outdated", f"a new revision invalidated the results of run {run.id}; {advice}", 409)
         if kept and not self._finds_workspace(run, bundle, plans):

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from agent.days.repair.reuse.job_edits import BEFORE_TASK, changed_steps
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.instances import condition_of
+from agent.jobspec.jobspec import HookSpec, HookType
 from agent.jobspec.python_calls import has_sources
 from agent.lineage.changes import has_data
 from agent.runtable.commands import KeptInstance
@@ -65,6 +67,18 @@ def is_discarded(run: Run, plans: Sequence[InstancePlan]) -> bool:
     return needs_discarded_output(run, to_retry(run), plans)
 
 
+def has_other_teardowns(old: Bundle, new: Bundle) -> bool:
+    """Return whether the teardown hooks of two bundles differ in more than `discards_steps`.
+
+    A new `discards_steps: false` then says nothing about what the earlier hooks have removed.
+    """
+
+    def teardowns(bundle: Bundle) -> list[HookSpec]:
+        return [replace(hook, discards_steps=False) for hook in bundle.job.hooks if hook.hooktype is HookType.TEARDOWN]
+
+    return teardowns(old) != teardowns(new)
+
+
 def kept_instances(
     run: Run, old: Bundle, new: Bundle, plans: Sequence[InstancePlan], edits: Edits
 ) -> tuple[KeptInstance, ...]:
@@ -90,7 +104,7 @@ def kept_instances(
     kinds = {plan.name: plan.kind for plan in plans if plan.name not in outdated}
     # The new run must have an instance of the same name and kind. An item counts under the name of its task (`in_job`).
     valid = [instance for instance in run.instances if kinds.get(instance.plan.in_job) is instance.plan.kind]
-    kept = _without_lone_state(run, tuple(_as_kept(run, valid, outdated)))
+    kept = _without_lone_state(run, tuple(_as_kept(run, plans, valid, outdated)))
     keeps_success = any(instance.state is InstanceState.SUCCESS for instance in kept)
     return kept if keeps_success else ()
 
@@ -106,7 +120,7 @@ def not_cleared(run: Run, plans: Sequence[InstancePlan], cleared: Collection[str
     old_plans = [instance.plan for instance in run.instances]
     matching = {plan.name for plan in old_plans if shapes.get(plan.name) == _shape(plan)}
     valid = [instance for instance in run.instances if instance.plan.in_job in matching]
-    return list(_as_kept(run, valid, cleared))
+    return list(_as_kept(run, plans, valid, cleared))
 
 
 def without_lone_approvals(plans: Sequence[InstancePlan], kept: Sequence[KeptInstance]) -> tuple[KeptInstance, ...]:
@@ -221,13 +235,15 @@ def _shape(plan: InstancePlan) -> tuple[InstanceKind, bool]:
     return plan.kind, has_items
 
 
-def _as_kept(run: Run, instances: Sequence[Instance], outdated: Collection[str]) -> Iterator[KeptInstance]:
-    """Yield how a new run takes over some instances of an earlier one.
+def _as_kept(
+    run: Run, plans: Sequence[InstancePlan], instances: Sequence[Instance], outdated: Collection[str]
+) -> Iterator[KeptInstance]:
+    """Yield how a new run with the instances `plans` takes over some instances of an earlier one.
 
     A finished instance keeps its result, unless it is `outdated` or a retry would repeat it. Any other item is listed
     as pending, so that the new run has the same items.
     """
-    again = {*outdated, *choose(run, to_retry(run)).names}
+    again = {*outdated, *choose(run, to_retry(run), plans).names}
     replaced = replaced_steps(run)  # failed steps for which a fallback has succeeded
     for instance in instances:
         plan = instance.plan

@@ -18,6 +18,7 @@ from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import EXEMPTION_KEY, Incremental, Model
 from agent.jobspec.timeline import BEGINNING_MS
 from agent.lineage.listing import Listing, identity
+from agent.migrations.old_repairs import with_old_repairs
 from agent.project.checks.between.job_set import Finding, JobSet, warning
 from agent.runtable.indexes.dependencies import JobKey
 from agent.util.text import listed
@@ -80,7 +81,7 @@ def _below_lookback(jobs: JobSet, reader: JobKey, changing: Mapping[JobKey, JobK
         texts.append(
             f"{listed(models)} in {jobs.name_of(reader)} will miss the late rows that {jobs.name_of(load)} fetches; "
             f"set `compare_data` in {jobs.name_of(load)} so that only rows that actually arrive late need a repair. "
-            "To pick them up without a repair, make each model microbatch with the config `INCREMENTAL: repair`, "
+            "To pick them up without a repair, make each model microbatch and do not set `INCREMENTAL: show`, "
             f"give it `meta: {{{EXEMPTION_KEY}: {period}}}` if it already looks back that far, "
             "or set `INCREMENTAL: refresh`"
         )
@@ -110,14 +111,15 @@ def _late_models(jobs: JobSet, key: JobKey, changing: Mapping[JobKey, JobKey]) -
     job = jobs.jobs[key]
     if not job.models or not _is_written_build(job.spec):
         return []
-    flow = Listing(key[0], dbt_models.decode(job.models)).flow
+    graph = dbt_models.decode(job.models)
+    flow = Listing(key[0], graph).flow
     sources: set[str] = set()
     for upstream in jobs.upstreams(key):
         if upstream in changing and not jobs.jobs[upstream].spec.behavior.compare_data:
             written = map(identity, jobs.jobs[upstream].writes)
             sources |= flow.entrances.intersection(written) or flow.entrances  # unknown tables can be any
     lookback_ms = _lookback_ms(jobs.jobs[changing[key]].spec)
-    mode = dbt_models.mode_of_job(job.spec)
+    mode = dbt_models.mode_of_job(with_old_repairs(job.spec), graph)
     models = [flow.incremental[table] for table in flow.below(sources) & flow.incremental.keys()]
     return sorted(model.name for model in models if _misses_late_rows(model, mode, lookback_ms))
 

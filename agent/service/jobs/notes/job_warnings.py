@@ -13,7 +13,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
 from agent.lineage.graph_warnings import graph_warnings
 from agent.lineage.job_keys import record_of
@@ -29,8 +29,8 @@ from agent.service.jobs.notes.deployment import Deployment
 from agent.service.jobs.notes.followed_jobs import follower_warnings
 from agent.service.jobs.notes.locked_params import locked_param_warnings
 from agent.service.jobs.notes.schedule_notes import revision_warnings
-from agent.service.jobs.notes.shared_tables import shared_table_warnings
 from agent.service.jobs.notes.value_expiry import expiry_warnings
+from agent.service.jobs.shared_tables import family_resources, shared_table_errors
 from agent.util.pacing import paced
 from agent.util.timestamps import moment
 
@@ -41,7 +41,7 @@ async def cross_job_warnings(deployment: Deployment, unchanged: Collection[str])
     """Check how the deployed jobs, and the unchanged jobs of the same command, fit in with all other jobs."""
     await asyncio.sleep(0)  # applying the command has used up this turn of the event loop
     await paced(deployment.table.graph_steps())
-    found = await shared_table_warnings(deployment)  # including the families without a member to sample
+    found = await _shared_tables(deployment)  # including the families without a member to sample
     sampled = deployment.with_samples()
     samples = [families.sample(deployment.table.rows, deployment.project, name) for name in unchanged]
     found += await _of_graph(sampled, dict.fromkeys((*sampled.blobs, *samples)))
@@ -61,6 +61,16 @@ async def _run(checks: Iterable[Check], deployment: Deployment) -> tuple[Problem
     for check in checks:
         found += await check(deployment)
     return tuple(found)
+
+
+async def _shared_tables(deployment: Deployment) -> list[Problem]:
+    """Tell a plan which families an apply would reject, because they read the rows of other keys."""
+    project = deployment.project
+    applied = families.of_project(deployment.table.rows.families, project)
+    blobs = [(applied[name].job.namespace, blob) for name, blob in deployment.blobs.items() if name in applied]
+    resources = family_resources(deployment.table, project, deployment.reach)
+    errors = await shared_table_errors(deployment.context, deployment.catalog, project, blobs, resources)
+    return [as_forecast(error) for error in errors]
 
 
 async def _worth_checking(deployment: Deployment, unchanged: Collection[str]) -> dict[str, JobBlob]:
