@@ -84,6 +84,15 @@ groups:
           description: >-
             Any alerts that they send may not have arrived. `prime problems` shows the errors.
           runbook: docs/reference/metrics.md#alerts
+      - alert: PrimeAlertsUndelivered
+        expr: max without (instance, pod) (prime_problems{kind="undelivered_alerts"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job alerts were not delivered ({{ $value }})"
+          description: >-
+            `prime problems` shows each endpoint's error, and the command that sends its alerts again.
+          runbook: docs/reference/metrics.md#alerts
       - alert: PrimeSchedulesEnding
         expr: max without (instance, pod) (prime_problems{kind="ending_schedules"}) > 0
         for: 15m

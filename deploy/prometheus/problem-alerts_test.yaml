@@ -22,6 +22,8 @@ tests:
       - {series: 'prime_problems{cluster="PrimeTasksDeadlocked",kind="deadlocks"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="failed_callbacks"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeCallbacksFailed",kind="failed_callbacks"}', values: 1+0x400}
+      - {series: 'prime_problems{cluster="well",kind="undelivered_alerts"}', values: 0+0x390 1+0x9}
+      - {series: 'prime_problems{cluster="PrimeAlertsUndelivered",kind="undelivered_alerts"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="ending_schedules"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeSchedulesEnding",kind="ending_schedules"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="notes"}', values: 0+0x390 1+0x9}
@@ -39,5 +41,6 @@ tests:
           - {labels: '{alertname="PrimeEventRunsFailed",cluster="PrimeEventRunsFailed"}', value: 1}
           - {labels: '{alertname="PrimeTasksDeadlocked",cluster="PrimeTasksDeadlocked"}', value: 1}
           - {labels: '{alertname="PrimeCallbacksFailed",cluster="PrimeCallbacksFailed"}', value: 1}
+          - {labels: '{alertname="PrimeAlertsUndelivered",cluster="PrimeAlertsUndelivered"}', value: 1}
           - {labels: '{alertname="PrimeSchedulesEnding",cluster="PrimeSchedulesEnding"}', value: 1}
           - {labels: '{alertname="PrimeJobsStranded",cluster="PrimeJobsStranded"}', value: 1}

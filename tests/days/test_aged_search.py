@@ -15,6 +15,7 @@ pytestmark = pytest.mark.system
 
 LOAD = Job("load", "load", 2)
 SKIPPING = Job("load", "load", 2, skips=(1, 3, 5))
+BUILD = Job("build", "build", 3, ("load",))
 REPORT = Job("report", "report", 4, ("load",))
 VALUES = Job("report", "report", 4, ("load",), values=True)
 
@@ -104,8 +105,25 @@ def test_the_forgotten_days_of_an_email_are_sent_by_following_the_plan(repairs_a
     assert any(advice in line for line in outcome.transcript), str(outcome)
 
 
-@pytest.mark.parametrize("seed", sorted({*range(effort(short=8, long=200)), 18, 30}))
+def test_an_alert_is_resolved_although_a_lookback_makes_its_repaired_days_stale_again():
+    jobs = (Job("load", "load", 2, lookback=2), BUILD, Job("report", "report", 4, ("build",)))
+    actions = (Action(109.1, "revise", "build", day=3), Action(121.992, "repair", "build"))
+    outcome = played(AgedStory(jobs, actions, nights=3, on_call=True))
+    assert not outcome.check, str(outcome)
+
+
+def test_a_running_build_does_not_delay_the_alert_about_a_report_beside_it():
+    jobs = (
+        Job("load", "load", 2, lookback=2, compares=True),
+        BUILD,
+        Job("weekly", "report", 6, ("load",), weekly=True),
+    )
+    actions = (Action(194.992, "mark", "load", day=4), Action(194.992, "reload_equal", "load", day=4))
+    outcome = played(AgedStory(jobs, actions, begin=6, nights=2, on_call=True, bounds=Bounds(history_hours=1)))
+    assert not outcome.check, str(outcome)
+
+
+@pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
 def test_forgetting_never_hides_a_missing_day_p13(seed):
-    """In 18, a lookback makes repaired days stale at once. In 30, a build runs beside a stale report."""
     outcome = outcome_of(seed, "aged")
     assert outcome.check == "", str(outcome)

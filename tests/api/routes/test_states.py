@@ -62,7 +62,7 @@ async def act(agent: Prime, ended: Any, action: str, **sent: Any) -> Any:
 async def test_a_retry_saves_once_and_never_over_a_newer_state(tmp_path: Path) -> None:
     async with with_outputs(tmp_path) as house:
         agent, house.down = house.agent, {"poll.check"}
-        await house.apply(poll(hooks=[hook("check", "post"), hook("tidy", "teardown")]))
+        await house.apply(poll(hooks=[hook("check", "post"), hook("tidy", "teardown") | {"discards_steps": False}]))
         first, second, marked = [await run(agent) for _ in range(3)]
         await act(agent, marked, "mark", state="success", reason="by hand")
         assert (first["state"], await seen(agent)) == ("failed", "")
