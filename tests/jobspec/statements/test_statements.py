@@ -6,7 +6,7 @@ import pytest
 
 from agent.jobspec.checks.batch_checks import batch_problems, is_fit_for_batches
 from agent.jobspec.checks.batch_sql import DATE_RANGE, TIME_RANGE
-from agent.jobspec.checks.partition_sql import partition_sql_problems
+from agent.jobspec.checks.partition_sql import partition_sql_problems, shared_read_problems
 from tests.jobspec.statements.checked import END, KEY, OWN, RANGE, START, key_problems, sql_job, window_problems
 
 OWN_ROWS = f"SELECT * FROM orders WHERE {OWN}"
@@ -92,6 +92,9 @@ def test_other_dialects_and_statements_are_checked_for_their_key(dialect, query,
     warnings = partition_sql_problems(family, {"query.sql": query.encode()}, {"sql://p/refunds"})
     assert len(warnings) == warns
     assert all((problem.severity == "warning") == ("cannot parse" in problem.message) for problem in warnings)
+    of_other_families = shared_read_problems(family, {"query.sql": query.encode()}, {"sql://p/refunds"})
+    assert {*of_other_families, *partition_sql_problems(family, {"query.sql": query.encode()})} >= {*warnings}
+    assert all("refunds" in problem.message for problem in of_other_families)
 
 
 @pytest.mark.parametrize(
