@@ -7,27 +7,25 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timezone
 from functools import partial
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from prime._basics import Event
-from prime._file_listing import OBJECT_STORES, File, list_files
-from prime._file_patterns import Pattern, split_url, with_variables
-from prime._file_warnings import OLD_FILES_MAX, FileWarnings
+from prime._file_listing import ATOMIC_STORES, File, list_files
+from prime._file_patterns import Pattern, with_variables
+from prime._file_warnings import FileWarnings, run_of_event, shown
+from prime._open_files import OpenFiles
+from prime._same_files import SameFiles
 from prime._seen_files import HASH_BYTES, SeenFiles
-from prime._watch import Json, Watcher
+from prime._watch import Json, Unusable, Watcher
 
 FILES_MAX: Final = 250_000  # that match one pattern (P12)
+OLD_FILES_MAX: Final = 250_000  # before `since`, that are remembered (P12)
 SETTLE_S: Final = 60.0
-_CHUNK_BYTES: Final = 2**20
+_BATCH: Final = 50  # events that are noted together before they are submitted
+_OPEN_MAX: Final = 50  # open files that the next attempt learns of (P12)
 _NOTES: Final = "notes"
 
-
-class _Look(NamedTuple):
-    """A file when its last version was handled. content: a hash, if it had the same size and time before, too."""
-
-    size: int
-    modified_s: float
-    content: bytes | None
+Yielded = Event | Unusable | None
 
 
 class _Notes:
@@ -39,7 +37,9 @@ class _Notes:
         self.value: Json = row["value"]
         self._version = row["version"]
 
-    def store(self, value: Json) -> None:
+    def update(self, **notes: object) -> None:
+        """Store some notes, and delete the empty ones."""
+        value = {name: note for name, note in (self.value | notes).items() if note}
         if value != self.value:
             row = {"name": _NOTES, "value": value or None, "version": self._version}
             self._version = self._request("state-rows", row)["version"]
@@ -51,7 +51,7 @@ class FileEvents:
 
     Args:
         settle_s: how long a file must be unchanged. None = the default for its file system.
-        since: the date or time in UTC before which modified files are ignored; "" = none are.
+        since: the date or time in UTC before which the existing files are ignored; "" = none are.
         listing: `list_files`, or a simulation of it.
     """
 
@@ -68,63 +68,116 @@ class FileEvents:
     ) -> None:
         self._watcher, self._pattern, self._now_s = watcher, pattern, now_s
         self._parsed = Pattern(pattern)
-        self._listing = partial(listing, pattern, exclude=exclude)
-        default_s = 0.0 if self._parsed.protocol in OBJECT_STORES else SETTLE_S
+        self._open_files = OpenFiles(now_s)
+        self._listing = partial(listing, pattern, exclude=exclude, enter=self._open_files.watch)
+        default_s = 0.0 if self._parsed.protocol in ATOMIC_STORES else SETTLE_S
         self._settle_s = default_s if settle_s is None else settle_s
         self._since_s = datetime.fromisoformat(since).replace(tzinfo=timezone.utc).timestamp() if since else None
         self._seen = SeenFiles(watcher.outside.request)
-        self._settling: dict[bytes, float] = {}  # when each unsettled version was first listed
-        self._looks: dict[str, _Look] = {}  # by path, while the file exists
+        self._same = SameFiles(self._seen, self._hash)
+        self._settling: dict[bytes, float] = {}  # when each version without a run was first listed
         self._notes = _Notes(watcher.outside.request)
         self._was_file = self._notes.value.get("file") == self._parsed.location
         self._settings = [pattern, list(exclude), since]  # a change answers the earlier warnings
-        earlier = self._notes.value["warnings"] if self._notes.value.get("settings") == self._settings else {}
+        self._baseline = [watcher.epoch, *self._settings]  # for which the files before `since` are remembered
+        notes = self._notes.value
+        earlier = notes.get("warnings", {}) if notes.get("settings") == self._settings else {}
         self._warnings = FileWarnings(watcher, self._parsed, self._settle_s, earlier, now_s)
         self._warnings.publish()
+        self._resume()
 
-    def check(self) -> Iterator[Event | None]:
+    def _resume(self) -> None:
+        """Take over what the previous attempt knew: which files were open, and which it was submitting.
+
+        It may have died between a run's commit and its record, and that run may have moved its file since.
+        """
+        for path in self._notes.value.get("open", ()):
+            self._open_files.suspect(path)
+        for key, hashes in self._notes.value.get("submitting", {}).items():
+            version, *marks = map(bytes.fromhex, hashes)
+            if version not in self._seen and run_of_event(self._watcher, key):
+                self._seen.add({version: marks})
+
+    def check(self) -> Iterator[Yielded]:
         """List the pattern once. A version is remembered when its `yield` returns, because it has a run by then."""
         began_s = self._now_s()
-        files = self._versions()
-        generations = self._compare_with_seen(files, began_s)
-        self._looks = {file.path: self._looks[file.path] for file in files.values() if file.path in self._looks}
+        files = self._versions(began_s)
+        named = {version: file for version, file in files.items() if _is_utf8(file.path)}  # a rename must run the rest
+        yield from self._same.read_samples(named)
+        copies = self._same.compare(named)
         unseen = {version: file for version, file in files.items() if version not in self._seen}
-        new = self._settled(unseen, began_s)
-        self._watcher.note = self._note(has_matches=bool(files or self._seen))
-        self._watcher.waiting = waiting = len(unseen)
-        self._warnings.compare(files, unseen)
+        is_local = not self._parsed.protocol
+        opened = {one: file.path for one, file in unseen.items() if is_local and self._open_files.is_open(file.path)}
+        settled = self._settled(unseen, began_s)
+        new = [(version, file) for version, file in settled.items() if version not in opened and version not in copies]
+        has_matches = bool(files or self._seen)
+        self._watcher.note = self._note([*opened.values()], len(unseen) - len(settled), has_matches=has_matches)
+        self._watcher.waiting = len(unseen)
+        self._warnings.compare(files, {version: file for version, file in unseen.items() if version not in copies})
         self._warnings.publish()
-        self._store_notes()
-        unreadable = [file.path for file in new.values() if not _is_utf8(file.path)]
-        for version, file in sorted(new.items(), key=lambda one: (one[1].written_s, one[1].path)):
-            if _is_utf8(file.path):
-                self._warnings.note_event(version, file)
-                yield from self._event(version, file)
-                self._seen.add(version)
-                if version in generations:
-                    self._seen.add_generation(generations[version])
-                self._warnings.note_run(version, file)
-                self._watcher.waiting = waiting = waiting - 1
-                yield None  # a planned stop need not wait for the other files
-        if unreadable:
-            raise ValueError(f"the file name {unreadable[0]!a} is not valid UTF-8; rename the file")
+        self._notes.update(
+            file=self._was_file and self._parsed.location,
+            settings=self._warnings.latest and self._settings,
+            warnings=dict(self._warnings.latest),
+            open=sorted(filter(_is_utf8, opened.values()))[:_OPEN_MAX],
+            submitting=None,
+        )
+        new.sort(key=lambda one: (one[1].written_s, one[1].path))
+        for first in range(0, len(new), _BATCH):
+            yield from self._events(dict(new[first : first + _BATCH]))
 
-    def _versions(self) -> dict[bytes, File]:
-        """Return the matching files by the hash of their versions."""
-        files = {}
-        old_files: list[File] = []
+    def _events(self, files: Mapping[bytes, File]) -> Iterator[Yielded]:
+        named = {version: file for version, file in files.items() if _is_utf8(file.path)}
+        self._notes.update(
+            submitting={
+                file.event_key(version): [one.hex() for one in (version, *self._same.marks(version, file))]
+                for version, file in named.items()
+            }
+        )
+        for version, file in files.items():
+            if version in named:
+                self._warnings.note_event(version, file)
+                yield Event(file.event_key(version), event_body(file))
+                self._same.note_run(version, file)
+                self._warnings.note_run(version, file)
+            else:
+                reason = f"is for {shown(file.path)}, whose name is not valid UTF-8; rename it, and dismiss this run"
+                yield Unusable(version.hex(), reason)
+                self._seen.add({version: ()})
+            self._watcher.waiting = (self._watcher.waiting or 1) - 1
+            yield None  # a planned stop need not wait for the other files
+
+    def _versions(self, now_s: float) -> dict[bytes, File]:
+        """Return the matching files by the hash of their versions, and bring the seen versions up to date.
+
+        `since` hides the old files of the first listing. They are remembered, because `rsync -a` delivers more.
+        """
+        files: dict[bytes, File] = {}
+        hidden: set[bytes] = set()
+        is_first = self._notes.value.get("baseline") != self._baseline or now_s < (self._since_s or 0)
+        remembers = self._since_s is not None and self._parsed.protocol not in ATOMIC_STORES
         for file in self._listed():
             if self._parsed.temporary_name(file.path):
                 continue
-            if self._since_s is None or file.written_s >= self._since_s:
-                files[self._hash(file, f"{file.modified_s:.6f}\0{file.tag}")] = file
-            elif len(old_files) < OLD_FILES_MAX:
-                old_files.append(file)
+            version = self._hash(file.path, file.size, f"{file.modified_s:.6f}", file.tag)
+            if self._since_s is None or file.written_s >= self._since_s or version in self._seen:
+                files[version] = file
+            elif remembers:
+                old = self._hash("old", file.path.rpartition("/")[2], file.size, f"{file.written_s:.6f}")
+                if not is_first and old not in self._seen:
+                    files[version] = file
+                elif len(hidden) < OLD_FILES_MAX:
+                    hidden.add(old)
+                else:
+                    remembers = False
+                    self._warnings.report_too_old(file, OLD_FILES_MAX)
             if len(files) > FILES_MAX:
                 cure = "move loaded files elsewhere, narrow the pattern, or set `since`"
                 raise ValueError(f"more than {FILES_MAX:,} files match {self._pattern}; {cure}")
-        if self._since_s is not None and self._since_s <= self._now_s():  # before that, it hides every arrival
-            self._warnings.check_old_files(old_files)
+        self._seen.compare(files.keys() | hidden, now_s)
+        if remembers:
+            self._seen.add({old: () for old in hidden if old not in self._seen})
+        self._notes.update(baseline=remembers and self._baseline)
         return files
 
     def _listed(self) -> Iterator[File]:
@@ -139,63 +192,38 @@ class FileEvents:
                 self._watcher.outside.log(f"hint: a missing name without an extension counts as a folder; {cure}")
             raise
 
-    def _hash(self, file: File, identity: str) -> bytes:
-        """Return the hash of a version, which also changes with a reset of the state."""
-        text = f"{self._watcher.epoch}\0{file.path}\0{file.size}\0{identity}"
+    def _hash(self, *values: object) -> bytes:
+        """Return a hash that also changes with a reset of the state."""
+        text = "\0".join(map(str, (self._watcher.epoch, *values)))
         return blake2b(text.encode(errors="surrogateescape"), digest_size=HASH_BYTES).digest()
 
-    def _compare_with_seen(self, files: Mapping[bytes, File], now_s: float) -> dict[bytes, bytes]:
-        """Bring the seen versions up to date with a listing, and return the generations to remember, by version."""
-        self._seen.compare(files.keys(), now_s)
-        generations = {one: self._hash(file, file.generation) for one, file in files.items() if file.generation}
-        return generations if self._seen.compare_generations(generations) else {}
-
-    def _store_notes(self) -> None:
-        notes: Json = {"file": self._parsed.location} if self._was_file else {}
-        if self._warnings.latest:
-            notes |= {"settings": self._settings, "warnings": dict(self._warnings.latest)}
-        self._notes.store(notes)
-
-    def _event(self, version: bytes, file: File) -> Iterator[Event]:
-        """Yield a version's event, unless the job keeps restarting itself with `chmod` or `ln`.
-
-        Only the content tells these from an overwrite. Files can be large, so only those under suspicion are read.
-        """
-        last = self._looks.get(file.path)
-        is_suspect = last is not None and (last.size, last.modified_s) == (file.size, file.modified_s)
-        look = _Look(file.size, file.modified_s, _content(file.path) if is_suspect else None)
-        if look.content and look == last:
-            problem = f"{file.path} starts no more runs, because only its permissions or links keep changing"
-            self._watcher.warning = f"{problem}; if the job changes them, copy the file first. To rerun it, touch it"
-        else:
-            yield Event(file.event_key(version), event_body(file))
-        self._looks[file.path] = look
-
     def _settled(self, files: dict[bytes, File], began_s: float) -> dict[bytes, File]:
-        """Return the files that were unchanged for long enough when a listing began.
+        """Return the files that an earlier listing had, at least `settle` before this one began.
 
-        A file's own time spares it a second listing. If that time lies in the future, two listings decide.
+        A file's own times prove nothing, because they can come from a server whose clock is behind.
         """
         if not self._settle_s:
             return files
         now_s = self._now_s()
-        since = {one: min(file.unchanged_since_s, self._settling.get(one, now_s)) for one, file in files.items()}
-        self._settling = {one: since_s for one, since_s in since.items() if began_s - since_s < self._settle_s}
-        return {version: file for version, file in files.items() if version not in self._settling}
+        self._settling = {version: self._settling.get(version, now_s) for version in files}
+        return {version: file for version, file in files.items() if began_s - self._settling[version] >= self._settle_s}
 
-    def _note(self, *, has_matches: bool) -> str:
+    def _note(self, opened: Sequence[str], settling: int, *, has_matches: bool) -> str:
         if not has_matches:
             return f"nothing has matched {self._pattern} yet"
-        if count := len(self._settling):
-            files = "1 file" if count == 1 else f"{count:,} files"
-            return f"waiting until {files} {'has' if count == 1 else 'have'} been unchanged for {self._settle_s:g}s"
+        if opened:
+            others = f" and {len(opened) - 1:,} more" if len(opened) > 1 else ""
+            return f"waiting for a writer to close {shown(min(opened))}{others}"
+        if settling:
+            files = "1 file has" if settling == 1 else f"{settling:,} files have"
+            return f"waiting until {files} been unchanged for {self._settle_s:g}s"
         return ""
 
 
 _OF_ATTEMPT: Final[dict[Watcher, FileEvents]] = {}
 
 
-def check(watcher: Watcher, **settings: Any) -> Iterator[Event | None]:
+def check(watcher: Watcher, **settings: Any) -> Iterator[Yielded]:
     """List a pattern once. The generated watcher calls this function, with the arguments of `file_events`."""
     if watcher not in _OF_ATTEMPT:
         _OF_ATTEMPT[watcher] = file_events(watcher, **settings)
@@ -217,21 +245,8 @@ def file_events(
     expand = partial(with_variables, variables=variables or {})
     listing = partial(list_files, host_keys=[*map(expand, host_keys)])
     excluded = [*map(expand, exclude)]
+    settle_s = 0.0 if watcher.is_preview else settle_s  # one listing cannot tell
     return FileEvents(watcher, expand(pattern), settle_s, since, listing, exclude=excluded)
-
-
-def _content(path: str) -> bytes | None:
-    """Return the hash of a local file. None = it is remote or unreadable, so it counts as changed."""
-    if split_url(path)[0]:
-        return None
-    digest = blake2b()
-    try:
-        with open(path, "rb") as stream:  # noqa: PTH123
-            while chunk := stream.read(_CHUNK_BYTES):
-                digest.update(chunk)
-    except OSError:
-        return None
-    return digest.digest()
 
 
 def _is_utf8(path: str) -> bool:

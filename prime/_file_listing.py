@@ -6,18 +6,19 @@ fsspec's own `glob` treats a folder that it cannot list as empty, so this module
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import closing, nullcontext, suppress
 from datetime import datetime
 from importlib import import_module
-from stat import S_ISDIR, S_ISREG
+from stat import S_ISDIR, S_ISLNK, S_ISREG
 from typing import Any, Final, NamedTuple
 
 from prime._file_patterns import Matcher, Pattern
 from prime._host_keys import connection_options
 
 AZURE: Final = frozenset({"az", "abfs", "abfss"})
-OBJECT_STORES: Final = frozenset({"s3", "s3a", "gs", "gcs", *AZURE})
+ATOMIC_STORES: Final = frozenset({"s3", "s3a", "gs", "gcs"})  # they list only complete files, with the upload's time
+OBJECT_STORES: Final = ATOMIC_STORES | AZURE
 SKEW_S: Final = 3600  # by which the clock of an SFTP server may be behind
 _MODIFIED: Final = ("LastModified", "last_modified", "mtime")  # as each driver calls it
 _TAGS: Final = ("ETag", "etag")
@@ -31,6 +32,8 @@ class File(NamedTuple):
         unchanged_since_s: the latest time at which it can have changed.
         generation: only in Cloud Storage. Unlike the tag and the modification time, it changes only with the content.
         checksum: of the content, if an object store lists one.
+        storage_class: only in S3 and Cloud Storage.
+        inode: only for a local file. That of a link includes the time at which the link was made.
     """
 
     path: str
@@ -40,6 +43,8 @@ class File(NamedTuple):
     unchanged_since_s: float
     generation: str = ""
     checksum: str = ""
+    storage_class: str = ""
+    inode: str = ""
 
     @property
     def written_s(self) -> float:
@@ -52,16 +57,22 @@ class File(NamedTuple):
 
 
 def list_files(
-    pattern: str, *, exclude: Collection[str] = (), host_keys: Collection[str] = (), was_file: bool = False
+    pattern: str,
+    *,
+    exclude: Collection[str] = (),
+    host_keys: Collection[str] = (),
+    was_file: bool = False,
+    enter: Callable[[str], None] = lambda _folder: None,
 ) -> Iterator[File]:
     """Yield the matching files, in any order. Raises OSError, or an error of the driver, unless all can be listed.
 
     Args:
         host_keys: an SFTP server must have one of these, if there are any.
         was_file: the pattern has named a file before, so it is no error if that name is missing.
+        enter: gets each local folder before it is read.
     """
     parsed = Pattern(pattern)
-    with closing(_Server(parsed, host_keys)) if parsed.protocol else nullcontext(_Disk(parsed.root)) as store:
+    with closing(_Server(parsed, host_keys)) if parsed.protocol else nullcontext(_Disk(parsed.root, enter)) as store:
         if parsed.can_name_file and store.is_file_name(if_missing=was_file or _has_extension(parsed.root)):
             yield from store.only_file()
         else:
@@ -75,8 +86,9 @@ def _has_extension(path: str) -> bool:
 class _Disk:
     """A folder on this host, or one file in it."""
 
-    def __init__(self, root: str) -> None:
+    def __init__(self, root: str, enter: Callable[[str], None]) -> None:
         self._root = root
+        self._enter = enter
 
     def is_file_name(self, *, if_missing: bool) -> bool:
         """Return whether the root is a file."""
@@ -86,7 +98,9 @@ class _Disk:
             return if_missing
 
     def only_file(self) -> Iterator[File]:
-        os.stat(self._root.rpartition("/")[0] or "/")  # noqa: PTH116  a missing folder is an error
+        folder = self._root.rpartition("/")[0] or "/"
+        self._enter(folder)
+        os.stat(folder)  # noqa: PTH116  a missing folder is an error
         with suppress(FileNotFoundError):
             yield from _local_file(self._root, os.stat(self._root))  # noqa: PTH116
 
@@ -94,6 +108,7 @@ class _Disk:
         return self._walk(self._root or "/", matcher)
 
     def _walk(self, folder: str, matcher: Matcher) -> Iterator[File]:
+        self._enter(folder)
         with os.scandir(folder) as entries:
             for entry in entries:
                 with suppress(FileNotFoundError):  # deleted a moment ago, or a broken link
@@ -113,8 +128,10 @@ def _local_file(path: str, stat: os.stat_result) -> list[File]:
     if not S_ISREG(stat.st_mode):
         return []
     # A link's own time counts too, or pointing it back at an earlier target would look like a version that has a run.
-    changed_ns = max(stat.st_ctime_ns, os.lstat(path).st_ctime_ns)
-    return [File(path, stat.st_size, stat.st_mtime, str(changed_ns), changed_ns / 1e9)]
+    own = os.lstat(path)
+    changed_ns = max(stat.st_ctime_ns, own.st_ctime_ns)
+    inode = f"{stat.st_ino}@{own.st_ctime_ns}" if S_ISLNK(own.st_mode) else str(stat.st_ino)
+    return [File(path, stat.st_size, stat.st_mtime, str(changed_ns), changed_ns / 1e9, inode=inode)]
 
 
 class _Server:
@@ -223,7 +240,8 @@ class _Server:
         tag = next((str(info[key]).strip('"') for key in _TAGS if info.get(key)), "")
         modified_s = modified.timestamp()
         unchanged_since_s = modified_s + (0 if self._is_object_store else SKEW_S)
-        file = File(url, int(info["size"]), modified_s, tag, unchanged_since_s, checksum=_checksum(info))
+        storage_class = str(info.get("storageClass") or info.get("StorageClass") or "")
+        file = File(url, int(info["size"]), modified_s, tag, unchanged_since_s, "", _checksum(info), storage_class)
         if info.get("generation") and isinstance(created := info.get("ctime"), datetime):
             return file._replace(generation=str(info["generation"]), unchanged_since_s=created.timestamp())
         return file

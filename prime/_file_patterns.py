@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from fnmatch import translate
 from typing import Final, NamedTuple
 
-from prime._path_patterns import ANY_DEPTH, PathPatterns
+from prime._path_patterns import ANY_DEPTH, PathPatterns, for_fnmatch
 
 UNFINISHED: Final = (".tmp", ".part", ".filepart")
 # The names under which common programs write before they rename. They start no run.
@@ -17,6 +17,7 @@ TEMPORARY: Final = (
     "*.gstmp",  # gsutil
     "~$*",  # Microsoft Office
 )
+_GCLOUD_PARTS: Final = "gcloud/tmp/"  # at the top of a bucket, where gcloud stages the parts of large uploads
 VARIABLE: Final = re.compile(r"\{\{ *\.proj\.([A-Za-z_]\w*) *\}\}", re.ASCII)
 _IS_TEMPORARY: Final = {name: re.compile(translate(name), re.IGNORECASE).match for name in TEMPORARY}
 
@@ -44,7 +45,7 @@ class _Part:
 
     def __init__(self, text: str) -> None:
         self.is_any_depth = text == ANY_DEPTH
-        self._match = re.compile(translate(text)).match
+        self._match = re.compile(translate(for_fnmatch(text))).match
         self._allows_hidden = text.startswith(".")
         self._ignored = tuple(suffix for suffix in UNFINISHED if not text.lower().endswith(suffix))
 
@@ -128,6 +129,7 @@ class Pattern:
         if not self._wild or path.endswith("/") or self._wild[-1] == ANY_DEPTH:
             self._wild.append("*")
         self._temporary = [name for name, matches in _IS_TEMPORARY.items() if not any(map(matches, self._wild))]
+        self._hides_parts = self.protocol in ("gs", "gcs") and f"/{_GCLOUD_PARTS}" not in f"{path}/"
 
     def matcher(self, exclude: Iterable[str] = ()) -> Matcher:
         """Return the matcher for the root folder."""
@@ -155,7 +157,9 @@ class Pattern:
         return patterns
 
     def temporary_name(self, path: str) -> str:
-        """Return the entry of `TEMPORARY` that a selected path matches and the pattern does not spell out, if any."""
+        """Return the temporary name that a selected path matches and the pattern does not spell out, if any."""
+        if self._hides_parts and split_url(path)[1].partition("/")[2].startswith(_GCLOUD_PARTS):
+            return _GCLOUD_PARTS
         for name in path[len(self.location) :].split("/"):
             for temporary in self._temporary:
                 if _IS_TEMPORARY[temporary](name):

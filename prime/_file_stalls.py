@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable, Iterator
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from prime._file_listing import AZURE, OBJECT_STORES, File
+from prime._file_listing import ATOMIC_STORES, File
 from prime._file_patterns import Pattern
 from prime._file_writes import Writes
 
@@ -45,7 +45,7 @@ class Stalls:
 
     def __init__(self, pattern: Pattern, settle_s: float) -> None:
         self._is_local = not pattern.protocol
-        self._can_stall = settle_s > 0 and pattern.protocol not in OBJECT_STORES - AZURE
+        self._can_stall = settle_s > 0 and pattern.protocol not in ATOMIC_STORES
         self._longest_s = settle_s + STALL_MAX_S
         self._recent: dict[str, _Recent] = {}  # by path
 

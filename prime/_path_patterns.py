@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
+from functools import lru_cache
 
 ANY_DEPTH = "**"
+NAMED_CLASS = re.compile(r"\[:[a-z]+:\][^/]*\]")  # as in [[:digit:]], which `fnmatch` misreads
+_BRACKETS = re.compile(r"\[([!^]?)(\]?[^\]/]*)\]")  # the negation, and the characters
+
+
+@lru_cache(maxsize=1024)
+def for_fnmatch(pattern: str) -> str:
+    """Return a shell pattern as `fnmatch` needs it, which knows only `[!a]` and not `[^a]`."""
+    return _BRACKETS.sub(lambda found: f"[!{found[2]}]" if found[1] and found[2] else found[0], pattern)
 
 
 class PathPatterns:
@@ -44,7 +54,7 @@ class PathPatterns:
         for rest in self._rests:
             if not rest or rest[0] == ANY_DEPTH:
                 rests += [] if is_hidden else [rest]
-            elif (rest[0].startswith(".") or not is_hidden) and fnmatchcase(name, rest[0]):
+            elif (rest[0].startswith(".") or not is_hidden) and fnmatchcase(name, for_fnmatch(rest[0])):
                 rests.append(rest[1:])
         return PathPatterns(rests)
 

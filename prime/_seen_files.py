@@ -1,20 +1,20 @@
 """The versions of files that already have a run, as 8-byte hashes on the watcher's shelf of extra state rows.
 
 A row holds the hashes with the same first byte, so one new file rewrites 1/256 of them. Its JSON is
-`{"present": HASHES, "absent": {HOUR: HASHES}}`, where HASHES is base64 and HOUR counts from 1970. For Cloud
-Storage, a row also has `"generations": HASHES`.
+`{"present": HASHES, "absent": {HOUR: HASHES}}`, where HASHES is base64 and HOUR counts from 1970. The marks of a
+row's versions (`_same_files.py`) are under `"generations"`.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from typing import Any, Final
 
 HASH_BYTES: Final = 8
 FORGET_HOURS: Final = 24  # a shorter absence can be an unmounted folder, or a listing that missed a file
-HASHES_MAX: Final = 700_000  # above this, no generations are kept; the shelf is full at about 780,000
+HASHES_MAX: Final = 700_000  # above this, no marks are kept; the shelf is full at about 780,000
 _PREFIX: Final = "seen/"
 
 
@@ -26,14 +26,15 @@ class SeenFiles:
         self._versions: dict[str, int] = {}  # by row
         self._rows: dict[int, set[bytes]] = defaultdict(set)  # all hashes, by their first byte
         self._absent: dict[bytes, int] = {}  # the hour in which a listing first lacked the version
-        self._generations: dict[int, set[bytes]] = defaultdict(set)  # by their first byte
+        self._marks: dict[int, set[bytes]] = defaultdict(set)  # by the first byte of their versions
         for name, row in request(f"state-rows?prefix={_PREFIX}")["rows"].items():
             self._versions[name] = row["version"]
             absent = {one: int(hour) for hour, text in row["value"]["absent"].items() for one in _decoded(text)}
             self._absent |= absent
             first_byte = int(name.removeprefix(_PREFIX))
             self._rows[first_byte] = {*_decoded(row["value"]["present"]), *absent}
-            self._generations[first_byte] = set(_decoded(row["value"].get("generations", "")))
+            self._marks[first_byte] = set(_decoded(row["value"].get("generations", "")))
+        self._all_marks = set[bytes]().union(*self._marks.values())
 
     def __contains__(self, version: bytes) -> bool:
         """Return whether a version has a run."""
@@ -43,39 +44,41 @@ class SeenFiles:
         """Return the number of versions, including the absent ones."""
         return sum(map(len, self._rows.values()))
 
-    def add(self, *versions: bytes) -> None:
-        """Remember versions whose runs have been committed."""
-        for version in versions:
+    def add(self, versions: Mapping[bytes, Collection[bytes]]) -> None:
+        """Remember versions that need no more runs, each with its marks."""
+        for version, marks in versions.items():
             self._rows[version[0]].add(version)
+            self._marks[version[0]].update(marks)
+            self._all_marks.update(marks)
         for first_byte in sorted({version[0] for version in versions}):
             self._store(first_byte)
 
-    def add_generation(self, generation: bytes) -> None:
-        """Remember the generation of a version that has just been added."""
-        self._generations[generation[0]].add(generation)
-        self._store(generation[0])
+    def has_mark(self, mark: bytes) -> bool:
+        """Return whether a version has left this mark."""
+        return mark in self._all_marks
 
-    def compare_generations(self, listed: Mapping[bytes, bytes]) -> bool:
-        """Add the versions in which only the metadata is new, and keep the generations of the listed, seen versions.
+    def room_for_marks(self, new_versions: int) -> int:
+        """Return how many marks fit beside the versions, which always come first."""
+        return max(0, HASHES_MAX - len(self) - new_versions)
 
-        Returns whether there is room for generations. If not, they are all dropped, so they never fill the shelf.
-
-        Args:
-            listed: the generation of each version in a complete listing.
-        """
-        unseen = [version for version in listed if version not in self]
-        relabeled = {version for version in unseen if listed[version] in self._generations[listed[version][0]]}
-        has_room = len(self) + len(unseen) + len(listed) <= HASHES_MAX
-        kept: dict[int, set[bytes]] = defaultdict(set)
-        for version, generation in listed.items():
-            if has_room and (version in self or version in relabeled):
-                kept[generation[0]].add(generation)
-        for first_byte in sorted({*kept, *self._generations}):
-            if kept[first_byte] != self._generations[first_byte]:
-                self._generations[first_byte] = kept[first_byte]
+    def replace_marks(
+        self,
+        listed: Mapping[bytes, Collection[bytes]],
+        missed: Mapping[bytes, Collection[bytes]],
+        *,
+        keeps_others: bool,
+    ) -> None:
+        """Keep the listed versions' marks. If there is room, also keep those of the missed ones, or all others."""
+        kept = _by_row(listed)
+        spare = self._marks if keeps_others else _by_row(missed)
+        extended = {first_byte: kept[first_byte] | spare[first_byte] for first_byte in {*kept, *spare}}
+        if sum(map(len, extended.values())) <= self.room_for_marks(0):
+            kept.update(extended)
+        for first_byte in sorted({*kept, *self._marks}):
+            if kept[first_byte] != self._marks[first_byte]:
+                self._marks[first_byte] = kept[first_byte]
                 self._store(first_byte)
-        self.add(*relabeled)
-        return has_room
+        self._all_marks = set[bytes]().union(*self._marks.values())
 
     def compare(self, listed: Set[bytes], now_s: float) -> None:
         """Note which versions a complete listing lacks, and forget those that have been absent for a day."""
@@ -99,10 +102,17 @@ class SeenFiles:
         absent = {str(hour): _encoded(versions) for hour, versions in by_hour.items()}
         name = f"{_PREFIX}{first_byte}"
         value = {"present": present, "absent": absent}
-        if generations := self._generations[first_byte]:
-            value["generations"] = _encoded(generations)
+        if marks := self._marks[first_byte]:
+            value["generations"] = _encoded(marks)
         row = {"name": name, "value": value if any(value.values()) else None, "version": self._versions.get(name, 0)}
         self._versions[name] = self._request("state-rows", row)["version"]
+
+
+def _by_row(versions: Mapping[bytes, Collection[bytes]]) -> dict[int, set[bytes]]:
+    rows: dict[int, set[bytes]] = defaultdict(set)
+    for version, marks in versions.items():
+        rows[version[0]].update(marks)
+    return rows
 
 
 def _encoded(versions: Iterable[bytes]) -> str:

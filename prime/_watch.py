@@ -24,8 +24,6 @@ _LAST_RETRY_S: Final = 2.0
 _ROOM_S: Final = 1.0  # between two requests for room
 _TEXT_MAX: Final = 500  # characters of a note or a warning
 _FIELD_MAX: Final = 1000  # characters of any text in a report
-REPEATED_S: Final = 12 * 3600.0  # half of the default `request_keep`
-_REPEATED_MAX: Final = 1000  # keys whose repetition is timed (P12)
 
 Json = dict[str, Any]
 Call = Callable[[Json], object]  # gets the state, and returns events
@@ -75,6 +73,16 @@ class WatcherWarning(NamedTuple):
     path: str = ""
 
 
+class Unusable(NamedTuple):
+    """What a source yields for something that cannot become an event, but need not hold up the others.
+
+    It gets a run that fails with "the event KEY REASON".
+    """
+
+    key: str
+    reason: str
+
+
 class _Ending(BaseException):
     """Carries an `End` out of the loop. It never passes through the user's code."""
 
@@ -99,6 +107,7 @@ class Watcher:
         warning: about the last suspicious event, such as one that repeated a key with a different body.
         warnings: the latest warning of each other kind.
         waiting: how many events have no run yet, if the source can tell.
+        is_preview: `prime job exec` calls the function once, and starts no run.
     """
 
     def __init__(self, outside: Outside) -> None:
@@ -107,6 +116,7 @@ class Watcher:
         self.warning = ""
         self.warnings: tuple[WatcherWarning, ...] = ()
         self.waiting: int | None = None
+        self.is_preview = False
         self.silent_s_max = SILENT_S
         self._blocked_s_max = BLOCKED_S
         self.epoch = ""
@@ -120,7 +130,6 @@ class Watcher:
         self._checked_s: float | None = None
         self._silent_since_s: float | None = None
         self._blocked: tuple[str, float] | None = None  # why, and since when
-        self._repeated_since_s: dict[str, float] = {}  # by key
 
     def run(self, load: Callable[[], Call]) -> End:
         """Watch until the attempt must end. `load` imports the function."""
@@ -201,7 +210,10 @@ class Watcher:
         has_checkpoints = isinstance(self._events, GeneratorType) and self._events.gi_code.co_name != "<genexpr>"
         for event in self._events:
             self._silent_since_s = None
-            if event is not None:
+            if isinstance(event, Unusable):
+                run = self._submit(event.key, "", event.reason)["run"]
+                self.outside.log(f"event {event.key!r} {event.reason}; see run {run}")
+            elif event is not None:
                 self._commit(as_event(event))
             elif has_checkpoints:
                 self._checkpoint()
@@ -211,14 +223,7 @@ class Watcher:
 
     def _commit(self, event: Event) -> None:
         """Return once an event has its run."""
-        text, invalid = body_of(event)
-        body = {"epoch": self.epoch, "key": event.key, "body": text, "invalid": invalid}
-        pause_s = _FIRST_RETRY_S
-        while not (answer := self.outside.request("watch/event", body))["run"]:
-            self._obey(answer)
-            self._wait_for_room(answer["blocked"], pause_s)
-            pause_s = min(2 * pause_s, _LAST_RETRY_S)
-        self._blocked = None
+        answer = self._submit(event.key, *body_of(event))
         name = repr(event.key[:100])
         if answer["invalid"]:
             cure = "correct the function, or remove the event from its source"
@@ -230,25 +235,22 @@ class Watcher:
         else:
             self.outside.log(f"event {name}: {'already has' if answer['duplicate'] else 'started'} run {answer['run']}")
         self._plan_stop(answer["stop"])
-        if answer["duplicate"] and not self._state:  # a function with state keeps its keys until it is saved
-            self._note_repetition(event.key)
         if not answer["duplicate"]:  # a call that fails each time can repeat old events first, which proves nothing
             self._checked_s = self.outside.monotonic()
             # A call that has lasted a day would be repeated from the saved state, and its first keys have expired.
             if self._is_recovering or not self._state:
                 self._stop_if_expired()
 
-    def _note_repetition(self, key: str) -> None:
-        """Warn if the function relies on a key to skip an event for good, because that key will expire."""
-        now_s = self.outside.monotonic()
-        if len(self._repeated_since_s) < _REPEATED_MAX:
-            self._repeated_since_s.setdefault(key, now_s)
-        if now_s - self._repeated_since_s.get(key, now_s) >= REPEATED_S and not self.warnings:
-            problem = f"the function has yielded the key {key[:100]!r} for {REPEATED_S / 3600:g} hours"
-            effect = "the event runs again when its key expires after `request_keep`"
-            message = f"{problem}, so {effect}; keep a cursor in prime.State, or acknowledge the event"
-            self.warnings = (WatcherWarning("repeated_key", message),)
-            self.outside.log(f"warning: {message}")
+    def _submit(self, key: str, text: str, invalid: str) -> Json:
+        """Return the agent's answer once it names a run."""
+        body = {"epoch": self.epoch, "key": key, "body": text, "invalid": invalid}
+        pause_s = _FIRST_RETRY_S
+        while not (answer := self.outside.request("watch/event", body))["run"]:
+            self._obey(answer)
+            self._wait_for_room(answer["blocked"], pause_s)
+            pause_s = min(2 * pause_s, _LAST_RETRY_S)
+        self._blocked = None
+        return dict(answer)
 
     def _await_room(self) -> None:
         """Wait until another event has room, or a stop is planned."""

@@ -21,7 +21,19 @@ from prime._basics import Fail
 from prime._client import Client, RequestFailed
 from prime._contract import OUTPUTS_FILE, STOPPED, WARNING_KEY, WATCH_PREVIEW
 from prime._task import _import_job, _print_traceback, _report, _tell_agent
-from prime._watch import EXIT_CODES, SUPERVISE_S, Call, End, Json, Outcome, Watcher, as_event, body_of, events_of
+from prime._watch import (
+    EXIT_CODES,
+    SUPERVISE_S,
+    Call,
+    End,
+    Json,
+    Outcome,
+    Unusable,
+    Watcher,
+    as_event,
+    body_of,
+    events_of,
+)
 
 _FROZEN_S: Final = 600.0  # beyond the limit for silence; longer than a request is repeated
 _EXITING: Final = threading.Lock()
@@ -51,6 +63,7 @@ def watch(prime_watch: Json, **secrets: str) -> NoReturn:
     """Run a watcher. `prime_watch` names its function and the arguments that are not secrets."""
     is_preview = WATCH_PREVIEW in os.environ
     watcher = Watcher(_Offline() if is_preview else Process())
+    watcher.is_preview = is_preview
     load = partial(_load, prime_watch, secrets, watcher)
     if is_preview:
         _preview(load()(json.loads(os.environ[WATCH_PREVIEW])), watcher)
@@ -150,6 +163,8 @@ def _preview(returned: object, watcher: Watcher) -> NoReturn:
     found = next((event for event in events if event is not None), None)
     if found is None:
         _exit(End(Outcome.STOPPED, watcher.note or "the source has no event"), watcher)
+    if isinstance(found, Unusable):
+        _exit(End(Outcome.RETRY, f"the event {found.key!r} {found.reason}"), watcher)
     try:
         event = as_event(found)
     except Fail as error:

@@ -49,6 +49,7 @@ class Check(StrEnum):
     INNER_FAILURE = "inner_failure"
     BACKGROUND_PROCESSES = "background_processes"
     MASKED_ARTIFACTS = "masked_artifacts"
+    CHANGED_FILE = "changed_file"
     EDITED_FILES = "edited_files"
     EMPTY_SELECTOR = "empty_selector"
     TEXT_TIMESTAMPS = "text_timestamps"

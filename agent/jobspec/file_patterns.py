@@ -9,9 +9,10 @@ from typing import Final
 
 from msgspec import UNSET
 
-from agent.jobspec.jobspec import FilesTriggerSpec
+from agent.jobspec.jobspec import EVENT, FilesTriggerSpec, JobSpec
 from prime._file_patterns import VARIABLE, Pattern, has_wildcard, split_url, with_variables
 from prime._host_keys import parse_host_key
+from prime._path_patterns import NAMED_CLASS
 
 # The package that fsspec needs for each protocol.
 DRIVERS: Final = {
@@ -32,6 +33,12 @@ _SHELL_START: Final = re.compile(r"\$|~(?!\$)")  # `~$` begins the names of Micr
 def is_remote(pattern: str) -> bool:
     """Return whether a pattern names files on a server rather than in a folder of the agent's host."""
     return bool(split_url(pattern)[0])
+
+
+def event_path(job: JobSpec, params: Mapping[str, object]) -> str:
+    """Return the path of the file that a run is for, or "" unless its event is like those of `trigger.files`."""
+    event = params.get(EVENT) if job.trigger and job.trigger.files else None
+    return str(event["path"]) if isinstance(event, dict) and event.keys() == {"path", "size", "modified"} else ""
 
 
 def packages_for(pattern: str) -> tuple[str, ...]:
@@ -126,6 +133,8 @@ def _glob_problem(text: str) -> str | None:
         return "contains a control character, or starts or ends with a space; remove it"
     if "{" in text.replace("[{]", "") or _SHELL_START.match(text):
         return "only `{{ .proj.NAME }}` is expanded; write out the rest of the path, with `*`, `?`, `[a-z]` or `**`"
+    if NAMED_CLASS.search(text):
+        return "classes such as [:digit:] are not supported; list the characters, as in [0-9]"
     if any("**" in part and part != "**" for part in text.split("/")):
         return "`**` must stand alone between slashes, as in /data/**/*.csv"
     return None

@@ -36,7 +36,7 @@ class Feature(Enum):
     BATCHES = (0, 28), "`batch_size`"
     TYPED_PARAMS = (0, 29), "params such as lists, times and enums"
     WORKDIR = (0, 29), "`workdir`"
-    FILE_TRIGGERS = (0, 30), "`trigger.files`"
+    FILE_TRIGGERS = (0, 31), "the current rules of `trigger.files`"
     TYPED_ITEMS = (0, 31), "converted items"
 
     def __init__(self, release: Release, words: str) -> None:

@@ -30,6 +30,7 @@ from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_attempts import may_leave_processes, may_mask_artifacts
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
+from agent.migrations.old_files import has_caret, may_edit_event_file, with_literal_carets
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
 from agent.migrations.old_repairs import has_undeclared_teardown, may_add_batches, may_read_one_end
 from agent.migrations.old_schedules import may_await_open_window, may_overlap_refreshes, may_pass_disabled_job
@@ -342,6 +343,20 @@ _OF_LEVEL_27: Final = (
         "move plain settings from secrets to `variables`, or set `allow: [masked_artifacts]`",
         may_mask_artifacts,
         _allowing(Check.MASKED_ARTIFACTS),
+    ),
+    Change(
+        "changed_file_fails",
+        "a run fails if the local file of its event is written to or replaced while it works",
+        "if the job edits that file, work on a copy, or set `allow: [changed_file]`",
+        may_edit_event_file,
+        _allowing(Check.CHANGED_FILE),
+    ),
+    Change(
+        "caret_negates",
+        "`[^a]` in `trigger.files` or `artifacts` matches any character but `a`, so the pattern selects other files",
+        "write `[a^]` to match a caret",
+        has_caret,
+        with_literal_carets,
     ),
     Change(
         "timezone_sets_tz",

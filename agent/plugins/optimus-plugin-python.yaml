@@ -30,10 +30,13 @@ programs:
   - lib/prime/_file_writes.py
   - lib/prime/_files.py
   - lib/prime/_host_keys.py
+  - lib/prime/_inotify.py
   - lib/prime/_left_files.py
   - lib/prime/_logs.py
+  - lib/prime/_open_files.py
   - lib/prime/_packed.py
   - lib/prime/_path_patterns.py
+  - lib/prime/_same_files.py
   - lib/prime/_seen_files.py
   - lib/prime/_state.py
   - lib/prime/_stop.py

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
 from agent.jobspec.project_files import OPTIMUS_FILE
 from agent.util.encoding import NotUtf8, utf8_text
+from prime._path_patterns import NAMED_CLASS
 
 if TYPE_CHECKING:
     from pathspec import GitIgnoreSpec
@@ -283,6 +284,9 @@ class Packer:
         for pattern in patterns:
             if len(re.findall(r"\*+", pattern)) > STARS_MAX:
                 raise ArchiveError(f"{self._name(path)}: {pattern!r} has more than {STARS_MAX} wildcards; simplify it")
+            if NAMED_CLASS.search(pattern):
+                problem = f"{pattern!r} uses a class such as [:digit:], which is not supported"
+                raise ArchiveError(f"{self._name(path)}: {problem}; list the characters, as in [0-9]")
         return patterns
 
     def _parse(self, path: str) -> GitIgnoreSpec:

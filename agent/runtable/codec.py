@@ -78,6 +78,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
         c.EvictWorkspaces,
         c.PutStateRows,
     ),
+    27: (c.RenewRequest,),
 }
 LEVELS: Final = {command: level for level, added in _ADDED.items() for command in added}
 

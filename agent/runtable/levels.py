@@ -13,3 +13,4 @@ NEWEST: Final = 27  # this release
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
 SAFE_DEFAULTS: Final = 27  # every job follows the same rules, and logs are masked
 REWRITTEN_TICKS: Final = 27  # a run without a tick makes the readers of its window stale
+RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key

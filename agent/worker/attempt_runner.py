@@ -26,7 +26,7 @@ from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.messages import Message, code_of, joined, message_in, message_of
-from agent.runtable.rows.model import InstanceKind, Reason, Run, policy_of
+from agent.runtable.rows.model import InstanceKind, Origin, Reason, Run, policy_of
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, ValueGone, is_full
 from agent.store.journal import JournalEntry
@@ -40,6 +40,7 @@ from agent.worker.capabilities import new_capability
 from agent.worker.conditions import Conditions
 from agent.worker.data_hashes import DataHashes
 from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answered, until_stopped
+from agent.worker.event_files import EventFiles
 from agent.worker.kept_folders import KeptFolders
 from agent.worker.log_copier import copy_logs_to_end
 from agent.worker.questions import Questions
@@ -117,6 +118,7 @@ class AttemptRunner:
         self.hashes = DataHashes(replica, renderer, preparer)
         self._artifacts = ArtifactCollector(replica, renderer, reporter.values, workspaces, settings)
         self._conditions = Conditions(replica, renderer)
+        self._event_files = EventFiles()
         self._questions = Questions(replica, renderer)
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
         self._ignores_case = (settings.attempts.parent / "IDENTITY.JSON").exists()  # as the disk of a Mac does
@@ -149,6 +151,7 @@ class AttemptRunner:
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         note = await self._with_background_work(attempt, await self._with_fencing(attempt, note))
+        note = await self._with_event_file(attempt, note)
         note = await self._with_workspace(attempt, note)
         note, artifacts = await self._with_artifacts(attempt, note)
         if entry is not None and note.reason is None:
@@ -250,7 +253,7 @@ class AttemptRunner:
         if executor is None:
             message = f"the agent {self._settings.agent_id} has no executor {attempt.executor!r}"
             return await self._records.refuse(attempt, Reason.BLOCKED, message)
-        refused = await self._fetch(attempt, executor, spec)
+        refused = await self._fetch(attempt, executor, spec) or await self._end_by_event_file(attempt, spec)
         if refused is not None:
             return refused
         not_after_s = min(self._settings.boottime_s() + executor.start_window_s, self._lease.until_s(attempt.epoch))
@@ -267,6 +270,20 @@ class AttemptRunner:
         if guarded:
             return self._records.never_ran(attempt, Reason.FENCED, f"it was not started: {guarded}")
         return await self._start(attempt, executor, spec)
+
+    async def _end_by_event_file(self, attempt: LocalAttempt, spec: AttemptSpec) -> EndNote | None:
+        """Return None if an attempt may start, or how it ends because its event's file has changed."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        if run is None or run.origin is not Origin.EVENT:
+            return None
+        try:
+            bundle = await self._preparer.bundle_of(run)
+        except StoreError as error:
+            return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, message_in(error))
+        if (obstacle := await self._event_files.begin(attempt, run, bundle, spec.mounts)) is None:
+            return None
+        note = await self._records.refuse(attempt, obstacle.reason, obstacle.message)
+        return msgspec.structs.replace(note, facts=obstacle.facts)
 
     async def _wait_for_permission(self, attempt: LocalAttempt) -> EndNote | None:
         """Wait until the attempt may begin. Return None then, else why it never will."""
@@ -436,7 +453,6 @@ class AttemptRunner:
         await self._deliver_uploads(attempt, run, AttemptFolder(prepared[0].directory))
         if (bundle := await self._preparer.bundle_with_artifacts(run)) is not None:
             await self._artifacts.note_files(attempt, run, bundle)
-        await self._preparer.check_event_file(attempt, run)
         return await self._kept.give(attempt, run, prepared[0]), prepared[1]
 
     async def _deliver_uploads(self, attempt: LocalAttempt, run: Run, folder: AttemptFolder) -> None:
@@ -532,6 +548,17 @@ class AttemptRunner:
         if stopped is None or note.reason == Reason.FENCED or not (stopped or attempt.interrupted):
             return note
         return msgspec.structs.replace(note, reason=Reason.FENCED).with_message(Message.LEASE_EXPIRED.coded())
+
+    async def _with_event_file(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
+        """Return the end of an attempt, which has failed if its event's file changed meanwhile."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        try:
+            if run is not None and run.origin is Origin.EVENT:
+                return await self._event_files.end(attempt, run, await self._preparer.bundle_of(run), note)
+        except StoreError as error:
+            log.warning("cannot check the file of an event", extra={**attempt.fields(), "error": str(error)})
+        await self._event_files.forget(attempt)
+        return note
 
     async def _with_workspace(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end of an attempt once its files are durable. It has failed if they are lost."""

@@ -35,8 +35,8 @@ def copy_of(name: str, minor: int) -> Plugin:
         (f"{DAILY}\nbehavior: {{batch_size: 2}}", "behavior.batch_size", 28),
         ("workdir: shared\nsteps: {a: {task: python}}", "workdir", 29),
         (f"task: {{name: python, config: {{{CALL}: {json.dumps(CONVERTS)}}}}}", "", 31),
-        ("task: {name: python}\ntrigger: {files: /data/*.csv}", "trigger.files", 30),
-        ("task: {name: shell, config: {SCRIPT: ls}}\ntrigger: {files: /data/*.csv}", "trigger.files", 30),
+        ("task: {name: python}\ntrigger: {files: /data/*.csv}", "trigger.files", 31),
+        ("task: {name: shell, config: {SCRIPT: ls}}\ntrigger: {files: /data/*.csv}", "trigger.files", 31),
     ],
 )
 def test_a_key_is_rejected_only_with_a_python_plugin_from_before_its_release(keys: str, key: str, minor: int) -> None:

@@ -32,7 +32,7 @@ from agent.runtable.rows.notification_rows import EventState
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, Replay
 from agent.runtable.runs import concurrency, past, reload_waits
 from agent.runtable.runs.gates import verdict
-from agent.runtable.runs.places import Places
+from agent.runtable.runs.places import Places, is_limited
 from agent.runtable.runs.replays import ACTIVE_MAX, KEPT_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags, schedule_ticks, spared_runs
@@ -329,7 +329,7 @@ def _check_concurrency(table: Table, fresh: Table) -> None:
         active, held = table.concurrency.active(job), list(table.concurrency.held(job))
         assert held == list(fresh.concurrency.held(job)), f"{job}: the line has another order after a restart"
         working = [table.rows.runs[run_id] for run_id in active if not table.rows.runs[run_id].lends]
-        most = [run.max_active for run in working if concurrency.is_limited(run)]
+        most = [run.max_active for run in working if is_limited(run)]
         assert len(most) < len(working) or len(most) <= max(most, default=0), f"{job}: more than its limits allow (R2)"
         assert Places(table, job).next_held() is None, f"{job}: waits for a place that is free or lent (P1)"
 

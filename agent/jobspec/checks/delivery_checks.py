@@ -1,34 +1,22 @@
-"""The checks of `trigger.files` that need the project's variables, and its warnings about risky stores."""
+"""The checks of `trigger.files` that need the project's variables."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.jobspec.file_patterns import exclusion_problem, expanded, host_key_problem, pattern_problem, variables_in
 from agent.jobspec.jobspec import FilesTriggerSpec, JobSpec
-from prime._file_listing import AZURE
 from prime._file_patterns import split_url
 
 
 def delivery_problems(job: JobSpec, variables: Mapping[str, str]) -> Iterator[Problem]:
-    """Yield the errors and warnings about a job's `trigger.files`. `relocate` finds their files and lines."""
+    """Yield the errors in a job's `trigger.files`. `relocate` finds their files and lines."""
     if not (job.trigger and job.trigger.files):
         return
     files = job.trigger.files
     if problem := variable_problem(files, variables):
         yield Problem("", 1, 1, "trigger.files", problem)
-    protocol, _path = split_url(files.pattern)
-    if protocol in AZURE and files.settle_s is None:
-        message = "Azure Data Lake Storage lists unfinished files, so a run may read an empty or partial one"
-        yield _warning(message, "set `settle`, such as 1m, or 0s if the account has no hierarchical namespace")
-    if protocol == "sftp" and not files.host_key:
-        message = "the watcher accepts any host key, so it would send its credentials to an impostor"
-        yield _warning(message, "set `host_key` to the server's public key or its SHA256 fingerprint")
-
-
-def _warning(message: str, hint: str) -> Problem:
-    return Problem("", 1, 1, "trigger.files", message, Severity.WARNING, hint=hint)
 
 
 def variable_problem(files: FilesTriggerSpec, variables: Mapping[str, str]) -> str | None:

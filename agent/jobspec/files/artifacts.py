@@ -9,6 +9,7 @@ from msgspec import UNSET
 
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.yaml_document import Scalar, shorten
+from prime._path_patterns import NAMED_CLASS
 
 KEY: Final = "artifacts"
 PATTERNS_MAX: Final = 100
@@ -22,6 +23,7 @@ _MISTAKES: Final = (  # a pattern that would never match what its author means: 
     (r"\{.*,.*\}", "uses braces, which are not expanded", "write one pattern for each alternative"),
     (r"\\", "contains a backslash", "separate folders with /, and match a special character with brackets, as in [*]"),
     (r"[^/]\*\*|\*\*[^/]", "has ** inside a name", "to search all subfolders, write **/*.log"),
+    (NAMED_CLASS.pattern, "uses a class such as [:digit:], which is not supported", "list the characters, as in [0-9]"),
     (r"[\x00-\x1f\x7f]", "contains a control character", "write each pattern as its own list item"),
     (r"^(\.?/)*\.?$", "names no file", 'to keep every new file, write "**"'),
 )

@@ -30,7 +30,9 @@ _PATTERN_EXPECTED: Final = "a folder or a pattern, such as s3://bucket/sales/*.c
 def read_files_trigger(trigger: Reader) -> FilesTriggerSpec:
     """Read `files`, which is a pattern or a mapping."""
     if isinstance(trigger.find("files"), Scalar):
-        return FilesTriggerSpec(pattern=_pattern(trigger, "files"))
+        pattern = _pattern(trigger, "files")
+        _require_host_key(trigger, "files", pattern)
+        return FilesTriggerSpec(pattern=pattern)
     reader = trigger.child("files")
     pattern = _pattern(reader, "pattern")
     files = FilesTriggerSpec(
@@ -45,8 +47,17 @@ def read_files_trigger(trigger: Reader) -> FilesTriggerSpec:
         reader.problem("exclude", f"expected at most {EXCLUDE_MAX} patterns; combine them with wildcards")
     if files.host_key and pattern and not pattern.startswith("sftp://"):
         reader.problem("host_key", "only applies to an sftp:// pattern; remove it")
+    if not reader.texts("host_key"):
+        _require_host_key(reader, "pattern", pattern)
     reader.close()
     return files
+
+
+def _require_host_key(reader: Reader, key: str, pattern: str) -> None:
+    if pattern.startswith("sftp://"):
+        message = "needs `host_key`, or the watcher would send its credentials to any server that responds"
+        hint = "write `files: {pattern: ..., host_key: ...}` with the server's public key or its SHA256 fingerprint"
+        reader.problem(key, message, hint=hint)
 
 
 def _pattern(reader: Reader, key: str) -> str:

@@ -25,6 +25,7 @@ class ConcurrencySlots:
         self._active: dict[JobKey, dict[str, None]] = {}
         self._held: dict[JobKey, dict[str, None]] = {}
         self._behind: dict[JobKey, dict[str, None]] = {}
+        self._of_file: dict[tuple[str, str, str], dict[str, None]] = {}
         self._owed: set[str] = set()  # the held runs that have lent their place
         self.piled: set[str] = set()
 
@@ -36,6 +37,8 @@ class ConcurrencySlots:
         self._drop(run, besides=kind)
         key = (run.project, run.job)
         kind.setdefault(key, {}).setdefault(run.id)
+        if run.file:
+            self._of_file.setdefault((*key, run.file), {}).setdefault(run.id)
         if run.pile_max:
             self.piled.add(run.id)
         if run.held and run.lends and run.id not in self._owed:
@@ -46,6 +49,7 @@ class ConcurrencySlots:
         """Remove a run that has left the table."""
         self._drop(run)
         self.piled.discard(run.id)
+        discard_member(self._of_file, (run.project, run.job, run.file), run.id)
 
     def _drop(self, run: Run, besides: dict[JobKey, dict[str, None]] | None = None) -> None:
         key = (run.project, run.job)
@@ -66,6 +70,10 @@ class ConcurrencySlots:
     def behind(self, job: JobKey) -> dict[str, None]:
         """Return the runs of a job that wait for their past (`past.py`). Read only."""
         return self._behind.get(job, _EMPTY)
+
+    def of_same_file(self, run: Run) -> list[str]:
+        """Return the job's other unfinished runs for a run's file, sorted by id."""
+        return sorted(self._of_file.get((run.project, run.job, run.file), _EMPTY).keys() - {run.id})
 
     def longest(self) -> int:
         """Return how many runs the longest queue has."""

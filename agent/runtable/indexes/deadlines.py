@@ -167,9 +167,11 @@ class Deadlines:
     def meaningful(self, deadline: Deadline) -> bool:
         """Return whether a deadline still agrees with its row."""
         due_ms, kind, key, _name = deadline
-        if kind in (REQUEST, FINISHED):
-            rows = self._rows
-            return key in rows.requests if kind == REQUEST else key in rows.finished and key not in rows.spared
+        if kind == REQUEST:
+            request = self._rows.requests.get(key)
+            return request is not None and request.keep_ms == due_ms
+        if kind == FINISHED:
+            return key in self._rows.finished and key not in self._rows.spared
         if kind == PROJECT:
             project = self._rows.projects.get(key)
             return project is not None and project.until_ms == due_ms

@@ -587,6 +587,7 @@ class Run(Row):
         batch_ticks: of a lead, all ticks of its batch in order. The last one is its own.
         initiator: it outlasts the replay and the earlier run from which it is derived.
         rewrites: as in `SubmitRun`.
+        file: as in `SubmitRun`.
     """
 
     id: str
@@ -648,6 +649,7 @@ class Run(Row):
     batch_ticks: tuple[Count, ...] = ()
     initiator: Initiator = Initiator.OTHER
     rewrites: tuple[tuple[int, int], ...] = ()
+    file: str = ""
 
     @property
     def is_passenger(self) -> bool:

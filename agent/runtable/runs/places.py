@@ -2,9 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Overlap, Run
 from agent.runtable.table import Table
+
+
+def is_limited(run: Run) -> bool:
+    """Return whether the run may have to wait for any other run of its job."""
+    return run.max_active > 0 and run.overlap is not Overlap.ALLOW
+
+
+def file_holder(table: Table, run: Run) -> str:
+    """Return the active run of the job that is for the same file as this one, or ""."""
+    others = table.concurrency.of_same_file(run) if run.file else ()
+    return next((run_id for run_id in others if not table.rows.runs[run_id].held), "")
 
 
 class Places:
@@ -16,6 +29,7 @@ class Places:
 
     def __init__(self, table: Table, job: JobKey) -> None:
         """Look at the active runs of a job."""
+        self._table = table
         self._runs = table.rows.runs
         self._held = table.concurrency.held(job)
         active = [self._runs[run_id] for run_id in table.concurrency.active(job)]
@@ -26,7 +40,7 @@ class Places:
 
     def is_free(self, limit: int) -> bool:
         """Return whether a new run with this limit finds a free place, and no run that waits for one."""
-        return not self._held and self._active < limit
+        return self._active < limit and next(self._queue(), None) is None
 
     def is_lent(self, limit: int, tick_ms: int, *, retried: bool = False) -> bool:
         """Return whether a run with this limit and tick can start in the place of runs that wait for dependencies.
@@ -44,19 +58,26 @@ class Places:
         A held run that has lent its own place may take any of them. So may a run with `overlap: latest`, or one failed
         upstream tick would hold up all later ticks.
         """
+        if file_holder(self._table, run):
+            return False
         if run.lends or run.overlap is Overlap.LATEST:
             return bool(self._lenders) and self._active - len(self._lenders) < run.max_active
         return self.is_lent(run.max_active, run.scheduled_at_ms, retried=_is_retried(run))
 
     def next_held(self) -> Run | None:
         """Return the held run that can start now: the first in the queue, or the first to which a place is lent."""
-        for position, run_id in enumerate(self._held):
-            run = self._runs[run_id]
-            if (position == 0 and self._active < run.max_active) or self.is_lent_to(run):
+        for position, run in enumerate(self._queue()):
+            has_room = self._active < run.max_active or (bool(run.file) and not is_limited(run))
+            if (position == 0 and has_room) or self.is_lent_to(run):
                 return run
             if not self._lenders:
                 break
         return None
+
+    def _queue(self) -> Iterator[Run]:
+        """Yield the held runs that wait for a place. Those that wait for their file hold up no others."""
+        held = map(self._runs.__getitem__, self._held)
+        return (run for run in held if not file_holder(self._table, run))
 
 
 def _is_retried(run: Run) -> bool:

@@ -44,6 +44,14 @@ def remember(table: Table, cmd: Submission, result_id: str) -> None:
         table.deadlines.add_request(cmd.request)
 
 
+def renew(table: Table, cmd: c.RenewRequest) -> str:
+    """Keep a key longer. It is never shortened, and one that has expired stays forgotten."""
+    request = table.rows.requests.get(cmd.request)
+    if request is not None and request.keep_ms < table.rows.time_ms + cmd.keep_ms:
+        _keep(table, cmd.request, cmd.keep_ms)
+    return "ok"
+
+
 def forget_if_over(table: Table, key: str) -> None:
     """Delete a key whose time is over, once everything that its request created has ended. Else check again later."""
     rows = table.rows

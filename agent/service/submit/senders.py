@@ -17,6 +17,7 @@ from typing import Any, Final
 from agent.jobspec.jobspec import SignatureEncoding, SignatureSpec
 
 SIGNED_AGE_MAX_S: Final = 300  # as in the senders' own libraries
+ID_HEADERS: Final = ("X-GitHub-Delivery", "X-Shopify-Webhook-Id", "X-Amz-Sns-Message-Id")  # the same in each retry
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

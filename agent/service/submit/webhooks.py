@@ -90,8 +90,8 @@ class Webhooks:
     async def submit(self, delivery: Delivery, sender: Sender, key: str) -> DeliveryView | HandshakeView:
         """Start the run of a proven delivery, or return that of an earlier one (P2). Raises Refusal.
 
-        key: from the headers, "" = the hash of the body. An id that the sender has signed replaces it, or else
-        the one in the job's `id_header`.
+        key: from the headers. An id that the sender has signed replaces it, or else the one in the job's `id_header`.
+        Without any, the request is a new event, unless the job sets `signature`: such senders put an id in the body.
         """
         try:
             text = delivery.body.decode()
@@ -111,9 +111,10 @@ class Webhooks:
         digest = hashlib.sha256(delivery.body).hexdigest()
         if isinstance(signed := sender.signed_id(delivery, event), str) and signed:
             digest = hashlib.sha256(signed.encode(errors="replace")).hexdigest()  # a retry can have another body
-            key = signed if _PLAIN_ID.fullmatch(signed) else ""
-        key = key or f"sha256:{digest}"
-        why = f"event {key}"
+            key = signed if _PLAIN_ID.fullmatch(signed) else f"sha256:{digest}"
+        elif webhook.signature:
+            key = key or f"sha256:{digest}"
+        why = f"event {key or f'sha256:{digest}'}"
         if webhook.id_header and not delivery.header(webhook.id_header.lower()):
             why += "; it lacks the job's id_header"
         request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params=values, why=why)

@@ -17,6 +17,7 @@ from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
 from agent.jobspec.watchers import EPOCH, rejecting_spec
 from agent.migrations.blobs import load_bundle
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.rows.audit import BY_WATCHER
 from agent.runtable.rows.model import Attempt, Origin, Run
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
@@ -45,6 +46,7 @@ from prime._contract import EVENT_BYTES_MAX
 LIFETIME_S: Final = 86_400.0
 AFTER_FAILED_ATTEMPT_S: Final = 3600.0  # the next run has all its retries again
 AFTER_FAILED_RUN_S: Final = 60.0  # the success resolves the alert
+RENEWALS: Final = 4  # of a repeated key, within `request_keep`
 _NO_ROOM: Final = frozenset({"table_full", "line_full", "namespace_full"})
 _PLAIN_KEY: Final = re.compile(r"[!-~]{1,200}")
 _STATE_WAS_SET: Final = "the watcher's state was set or reset"
@@ -152,7 +154,16 @@ class Watchers:
             else:
                 return msgspec.structs.replace(answer, run=run_id)
         earlier = self._context.replica.table.rows.requests[stored_key]
+        await self._renew(stored_key, earlier.keep_ms)
         return msgspec.structs.replace(answer, run=earlier.run_id, duplicate=True, conflict=earlier.body_hash != digest)
+
+    async def _renew(self, stored_key: str, until_ms: int) -> None:
+        """Keep the key of a repeated event for `request_keep` from now, and a bit longer to spare the log."""
+        rows = self._context.replica.table.rows
+        now_ms = self._context.now_ms()
+        keep_ms = rows.limits.request_keep_ms
+        if until_ms < now_ms + keep_ms and rows.level >= levels.RENEWED_KEYS:
+            await self._context.propose(c.RenewRequest(now_ms, stored_key, keep_ms + keep_ms // RENEWALS))
 
     async def earlier_run(self, key: AttemptKey, sent: WatchRunBody) -> WatchRunAnswer:
         """Return the run of an event that the watcher has submitted before, and when that run ended."""
