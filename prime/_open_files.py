@@ -118,6 +118,7 @@ class OpenFiles:
         elif not notice.mask & _inotify.IS_FOLDER:
             self._note_file(notice)
         elif notice.mask & _ARRIVALS:  # an upload may begin and stall there before the next listing
+            self._watch_first(folder)  # more folders will arrive here
             self._watch_first(f"{folder.rstrip('/')}/{notice.name}")
 
     def _note_file(self, notice: Notice) -> None:

@@ -73,6 +73,19 @@ async def test_p2_a_key_has_one_run_whatever_its_text_and_even_when_the_backlog_
 
 
 @in_loop
+async def test_p2_a_repeated_event_renews_its_key_but_does_not_write_at_every_check(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply_ship(agent)
+        loop = await Loop.begin(agent)
+        rows = agent.replica.table.rows
+        deadlines = []
+        for _ in range(3):
+            run_id = (await loop.event("a"))["run"]
+            deadlines += [request.keep_ms for request in rows.requests.values() if request.run_id == run_id]
+        assert deadlines[0] + rows.limits.request_keep_ms // 4 <= deadlines[1] == deadlines[2]
+
+
+@in_loop
 async def test_p12_a_watcher_leaves_half_of_the_cluster_s_room(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply_ship(agent)

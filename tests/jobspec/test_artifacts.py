@@ -49,6 +49,7 @@ def test_an_empty_list_inherits_nothing() -> None:
     [
         *([pattern] for pattern in ("/tmp/a", "~/a", "../a", "a/../../b", "$JOB_DIR/out/a", "{{ .params.a }}.csv")),
         *([pattern] for pattern in ("!a.tmp", "*.{csv,json}", "logs\\a", "**.log", "a\nb", "", ".", "./")),
+        ["[[:digit:]].csv"],
         ["a" * (CHARACTERS_MAX + 1)],
         [str(number) for number in range(PATTERNS_MAX + 1)],
     ],

@@ -11,6 +11,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.delivery_checks import delivery_problems
 from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.errors import Severity
+from agent.jobspec.file_patterns import event_path
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import FeedSpec, JobSpec, ResourceSpec
@@ -74,6 +75,11 @@ def test_a_trigger_declares_the_event_and_survives_a_dump(trigger: object) -> No
         ({"files": {"pattern": "/drop/**", "exclude": ["done", "/done"]}}, {}, "trigger.files.exclude"),
         ({"files": {"pattern": "/drop/**", "exclude": [f"a{n}" for n in range(101)]}}, {}, "trigger.files.exclude"),
         ({"files": {"pattern": "/drop", "host_key": FINGERPRINT}}, {}, "trigger.files.host_key"),
+        ({"files": "sftp://host/out"}, {}, "trigger.files"),
+        ({"files": {"pattern": "sftp://host/out"}}, {}, "trigger.files.pattern"),
+        ({"files": {"pattern": "sftp://host/out", "host_key": []}}, {}, "trigger.files.pattern"),
+        ({"files": "/inbox/[[:digit:]]*.csv"}, {}, "trigger.files"),
+        ({"files": {"pattern": "/inbox", "exclude": "[_[:upper:]]*"}}, {}, "trigger.files.exclude"),
         ({"files": {"pattern": "sftp://host/out", "host_key": "~/.ssh/known_hosts"}}, {}, "trigger.files.host_key"),
         ({"watch": {**WATCH, "arguments": {"at": "param"}}}, {}, "trigger.watch.arguments.at"),
         ({"watch": WATCH}, {"task": {"name": "shell"}}, "trigger.watch"),
@@ -179,7 +185,7 @@ def test_the_watcher_of_an_asset_runs_the_trigger_and_waits_for_its_dags() -> No
 @pytest.mark.parametrize(
     ("keys", "more"),
     [
-        ({}, {}),
+        ({"host_key": FINGERPRINT}, {"host_keys": [FINGERPRINT]}),
         ({"exclude": "done", "host_key": FINGERPRINT}, {"exclude": ["done"], "host_keys": [FINGERPRINT]}),
     ],
 )
@@ -211,12 +217,18 @@ VARIABLES = {"IN": "in", "DONE": "done", "KEY": FINGERPRINT, "DATA": "/data"}
         ("{{ .proj.DATA }}/*.csv", {"DATA": "data"}, [Severity.ERROR]),
         ("{{ .proj.DATA }}/*.csv", {"DATA": "s3://drop"}, [Severity.ERROR]),
         ("s3://{{ .proj.BUCKET }}/*.csv", {}, [Severity.ERROR]),
-        ("sftp://host/out", {}, [Severity.WARNING]),
-        ("abfs://drop/*.csv", {}, [Severity.WARNING]),
-        ({"pattern": "az://drop/*.csv", "settle": "0s"}, {}, []),
+        ("abfs://drop/*.csv", {}, []),
         ("s3://drop/*.csv", {}, []),
     ],
 )
-def test_variables_must_give_a_valid_trigger_and_risky_stores_get_a_warning(files, variables, severities) -> None:
+def test_variables_must_give_a_valid_trigger(files, variables, severities) -> None:
     problems = delivery_problems(job_of({"files": files}), VARIABLES | variables)
     assert [problem.severity for problem in problems] == severities
+
+
+def test_only_an_event_like_those_of_trigger_files_names_a_file() -> None:
+    event = {"path": "/inbox/a.csv", "size": 1, "modified": "2026-03-01T00:00:00Z"}
+    job = job_of({"files": "/inbox"})
+    assert event_path(job, {"event": event}) == "/inbox/a.csv"
+    assert event_path(job, {"event": {"path": "/inbox/a.csv"}}) == event_path(job, {}) == ""
+    assert event_path(job_of({"webhook": {"secret": "HOOK"}}), {"event": event}) == ""

@@ -36,4 +36,4 @@ class Shelf:
 
 def watcher_with(shelf: Shelf, epoch: str = "first") -> Any:
     """Return what a watch function needs of its `Watcher`."""
-    return SimpleNamespace(outside=shelf, epoch=epoch, note="", warning="")
+    return SimpleNamespace(outside=shelf, epoch=epoch, note="", warning="", is_preview=False)

@@ -13,7 +13,8 @@ from prime import _file_events, _seen_files
 from prime._file_events import FileEvents
 from prime._file_listing import File
 from prime._seen_files import SeenFiles
-from tests.plugins.inboxes import MARCH_S, Inbox
+from prime._watch import Unusable
+from tests.plugins.inboxes import MARCH_S, Inbox, RealInbox
 from tests.plugins.shelves import Shelf, watcher_with
 
 HOUR_S = 3600
@@ -26,7 +27,9 @@ def test_each_version_is_one_event_oldest_first_also_after_a_restart() -> None:
     inbox.put("b", age_s=10**8)
     assert (inbox.check(), inbox.watcher.note) == (["b", "a"], "")
     inbox.restart()
-    assert (inbox.check(), inbox.shelf.writes) == ([], 2)
+    assert inbox.check() == []
+    writes = inbox.shelf.writes
+    assert (inbox.check(), inbox.shelf.writes) == ([], writes)
     for tag in "ba":
         inbox.put("a", tag)
         assert inbox.check() == ["a"]
@@ -47,50 +50,6 @@ def test_changing_or_deleting_the_newest_file_neither_skips_nor_repeats_others()
     assert inbox.check() == ["d"]
 
 
-class Changing:
-    """A local file whose size and modification time stay the same."""
-
-    def __init__(self, folder: Path) -> None:
-        self.inbox, self.path, self._changes = Inbox(str(folder), settle_s=0), folder / "a.csv", 0
-
-    def write(self, text: str) -> None:
-        self.path.write_text(text)
-        self._changes += 1
-        self.inbox.files["a"] = File(str(self.path), 1, MARCH_S, str(self._changes), MARCH_S)
-
-    def runs(self, texts: str) -> list[int]:
-        return [self.write(text) or len(self.inbox.check()) for text in texts]
-
-
-def test_a_job_that_keeps_changing_its_files_metadata_stops_after_two_runs(tmp_path: Path) -> None:
-    file = Changing(tmp_path)
-    assert (file.runs("aa"), file.inbox.watcher.warning) == ([1, 1], "")
-    assert file.runs("aa") == [0, 0]
-    assert "a.csv" in file.inbox.watcher.warning
-    file.inbox.restart()
-    assert file.inbox.check() == []
-
-
-def test_overwrites_that_keep_the_size_and_time_all_run(tmp_path: Path) -> None:
-    assert Changing(tmp_path).runs("ababa") == [1] * 5
-
-
-def test_a_file_that_is_moved_back_runs_each_time(tmp_path: Path) -> None:
-    file = Changing(tmp_path)
-    for _ in range(4):
-        assert file.runs("a") == [1]
-        file.inbox.files.clear()
-        assert file.inbox.check() == []
-
-
-def test_an_overwrite_whose_event_was_not_committed_is_yielded_again(tmp_path: Path) -> None:
-    file = Changing(tmp_path)
-    file.runs("ab")
-    file.write("c")
-    next(file.inbox.source.check())
-    assert len(file.inbox.check()) == 1
-
-
 def test_a_version_is_remembered_only_after_its_yield_has_returned() -> None:
     inbox = Inbox()
     inbox.put("a")
@@ -107,23 +66,29 @@ def test_a_version_is_forgotten_after_a_day_of_absence_across_restarts() -> None
     for absent_hours, expected in ((24, []), (24, []), (25, ["a"])):
         inbox.files = {}
         inbox.check()
+        inbox.check()
         inbox.restart()
         inbox.check(absent_hours * HOUR_S)
-        assert bool(inbox.shelf.rows) != bool(expected)
+        assert any(name.startswith("seen/") for name in inbox.shelf.rows) != bool(expected)
         inbox.files = files
         assert inbox.check() == expected
 
 
-def test_a_file_in_a_folder_waits_until_it_has_settled_whatever_its_clock_says() -> None:
-    inbox = Inbox("/inbox")
-    inbox.put("old", age_s=60)
+@pytest.mark.parametrize("pattern", ["/inbox", "sftp://host/in", "abfs://drop/in"])
+def test_only_two_listings_show_that_a_file_has_settled_whatever_its_clock_says(pattern: str) -> None:
+    inbox = Inbox(pattern)
+    inbox.put("from a slow clock", age_s=2 * HOUR_S)
     inbox.put("growing")
     inbox.put("from the future", age_s=-HOUR_S)
-    assert inbox.check() == ["old"]
-    assert "2 files" in inbox.watcher.note
+    assert inbox.check() == []
+    assert "3 files" in inbox.watcher.note
     assert inbox.check(30) == []
     inbox.put("growing", "b")
-    assert (inbox.check(30), inbox.check(30)) == (["from the future"], ["growing"])
+    assert (inbox.check(30), inbox.check(30), inbox.check(30)) == (
+        ["from a slow clock", "from the future"],
+        [],
+        ["growing"],
+    )
 
 
 @pytest.mark.parametrize("pattern", ["*.csv", "latest.csv"])
@@ -158,22 +123,53 @@ def test_p12_too_many_files_start_nothing(monkeypatch: pytest.MonkeyPatch) -> No
         next(inbox.source.check())
 
 
-def test_a_name_that_is_not_text_fails_the_check_after_the_other_files(tmp_path: Path) -> None:
-    for name in (os.fsdecode(b"a\xff"), "b"):
-        (tmp_path / name).write_text("xy")
-        os.utime(tmp_path / name, (MARCH_S, MARCH_S))
-    events = FileEvents(watcher_with(Shelf()), str(tmp_path), settle_s=0).check()
-    assert next(events).body == {"path": f"{tmp_path}/b", "size": 2, "modified": "2026-03-01T00:00:00Z"}
-    with pytest.raises(ValueError, match="UTF-8"):
-        list(events)
+def test_a_name_that_is_not_text_is_reported_once_and_runs_when_it_is_renamed(tmp_path: Path) -> None:
+    bad = tmp_path / os.fsdecode(b"a\xff")
+    for path in (bad, tmp_path / "b"):
+        path.write_text("xy")
+        os.utime(path, (MARCH_S, MARCH_S))
+    inbox = RealInbox(tmp_path)
+    unusable, event = filter(None, inbox.source.check())
+    assert isinstance(unusable, Unusable)
+    assert ascii(str(bad)) in unusable.reason
+    assert event.body == {"path": f"{tmp_path}/b", "size": 2, "modified": "2026-03-01T00:00:00Z"}
+    assert inbox.check() == []
+    bad.rename(tmp_path / "a")
+    assert inbox.check() == ["a"]
 
 
 def test_the_status_counts_the_files_that_have_no_run_yet() -> None:
     inbox = Inbox("/inbox")
-    for name, age_s in (("a", 100), ("b", 90), ("growing", 0)):
-        inbox.put(name, age_s=age_s)
+    inbox.put("a")
+    inbox.put("b")
+    inbox.check()
+    inbox.put("growing")
+    inbox.now_s += 60
     assert [inbox.watcher.waiting for event in inbox.source.check() if event] == [3, 2]
     assert inbox.watcher.waiting == 1
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name", "runs"),
+    [
+        ("gs://drop/**", "gcloud/tmp/parallel_composite_uploads/part_0", False),
+        ("gs://drop/gcloud/**", "gcloud/tmp/a", False),
+        ("gs://drop/gcloud/tmp/**", "gcloud/tmp/a", True),
+        ("gs://drop/**", "in/gcloud/tmp/a", True),
+        ("s3://drop/**", "gcloud/tmp/a", True),
+    ],
+)
+def test_the_parts_of_a_gcloud_upload_get_no_run(pattern: str, name: str, runs: bool) -> None:
+    inbox = Inbox(pattern)
+    inbox.put(f"{pattern[:2]}://drop/{name}")
+    assert len(inbox.check()) == runs
+
+
+def test_a_caret_negates_in_a_pattern_and_in_exclude(tmp_path: Path) -> None:
+    for name in ("_1.csv", "^1.csv", "a1.csv", "ab.csv"):
+        (tmp_path / name).touch()
+    assert sorted(RealInbox(tmp_path, "[^_]*.csv", exclude=["?[^0-9].csv"]).check()) == ["^1.csv", "a1.csv"]
+    assert RealInbox(tmp_path, "[_^]1.csv", exclude=["[_]*"]).check() == ["^1.csv"]
 
 
 @pytest.mark.parametrize(
@@ -203,21 +199,6 @@ def test_other_names_and_those_that_the_pattern_spells_out_are_not_temporary(pat
     assert (len(inbox.check()), inbox.warned()) == (1, {})
 
 
-@pytest.mark.parametrize(
-    ("run", "ended_s_ago", "warned"), [("r", None, True), ("r", 5, True), ("r", 15, False), ("", None, False)]
-)
-def test_a_change_before_the_end_of_a_files_run_is_reported_before_it_settles(run, ended_s_ago, warned) -> None:
-    inbox = Inbox("/inbox")
-    inbox.put("a", age_s=100)
-    inbox.check()
-    inbox.restart()
-    inbox.check()
-    inbox.shelf.run = {"run": run, "ended_s_ago": ended_s_ago}
-    inbox.put("a", "again")
-    assert (inbox.check(10), inbox.check(), inbox.warned()) == ([], [], {"changed": "a"} if warned else {})
-    assert len(inbox.shelf.lines) == warned
-
-
 def test_the_rename_of_a_temporary_file_is_not_reported_as_a_move() -> None:
     inbox = Inbox()
     inbox.put("s3://drop/a.partial")
@@ -226,42 +207,45 @@ def test_the_rename_of_a_temporary_file_is_not_reported_as_a_move() -> None:
     assert (inbox.check(), [*inbox.warned()]) == (["s3://drop/a"], [])
 
 
-def test_a_change_of_only_a_local_files_metadata_is_reported() -> None:
-    inbox = Inbox("/inbox", settle_s=0)
-    inbox.put("a")
-    inbox.check()
-    inbox.files["a"] = inbox.files["a"]._replace(tag="chmod")
-    assert (inbox.check(), inbox.warned()) == (["a"], {"metadata": "a"})
-
-
 @pytest.mark.parametrize("copied", [{}, {"modified_s": MARCH_S + 1}], ids=["renamed", "copied in a bucket"])
-def test_a_loaded_file_that_moves_is_reported_and_its_twin_is_not(copied: dict[str, float]) -> None:
+def test_a_remote_file_that_moves_to_another_name_is_reported_and_its_twin_is_not(copied: dict[str, float]) -> None:
     inbox = Inbox()
     file = inbox.files["a"] = File("a", 1, MARCH_S, "", MARCH_S, checksum="abc" if copied else "")
     inbox.check()
     inbox.files["twin"] = file._replace(path="twin")
     assert (inbox.check(), inbox.warned()) == (["twin"], {})
-    inbox.files["a"] = file._replace(path="archive/a", **copied)
-    assert (inbox.check(), inbox.warned()) == (["archive/a"], {"moved": "archive/a"})
+    inbox.files["a"] = file._replace(path="a.done", **copied)
+    assert (inbox.check(), inbox.warned()) == (["a.done"], {"moved": "a.done"})
 
 
-def test_a_move_is_also_reported_if_every_delivery_has_the_same_name() -> None:
-    inbox = Inbox()
-    inbox.put("archive/a", age_s=20)
-    inbox.put("a", age_s=10)
-    inbox.check()
-    inbox.files["archive/a"] = inbox.files["a"]._replace(path="archive/a")
-    inbox.put("a")
-    assert (inbox.check(), inbox.warned()) == (["archive/a", "a"], {"moved": "archive/a"})
-
-
-@pytest.mark.parametrize(("since", "warned"), [("2026-03-01", {"before_since": "resent"}), ("2026-04-01", {})])
-def test_an_arrival_is_reported_if_since_hides_it_and_has_passed(since: str, warned: dict[str, str]) -> None:
-    inbox = Inbox(since=since)
+def test_since_hides_only_the_old_files_of_the_first_listing() -> None:
+    inbox = Inbox("/inbox", since="2026-03-01", settle_s=0)
     inbox.put("old", age_s=100)
-    assert (inbox.check(), inbox.check(), inbox.warned()) == ([], [], {})
-    inbox.put("resent", age_s=100)
-    assert (inbox.check(), inbox.check(), inbox.warned(), len(inbox.shelf.lines)) == ([], [], warned, len(warned))
+    assert inbox.check() == []
+    inbox.put("from rsync", age_s=200)
+    inbox.files["old"] = inbox.files["old"]._replace(path="archive/old", tag="moved")
+    inbox.restart()
+    assert (inbox.check(), inbox.check(48 * HOUR_S), inbox.check(48 * HOUR_S)) == (["from rsync"], [], [])
+    earlier = FileEvents(inbox.watcher, "/inbox", 0, "2026-02-01", lambda *_, **__: inbox.files.values())
+    assert [event.body["path"] for event in earlier.check() if event] == ["archive/old"]
+
+
+def test_since_hides_every_arrival_until_it_has_passed() -> None:
+    inbox = Inbox("/inbox", since="2026-03-02", settle_s=0)
+    inbox.check()
+    inbox.put("early")
+    assert (inbox.check(), inbox.check(48 * HOUR_S)) == ([], [])
+
+
+def test_p12_too_many_old_files_stay_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_file_events, "OLD_FILES_MAX", 1)
+    inbox = Inbox("/inbox", since="2026-03-01", settle_s=0)
+    for name in "abc":
+        inbox.put(name, age_s=100)
+    inbox.put("new")
+    assert (inbox.check(), inbox.check(), [*inbox.warned()]) == (["new"], [], ["old_files"])
+    del inbox.files["a"], inbox.files["b"]
+    assert (inbox.check(), inbox.check()) == ([], [])
 
 
 def test_a_warning_survives_restarts_until_a_day_has_passed_or_the_keys_change() -> None:
@@ -341,14 +325,14 @@ def test_generations_never_take_the_room_that_versions_need(monkeypatch: pytest.
         assert (inbox.check(), inbox.check()) == (list(names), [])
         counts.append(stored_hashes())
         inbox.restart()
-    assert counts == [2 + 2, 4 + 2, 6]
-    assert (inbox.check(48 * HOUR_S), stored_hashes()) == ([], 2 + 2)
+    assert counts == [2 + 2 * 2, 4 + 2, 6]
+    assert (inbox.check(48 * HOUR_S), stored_hashes()) == ([], 2 + 2 * 2)
 
 
 def test_a_rolling_upgrade_reruns_no_file_in_cloud_storage() -> None:
     inbox = Inbox("gs://drop/*")
     inbox.files = {name: in_cloud_storage(name, MARCH_S, MARCH_S + 1) for name in ("loaded", "new")}
-    SeenFiles(inbox.shelf.request).add(released_hash(inbox.files["loaded"]))
+    SeenFiles(inbox.shelf.request).add({released_hash(inbox.files["loaded"]): ()})
     inbox.restart()
     assert (inbox.check(), inbox.check(48 * HOUR_S), inbox.check(48 * HOUR_S)) == (["new"], [], [])
     assert all(released_hash(file) in SeenFiles(inbox.shelf.request) for file in inbox.files.values())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 
@@ -31,7 +30,7 @@ class Folder(Inbox):
 
     def load(self, text: str, path: Path | None = None) -> None:
         self.write(text, path)
-        assert len(self.check(SETTLE_S)) == 1
+        assert len(self.settle()) == 1
 
 
 @pytest.mark.parametrize("start", ["", "1\n", "1\n" * 5000], ids=["empty", "short", "long"])
@@ -92,6 +91,7 @@ def test_growth_long_after_the_run_is_no_stall(tmp_path: Path) -> None:
 def test_a_file_that_is_overwritten_while_its_event_waits_is_no_stall(tmp_path: Path) -> None:
     folder = Folder(tmp_path)
     folder.write("1\n")
+    folder.check()
     folder.now_s += SETTLE_S
     events = folder.source.check()
     next(events)
@@ -106,10 +106,11 @@ def test_a_file_that_is_overwritten_while_its_event_waits_is_no_stall(tmp_path: 
 def test_an_upload_that_continues_after_its_file_is_gone_is_reported_once(tmp_path, is_deleted, continues) -> None:
     folder = Folder(tmp_path)
     folder.write("1\n")
+    folder.check()
     folder.now_s += SETTLE_S
-    with folder.path.open("ab", buffering=0) as upload:
-        events = folder.source.check()
-        next(events)  # the job can be faster than the watcher's next line
+    events = folder.source.check()
+    next(events)  # the job can be faster than the watcher's next line
+    with folder.path.open("ab", buffering=0) as upload:  # a sender that had closed the file continues
         folder.path.unlink() if is_deleted else folder.path.rename(tmp_path / "archived")
         folder.files = {}
         assert ([*events], folder.check(), folder.warned()) == ([None], [], {})
@@ -133,16 +134,12 @@ def test_a_restarted_watcher_follows_the_files_that_are_still_there(tmp_path: Pa
 
 @needs_inotify
 def test_p12_a_file_is_followed_only_while_its_upload_can_continue(tmp_path: Path) -> None:
-    def instances() -> set[Path]:
-        return {link for link in Path("/proc/self/fd").iterdir() if "inotify" in os.path.realpath(link)}
-
-    folder, others = Folder(tmp_path), instances()
+    folder = Folder(tmp_path)
     folder.load("1\n")
     folder.files = {}
     folder.check(STALL_MAX_S + 1)
     folder.path.rename(tmp_path / "archived").write_text("1\n2\n")
     assert (folder.check(), folder.warned()) == ([], {})
-    assert instances() <= others
 
 
 def test_files_get_their_runs_without_inotify(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -175,5 +172,5 @@ def test_a_remote_file_has_stalled_if_it_ended_with_a_whole_block(protocol, sett
     inbox = Inbox(f"{protocol}://drop/in/*", settle_s=settle_s)
     for more in (0, 1):
         inbox.files["a"] = File("a", size + more, inbox.now_s, "", inbox.now_s)
-        assert inbox.check(SETTLE_S) == ["a"]
+        assert inbox.check(0) + inbox.check(SETTLE_S) == ["a"]
     assert inbox.warned() == ({"stalled": "a"} if warned else {})

@@ -9,7 +9,7 @@ import pytest
 
 from prime import Event
 from prime._calls import watch_keys
-from prime._watch import BLOCKED_S, GRACE_S, SILENT_S, End, Outcome, Watcher
+from prime._watch import BLOCKED_S, GRACE_S, SILENT_S, End, Outcome, Unusable, Watcher
 
 
 class Script:
@@ -183,9 +183,7 @@ def test_state_that_the_function_cannot_receive_is_rejected() -> None:
         watch_keys({"function": without_cursor, "state": {"last": 0}})
 
 
-@pytest.mark.parametrize(("hours", "kinds"), [(11, []), (13, ["repeated_key"])])
-def test_a_key_that_keeps_being_yielded_is_reported_before_it_expires(hours: int, kinds: list[str]) -> None:
-    script = Script(hours * 3600, duplicate=True)
-    script.state = {}
-    script.run(lambda _state: [Event("same")])
-    assert [warning.kind for warning in script.watcher.warnings] == kinds
+def test_something_unusable_gets_a_failed_run_and_holds_up_nothing() -> None:
+    script = Script(1)
+    end = script.run(lambda _state: [Unusable("bad", "has no name"), Event("good")])
+    assert (script.sent, end.outcome) == (["bad", "good"], Outcome.STOPPED)

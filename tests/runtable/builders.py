@@ -254,6 +254,8 @@ class Driver:
         workspace: bool = False,
         holders: tuple[str, ...] = (),
         pausable: bool = False,
+        file: str = "",
+        by: str = "me",
     ) -> Applied:
         """Ask for a run of these instances."""
         return self.say(
@@ -265,7 +267,7 @@ class Driver:
                 job,
                 scheduled_at_ms,
                 origin,
-                "me",
+                by,
                 "a1",
                 request,
                 body,
@@ -282,6 +284,7 @@ class Driver:
                 past,
                 workspace=workspace,
                 holders=holders,
+                file=file,
             ),
             checked=checked,
         )

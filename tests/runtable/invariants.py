@@ -156,7 +156,7 @@ def _check_held(run: Run) -> None:
         return
     where = run.id
     assert run.state is RunState.QUEUED, f"{where}: waits for its place, and is {run.state}"
-    assert run.max_active > 0, f"{where}: waits for its place, and has no limit"
+    assert run.max_active > 0 or run.file, f"{where}: waits for its place, and has no limit"
     assert run.overlap is not Overlap.ALLOW, f"{where}: waits for its place, and has no limit"
     assert not run.ending, f"{where}: being ended, but waits for its place"
     assert all(i.final or i.state is InstanceState.PENDING for i in run.instances), f"{where}: has begun, without place"
@@ -324,6 +324,7 @@ def _places(table: Table) -> list[dict[tuple[str, str], set[str]]]:
 def _check_concurrency(table: Table, fresh: Table) -> None:
     """Check that no job has more active runs than their limits allow, and that no run is held while there is room."""
     assert _places(table) == _places(fresh), "places"
+    assert table.concurrency._of_file == fresh.concurrency._of_file, "runs by file"
     assert table.concurrency.piled == fresh.concurrency.piled, "piled-up runs"
     for job in {(run.project, run.job) for run in table.rows.runs.values()}:
         active, held = table.concurrency.active(job), list(table.concurrency.held(job))
@@ -331,6 +332,8 @@ def _check_concurrency(table: Table, fresh: Table) -> None:
         working = [table.rows.runs[run_id] for run_id in active if not table.rows.runs[run_id].lends]
         most = [run.max_active for run in working if is_limited(run)]
         assert len(most) < len(working) or len(most) <= max(most, default=0), f"{job}: more than its limits allow (R2)"
+        files = [run.file for run in working if run.file]
+        assert len(files) == len(set(files)), f"{job}: two runs work on one file"
         assert Places(table, job).next_held() is None, f"{job}: waits for a place that is free or lent (P1)"
 
 

@@ -25,7 +25,7 @@ from agent.runtable.assignment.suspects import is_delayed
 from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.rows.access_rows import Issuer
 from agent.runtable.rows.agent_rows import LeaseTerms
-from agent.runtable.rows.audit import By
+from agent.runtable.rows.audit import BY_WATCHER, By
 from agent.runtable.rows.catalog_rows import Job, Secret
 from agent.runtable.rows.code_rows import CodeChange
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
@@ -182,6 +182,8 @@ class RunTableMachine(RuleBasedStateMachine):
         told=st.booleans(),
         past=st.booleans(),
         workspace=st.booleans(),
+        file=st.sampled_from(["", "", "a", "a", "b"]),
+        by=st.sampled_from(["me", f"{BY_WATCHER}j--watch"]),
     )
     def submit(
         self,
@@ -194,8 +196,11 @@ class RunTableMachine(RuleBasedStateMachine):
         told: bool,
         past: bool,
         workspace: bool,
+        file: str,
+        by: str,
     ) -> str:
         self.count += 1
+        is_event = origin is Origin.MANUAL and limits[1] in (Overlap.ALLOW, Overlap.QUEUE)
         return self.driver.submit(
             *plans,
             run_id=f"r{self.count}",
@@ -210,7 +215,13 @@ class RunTableMachine(RuleBasedStateMachine):
             wants=WANTS if told else (),
             workspace=workspace,
             past=past,
+            file=file if is_event else "",
+            by=by if is_event else "me",
         ).run_id
+
+    @rule(request=st.sampled_from(["k1", "k2"]), hours=st.integers(0, 3))
+    def renew_a_request(self, request: str, hours: int) -> None:
+        assert self.driver.say(c.RenewRequest(self.driver.now_ms, request, hours * HOUR_MS)).ok
 
     @rule(
         target=runs,

@@ -162,7 +162,7 @@ class Watchers:
         rows = self._context.replica.table.rows
         now_ms = self._context.now_ms()
         keep_ms = rows.limits.request_keep_ms
-        if until_ms < now_ms + keep_ms and rows.level >= levels.RENEWED_KEYS:
+        if until_ms <= now_ms + keep_ms and rows.level >= levels.RENEWED_KEYS:
             await self._context.propose(c.RenewRequest(now_ms, stored_key, keep_ms + keep_ms // RENEWALS))
 
     async def earlier_run(self, key: AttemptKey, sent: WatchRunBody) -> WatchRunAnswer:

@@ -47,13 +47,24 @@ async def test_p2_a_redelivery_gives_the_same_run(tmp_path: Path) -> None:
         await apply(agent)
         await apply(agent, "other")
         both = {"Idempotency-Key": "a", "X-GitHub-Delivery": "b"}
-        keys = [both, {"X-GitHub-Delivery": "b"}, {}]
+        keys = [both, {"X-GitHub-Delivery": "b"}, {"X-Shopify-Webhook-Id": "d"}, {"x-amz-sns-message-id": "e"}]
         first = [(await send(agent, b"null", BEARER | key))[1] for key in keys]
         assert not any(answer["duplicate"] for answer in first)
         for key, answer in zip([both | {"X-GitHub-Delivery": "c"}, *keys[1:]], first, strict=True):
             assert await send(agent, b"null", BEARER | key) == (202, answer | {"duplicate": True})
         assert (await send(agent, b"1", BEARER | both))[1]["code"] == "idempotency_conflict"
         assert not (await send(agent, b"null", BEARER | both, "p/other"))[1]["duplicate"]
+
+
+@in_loop
+async def test_a_request_without_a_key_is_a_new_event_unless_the_job_sets_a_signature(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent)
+        await apply(agent, "signed", "HOOK, signature: {header: X-Signature}")
+        headers = {"X-Signature": signed(b"{}")["X-Hub-Signature-256"]}
+        plain = {(await send(agent, b"{}"))[1]["run_id"] for _ in range(2)}
+        resent = {(await send(agent, b"{}", headers, "p/signed"))[1]["run_id"] for _ in range(2)}
+        assert (len(plain), len(resent)) == (2, 1)
 
 
 @in_loop
@@ -159,7 +170,7 @@ async def test_p2_a_named_id_tells_equal_bodies_apart_and_named_headers_reach_th
         await apply(agent, secret="HOOK, id_header: X-Id, headers: [X-Topic, X-Absent]")
         events = [("1", "create"), ("2 " * 200, "{{ paid }}"), ("1", "repeated"), ("", "a"), ("", "b")]
         answers = [(await send(agent, b"{}", BEARER | {"x-id": key, "x-topic": topic}))[1] for key, topic in events]
-        assert [answer["duplicate"] for answer in answers] == [False, False, True, False, True]
+        assert [answer["duplicate"] for answer in answers] == [False, False, True, False, False]
         shown = await agent.ok("GET", f"/api/v1/runs/{answers[1]['run_id']}")
         assert shown["params"]["headers"] == {"X-Topic": "{{ paid }}", "X-Absent": ""}
         without_id = await agent.ok("GET", f"/api/v1/runs/{answers[3]['run_id']}")

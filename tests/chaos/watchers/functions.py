@@ -56,13 +56,22 @@ def _cursor(source: Messages, process: Process, state: dict[str, int]) -> list[p
 
 def file_of(version: Version) -> File:
     """Return a version as prime's listing would."""
-    path, size, modified_s, changed_s, generation, checksum = astuple(version)
-    return File(path, size, modified_s, str(max(modified_s, changed_s)), changed_s, generation, checksum)
+    path, size, modified_s, changed_s, *others = astuple(version)
+    return File(path, size, modified_s, str(max(modified_s, changed_s)), changed_s, *others)
 
 
-def _listing(folder: Folder, process: Process, pattern: str, exclude: Iterable[str], **_options: object) -> list[File]:
+def _listing(
+    folder: Folder,
+    process: Process,
+    pattern: str,
+    exclude: Iterable[str],
+    enter: Callable[[str], None],
+    **_options: object,
+) -> list[File]:
     parsed = Pattern(pattern)
     matcher = parsed.matcher(exclude)
+    for path in folder.folders:
+        enter(path)
     found = folder.list(process)
     return [file_of(one) for one in found if matcher.takes_path(one.path.removeprefix(f"{parsed.location}/"))]
 

@@ -62,7 +62,7 @@ def _closes_the_generator(watcher: Any, load: Callable[[], Call]) -> End:
 def _remembers_before_the_run(files: FileEvents) -> Iterator[Event | None]:
     for event in _CHECK_FILES(files):
         if event is not None:
-            files._seen.add(bytes.fromhex(event.key.rpartition("@")[2]))
+            files._seen.add({bytes.fromhex(event.key.rpartition("@")[2]): ()})
         yield event
 
 

@@ -46,7 +46,7 @@ class Run:
 
     Attributes:
         event: what its task wrote beside the run's ID; None = no task has run.
-        changes: each time at which it became "unfinished", "success", "failed" or "dismissed", from its commit on.
+        changes: each time at which it became "unfinished", "success", "failed", "skipped" or "dismissed".
     """
 
     changes: list[tuple[float, str]]
@@ -129,12 +129,17 @@ def lost(record: Record) -> list[str]:
 
 def _poison_is_kept(record: Record) -> None:
     """A poison message leaves one failed run without a task, however often it is delivered."""
-    without_task = [run for run in record.runs.values() if run.event is None]
+    without_task = [run for run in record.runs.values() if run.event is None and not _is_replaced(record, run)]
     most = len(record.poison) * (1 + len(record.rewinds))
     if not len(record.rejected) <= len(without_task) <= most:
         raise Broken(POISON, f"{len(without_task)} runs have no task, after {sorted(record.rejected)} were rejected")
     if any(run.changes[-1][1] not in ("failed", "dismissed") for run in without_task):
         raise Broken(POISON, "a run without a task has not failed")
+
+
+def _is_replaced(record: Record, run: Run) -> bool:
+    """Return whether a run was skipped for a newer version of its file. `lost` notices if that one has no run."""
+    return run.changes[-1][1] == "skipped" and bool(record.lasted_s or record.rewinds)
 
 
 def _files_had_settled(record: Record) -> None:

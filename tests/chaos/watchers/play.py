@@ -18,8 +18,8 @@ from agent.runtable.apply import Applied
 from agent.runtable.rows.model import Origin
 from agent.service.watchers import requests
 from prime._contract import VALUES
-from tests.chaos.mutants import patched
-from tests.chaos.watchers import oracle
+from tests.chaos.mutants import Patch, patched
+from tests.chaos.watchers import kernel, oracle
 from tests.chaos.watchers.oracle import Broken, Record, Run
 from tests.chaos.watchers.sources import Folder, Messages
 from tests.chaos.watchers.stories import MINUTE, Fault, Source, Story, Strike, story_of
@@ -88,6 +88,10 @@ class Player:
         source = (Folder if self.story.source is Source.FOLDER else Messages)(self.record, self._now_s, self._rng)
         return source, Workload(self.story.source, source, self._rng, self._note)
 
+    def _kernel(self) -> list[Patch]:
+        """Return what the hosts know about local files."""
+        return kernel.without_files()
+
     def play(self) -> None:
         """Play the story, and then wait until nothing is missing and nothing is reported."""
         story = self.story
@@ -97,7 +101,7 @@ class Player:
         for strike in story.strikes:
             self._at(strike.at_s, partial(self._strike, strike))
         self._at(MINUTE, self._look)
-        with self._simulation.running(), patched(lifetime):
+        with self._simulation.running(), patched([*lifetime, *self._kernel()]):
             try:
                 self._deploy()
                 while not self._has_ended():

@@ -34,6 +34,7 @@ class Remote:
     def __init__(self, record: Record, now_s: Callable[[], float], rng: random.Random) -> None:
         self.record, self.now_s, self.rng = record, now_s, rng
         self.errors = self.hangs = 0
+        self.folders: list[str] = []  # on the agents' hosts
 
     def call(self, reader: Reader) -> None:
         """Wait for the answer to one request. Raises ConnectionError."""
@@ -114,7 +115,8 @@ class Version:
     Attributes:
         modified_s: as its sender set it, or the time of an object's metadata.
         changed_s: the time of a local file's metadata, or of an object's content.
-        generation, checksum: only in a bucket.
+        generation, checksum, storage_class: only in a bucket.
+        inode: only in a folder that tells its files apart by them.
     """
 
     path: str
@@ -123,6 +125,8 @@ class Version:
     changed_s: float
     generation: str = ""
     checksum: str = ""
+    storage_class: str = ""
+    inode: str = ""
 
 
 class Folder(Remote):

@@ -5,14 +5,17 @@ from __future__ import annotations
 import json
 import random
 from collections.abc import Callable
-from datetime import datetime
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
+import prime
+from agent.project.inline_jobs import read_inline_jobs
+from agent.project.keyword_jobs import KeywordJob
+from prime._specs import spec_of
 from tests.chaos.engine import Work
 from tests.chaos.watchers.rows.oracle import name_in
 from tests.chaos.watchers.rows.senders import Inbox
-from tests.chaos.watchers.rows.stories import Job, Plan
+from tests.chaos.watchers.rows.stories import Format, Job, Plan
 from tests.chaos.watchers.stories import Source
 from tests.chaos.watchers.work import WatchEngine, Workload
 
@@ -23,24 +26,50 @@ _TAKES_S: Final = (1, 4, 20, 45)
 Commit = Callable[[], object]
 
 
-def specs(plan: Plan, inbox: Inbox, version: int) -> list[dict[str, object]]:
-    """Return a version of the plan's jobs."""
+def files(plan: Plan, inbox: Inbox, version: int) -> list[dict[str, str]]:
+    """Return a version of the plan's jobs, as `prime job apply` sends them."""
     story = plan.story
-    files: dict[str, object] = {"pattern": f"{inbox.root}/{plan.pattern}", "every": f"{story.every_s:g}s"}
-    files |= {"backlog": story.backlog} | ({"since": SINCE} if plan.has_since else {})
-    files |= {"exclude": "archive"} if plan.archives_below and plan.excludes else {}
-    event = {} if plan.job is Job.FOLDER else {"EVENT": "{{ toJson .params.event }}"}
-    jobs = [_spec(plan, "job", {"files": files}, event | {"VERSION": str(version)}, is_serial=story.serial)]
+    pattern = f"{inbox.root}/{plan.pattern}"
+    keys: dict[str, object] = {"pattern": pattern, "every": f"{story.every_s:g}s", "backlog": story.backlog}
+    keys |= {"since": SINCE} if plan.has_since else {}
+    keys |= {"exclude": "archive"} if plan.archives_below and plan.excludes else {}
+    env = {"VERSION": str(version)} | ({} if plan.job is Job.FOLDER else {"EVENT": "{{ toJson .params.event }}"})
+    jobs = [_file(plan, "job", {"files": pattern if plan.is_bare else keys}, env, is_serial=story.serial)]
     if plan.job is Job.FOLLOWED:
-        jobs.append(_spec(plan, FOLLOWER, {"success": "job"}, {}, is_serial=plan.limits_follower))
+        jobs.append(_file(plan, FOLLOWER, {"success": "job"}, {}, is_serial=plan.limits_follower))
     return jobs
 
 
-def _spec(plan: Plan, name: str, trigger: object, config: dict[str, str], *, is_serial: bool) -> dict[str, object]:
-    behavior = {"retry": {"count": 0}} | ({"max_active_runs": 1} if is_serial else {})
-    task = {"name": "shell", "executor": "process", "config": config | {"SCRIPT": "true"}}
-    spec = {"version": 3, "name": name, "owner": "me", "env": {"WORK": name}, "behavior": behavior}
-    return spec | {"trigger": trigger, "task": task}
+def _function() -> None:
+    """Stand for a job's code, which `Loads` plays."""
+
+
+def _file(plan: Plan, name: str, trigger: object, env: dict[str, str], *, is_serial: bool) -> dict[str, str]:
+    """Return a job in the plan's kind of file. `env` only tells `Loads` what to play."""
+    behavior = ({} if plan.is_bare else {"retry": {"count": 0}}) | ({"max_active_runs": 1} if is_serial else {})
+    keys: dict[str, Any] = {"owner": "me", "trigger": trigger, "env": env | {"WORK": name}} | (
+        {"behavior": behavior} if behavior else {}
+    )
+    match plan.format:
+        case Format.JOB_YAML:
+            task = {"name": "shell", "config": {"SCRIPT": "true"}}
+            text = json.dumps({"version": 3, "name": name, "task": task, **keys})
+            return {"path": f"{name}/job.yaml", "yaml": text}
+        case Format.PRIME_YAML:
+            entries = KeywordJob.of_json({name: {"run": "true", **keys}}).written.entries
+            ((path, job),) = read_inline_jobs(entries)[0].items()
+            assert job.defined.keywords
+            return {"path": path, "yaml": job.defined.keywords.text}
+        case Format.PYTHON:
+            prime.job(name=name, **keys)(_function)
+            spec, _calls = spec_of(prime.DEFINED.pop())
+            return {"path": f"jobs.py#{name}", "yaml": KeywordJob.of_json(spec).text}
+
+
+def _is_same_agent(engine: WatchEngine) -> Callable[[], bool]:
+    """Return a test of whether a host's agent has been running since now."""
+    loop = engine.host.loop
+    return lambda: engine.host.alive and engine.host.loop is loop
 
 
 class Loads(Workload):
@@ -60,21 +89,14 @@ class Loads(Workload):
             commit = partial(self._rebuild, self._all_rows())
         elif (event := json.loads(environment["EVENT"]))["path"] in self._inbox.files:
             rows = [*self._inbox.files[event["path"]].rows]
-            commit = partial(self._load, run_id, event["path"], rows, self._last_check_s(event))
+            commit = partial(self._load, run_id, event["path"], rows, self._inbox.now_s(), _is_same_agent(engine))
         else:
-            self._ledger.failed.add(name_in(event["path"]))
             self.without_file.add(run_id)
             engine.host.later(0.2, engine.exit, work, 1)
             return
-        self._note(f"run {run_id[:8]} starts: {commit.func.__name__}{commit.args}")
+        self._note(f"run {run_id[:8]} starts: {commit.func.__name__}{commit.args[:3]}")
         can_fail = environment["WORK"] != FOLLOWER
         engine.host.later(self._rng.choice(_TAKES_S), self._finish, engine, work, commit, can_fail)
-
-    def _last_check_s(self, event: dict[str, str]) -> float:
-        """Return the time after which only a listing can see a change. An agent checks a local file before its task."""
-        if self._inbox.is_bucket:
-            return datetime.fromisoformat(event["modified"]).timestamp() + 0.001
-        return self._inbox.now_s() - 1
 
     def _finish(self, engine: WatchEngine, work: Work, commit: Commit, can_fail: bool) -> None:
         if work.outcome is not None:
@@ -96,18 +118,20 @@ class Loads(Workload):
     def _rebuild(self, rows: list[str]) -> None:
         self._ledger.table = {"all": rows}
 
-    def _load(self, run_id: str, path: str, rows: list[str], checked_s: float) -> None:
+    def _load(
+        self, run_id: str, path: str, rows: list[str], started_s: float, is_same_agent: Callable[[], bool]
+    ) -> None:
         if self._plan.job is Job.FOLLOWED:
             self._staged[run_id] = rows
             return
         self._ledger.table[run_id if self._plan.job is Job.APPEND else path] = rows
         if self._plan.job is Job.ARCHIVE:
             name = name_in(path)
-            later = [at_s for at_s in self._ledger.changes[name] if at_s > checked_s]
-            if later and name not in self._ledger.swept:
-                self._ledger.swept[name] = later[0], self._inbox.now_s()
+            if any(at_s > started_s for at_s in self._ledger.changes[name]):
+                self._ledger.swept[name] = self._ledger.swept.get(name, True) and is_same_agent()
             folder = self._inbox.root if self._plan.archives_below else self._inbox.top
-            self._inbox.move(path, f"{folder}/archive/{path.rpartition('/')[2]}")
+            below = path.removeprefix(f"{self._inbox.root}/").removeprefix("archive/")
+            self._inbox.move(path, f"{folder}/archive/{below}", by_job=True)
 
     def _bill(self, run_id: str, staged: dict[str, list[str]]) -> None:
         """Append the rows that were staged when the run began, and mark them as billed."""

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from functools import partial
 from typing import Final
 
 from agent.runtable.apply import Applied
-from agent.worker.event_files import EventFiles
-from prime import _file_stalls
-from prime._contract import WARNINGS_FACT
-from prime._file_listing import File
-from tests.chaos.mutants import patched
-from tests.chaos.watchers import functions, play
+from agent.runtable.rows.model import AttemptState, Reason
+from prime._file_events import event_body
+from tests.chaos.mutants import Patch
+from tests.chaos.watchers import functions, kernel, play
 from tests.chaos.watchers.rows import jobs, oracle
-from tests.chaos.watchers.rows.senders import Content, Inbox, Steps
-from tests.chaos.watchers.rows.stories import Plan, plan_of
+from tests.chaos.watchers.rows.senders import Inbox, Steps
+from tests.chaos.watchers.rows.stories import Delivery, Plan, plan_of
 from tests.chaos.watchers.stories import MINUTE
 
 QUIET_S: Final = 3 * MINUTE  # without a change or a run, after which nothing more will happen
@@ -25,26 +22,6 @@ QUIET_S: Final = 3 * MINUTE  # without a change or a run, after which nothing mo
 def outcome_of(seed: int) -> play.Outcome:
     """Play and judge a seed. Never raises: whatever goes wrong is the outcome."""
     return play.judged(Player(plan_of(seed)))
-
-
-class _Writes:
-    """inotify for a simulated inbox."""
-
-    def __init__(self, inbox: Inbox) -> None:
-        self._inbox = inbox
-        self._watched: list[tuple[Content, int]] = []
-
-    def watch(self, path: str) -> int | None:
-        if (content := self._inbox.files.get(path)) is None:
-            return None
-        self._watched.append((content, content.writes))
-        return len(self._watched) - 1
-
-    def forget(self, watch: int) -> None:
-        pass
-
-    def written(self) -> set[int]:
-        return {watch for watch, (content, writes) in enumerate(self._watched) if content.writes > writes}
 
 
 class Player(play.Player):
@@ -58,7 +35,7 @@ class Player(play.Player):
         self._note(str(plan))
 
     def _world(self) -> tuple[Inbox, jobs.Loads]:
-        inbox = Inbox(self.record, self._now_s, self._rng, is_bucket=self.plan.in_bucket)
+        inbox = Inbox(self.record, self._now_s, self._rng, self.plan.place, self.plan.behind_s)
         self._loads = jobs.Loads(self.plan, inbox, self._rng, self._note)
         return inbox, self._loads
 
@@ -70,20 +47,21 @@ class Player(play.Player):
                 if at_s is not None:
                     agenda.at(round(1000 * at_s), partial(self._advance, inbox.send(delivery, is_resend=is_resend)))
             if delivery.edited_s is not None:
-                agenda.at(round(1000 * delivery.edited_s), partial(inbox.edit_metadata, inbox.path_of(delivery)))
+                edit = partial(inbox.edit_metadata, inbox.path_of(delivery), is_rewritten=delivery.is_rewritten)
+                agenda.at(round(1000 * delivery.edited_s), edit)
+            if delivery.by_hand_s is not None:
+                self._at(delivery.by_hand_s, partial(self._run_by_hand, delivery))
+        super().play()
 
-        async def look_at(_files: EventFiles, path: str) -> File | None:
-            return functions.file_of(inbox.version(path)) if path in inbox.files else None
+    def _kernel(self) -> list[Patch]:
+        return kernel.with_files(self._source)
 
-        def ending_of(file: File, size: int, *, may_grow: bool = False) -> bytes | None:
-            if file.path not in inbox.files or (inbox.version(file.path).size != file.size and not may_grow):
-                return None
-            content = inbox.files[file.path]
-            return f"{content.inode} {''.join(content.rows)[:size]}".encode()
-
-        disk = [(_file_stalls, "ending_of", ending_of), (_file_stalls, "Writes", partial(_Writes, inbox))]
-        with patched([(EventFiles, "_look_at", look_at), *disk]):
-            super().play()
+    def _run_by_hand(self, delivery: Delivery) -> None:
+        path = self._source.path_of(delivery)
+        if path in self._source.files:
+            event = event_body(functions.file_of(self._source.version(path)))
+            self._note(f"the operator runs {path}")
+            self._call("submitRun", {"params": {"event": event}}, job="job")
 
     def judge(self) -> Counter[str]:
         """See the base class."""
@@ -106,25 +84,28 @@ class Player(play.Player):
         for run in (finished.run for finished in applied.finished if not finished.run.job.endswith("--watch")):
             self._busy_s = self._now_s()
             for attempt in run.instances[0].attempts:
-                for warning in attempt.facts.get(WARNINGS_FACT, "").splitlines():
-                    self._note(f"warning: {warning}")
+                if attempt.state is AttemptState.SKIPPED or attempt.reason is Reason.EXECUTOR_ERROR:
+                    self._note(f"run {run.id[:8]}: {attempt.message}")
+                    self._ledger.stopped.update(oracle.names_in(attempt.message))
 
     def _deploy(self) -> None:
-        specs = jobs.specs(self.plan, self._source, next(self._numbers))
-        files = [{"path": f"{spec['name']}/job.yaml", "yaml": json.dumps(spec)} for spec in specs]
+        files = jobs.files(self.plan, self._source, next(self._numbers))
         self._call("putProject", {"namespaces": {"n": {}}})
         self._call("applyJobs", {"specs": files}, namespace="n")
 
     def _look(self) -> None:
         """Retry the failed events once the job is mended, except those whose file is gone."""
         self._at(self._now_s() + MINUTE, self._look)
-        failed = {event["run"] for event in self._simulation.problems()["failed_events"]} - self._loads.without_file
+        events = self._simulation.problems()["failed_events"]
+        self._ledger.failed = {name for event in events for name in oracle.names_in(event["event"])}
+        failed = {event["run"] for event in events} - self._loads.without_file
         if not self._work.broken:
             for run_id in sorted(failed):
                 self._call("retryRun", run=run_id)
         listed_s = max((at_s for at_s, _is_first in self._ledger.listings), default=0.0)
         is_working = any(not run.job.endswith("--watch") for run in self._cluster.table.rows.runs.values())
-        if failed or is_working or self._source.now_s() - listed_s > MINUTE:
+        is_waiting = any(one.is_alive and one.watcher.waiting for one in self._work.processes.values())
+        if failed or is_working or is_waiting or self._source.now_s() - listed_s > MINUTE:
             self._busy_s = self._now_s()
 
     def _has_ended(self) -> bool:
