@@ -117,6 +117,7 @@ def sparse(path: Path) -> None:
         ("lib", lambda path: path.with_name(".primeignore").write_text("x", "utf-16"), "lib/.primeignore"),
         ("lib", lambda path: path.with_name(".primeignore").write_text("[z-a]"), "lib/.primeignore"),
         ("lib", lambda path: path.with_name(".primeignore").write_text("*a" * 13), "wildcards"),
+        ("lib", lambda path: path.with_name(".primeignore").write_text("[[:digit:]]*"), "[0-9]"),
         ("lib", lambda path: path.with_name(".primeignore").write_text("x\n" * 20_000), "patterns"),
         ("lib", lambda path: path.with_name(".primeignore").write_text("*"), ".primeignore"),
         ("lib/a.py", lambda path: path.with_name(".primeignore").write_text("*.py"), ".primeignore"),

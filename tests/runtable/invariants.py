@@ -23,7 +23,6 @@ from agent.runtable.rows.model import (
     Instance,
     InstanceState,
     Origin,
-    Overlap,
     Run,
     RunState,
     TableImage,
@@ -156,8 +155,7 @@ def _check_held(run: Run) -> None:
         return
     where = run.id
     assert run.state is RunState.QUEUED, f"{where}: waits for its place, and is {run.state}"
-    assert run.max_active > 0 or run.file, f"{where}: waits for its place, and has no limit"
-    assert run.overlap is not Overlap.ALLOW, f"{where}: waits for its place, and has no limit"
+    assert is_limited(run) or run.file, f"{where}: waits for its place, and has no limit"
     assert not run.ending, f"{where}: being ended, but waits for its place"
     assert all(i.final or i.state is InstanceState.PENDING for i in run.instances), f"{where}: has begun, without place"
 

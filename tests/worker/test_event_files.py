@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,17 +12,16 @@ from typing import Any
 import pytest
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.files.job import parse_job
 from agent.runtable.rows.model import InstanceState, Origin, Reason
 from agent.worker.attempt import EndNote
 from agent.worker.event_files import EventFiles, Obstacle
 from executors.base import Mount
 from prime._file_events import event_body
 from prime._file_listing import local_file
+from tests.migrations.jobs import SQL, parsed
 from tests.runtable.builders import Driver, task
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has inotify")
-JOB = "{version: 3, name: j, owner: me, task: {name: shell, config: {SCRIPT: ls}}, trigger: {files: /inbox}}"
 SUCCESS = EndNote(None, 0, "", 1, 2, {}, None)
 
 
@@ -34,7 +32,7 @@ class Load:
         self.path = folder / "a.csv"
         self.path.write_text("1\n")
         self.event = event_body(local_file(str(self.path)))
-        self.job = replace(parse_job(JOB, "job.yaml").job, allow=allow)
+        self.job = parsed(SQL | {"trigger": {"files": "/inbox"}, "allow": allow})
         driver = Driver().found()
         driver.submit(task("first"), task("second"), origin=origin)
         self.run = driver.run()
