@@ -81,7 +81,7 @@ MUTANTS: Final = {
     "3-state-saved-early": Mutant([(Watcher, "_consume", _saves_before_committing)], oracle.LOST, 2),
     "4-no-backlog": Mutant([(event_room, "why_full", lambda *_arguments: "")], oracle.BACKLOG, 0),
     "8-generator-closed": Mutant([(Watcher, "run", _closes_the_generator)], oracle.EARLY_ACKNOWLEDGEMENT, 17),
-    "file-remembered-early": Mutant([(FileEvents, "check", _remembers_before_the_run)], oracle.LOST, 3),
+    "file-remembered-early": Mutant([(FileEvents, "check", _remembers_before_the_run)], oracle.LOST, 39),
     "silence-ignored": Mutant([(Watcher, "supervise", _ignores_silence)], oracle.FALSE_GREEN, 21),
     "stop-counts-as-recovery": Mutant([(Watcher, "_planned_outcome", _always_succeeds)], oracle.FALSE_RECOVERY, 25),
 }

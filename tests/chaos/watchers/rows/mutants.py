@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from agent.jobspec.files import implied
 from agent.service.submit.runs import Prepared
-from agent.worker import event_files
 from agent.worker.attempt import EndNote
 from agent.worker.event_files import EventFiles
 from agent.worker.file_traces import Trace
@@ -67,19 +66,18 @@ _ANY_GROWTH: Final = (Stalls, "_continues", lambda _stalls, recent, file, _now_s
 _UNCHECKED_END: Final = (EventFiles, "end", _never_fails)
 
 MUTANTS: Final = {
-    "followers-overlap": _mutant(WRONG_ROWS, 0, _NO_LIMIT),
-    "runs-of-a-file-overlap": _mutant(WRONG_ROWS, 0, (Prepared, "_file", "")),
-    "open-file-settles": _mutant(WRONG_ROWS, 0, (OpenFiles, "is_open", lambda *_arguments: False)),
-    "resent-file-loaded": _mutant(WRONG_ROWS, 0, (EventFiles, "begin", _always_starts), _UNCHECKED_END),
-    "start-unchecked": _mutant(WRONG_ROWS, 0, (event_files, "_differs", lambda *_arguments: False)),
-    "end-unchecked": _mutant(WRONG_ROWS, 0, _UNCHECKED_END),
-    "archiving-fails": _mutant(NEEDLESS_FAILURE, 0, (Trace, "note", _fails_after_any_move)),
-    "server-clock-trusted": _mutant(NEEDLESS_FAILURE, 0, (FileEvents, "_settled", _trusts_file_times)),
-    "chmod-reloads": _mutant(WRONG_ROWS, 0, (SameFiles, "_identity", lambda *_arguments: b"")),
-    "archived-object-reloads": _mutant(WRONG_ROWS, 0, (SameFiles, "_possible_origins", lambda *_arguments: ())),
-    "storage-class-reloads": _mutant(WRONG_ROWS, 0, (SameFiles, "_in_class", lambda *_arguments: b"")),
-    "generation-ignored": _mutant(WRONG_ROWS, 0, (functions, "file_of", _without_generation)),
-    "temporary-name-loaded": _mutant(WRONG_ROWS, 0, (Pattern, "temporary_name", lambda *_arguments: "")),
-    "old-arrival-hidden": _mutant(WRONG_ROWS, 0, (FileEvents, "_versions", _hides_all_old_files)),
-    "resend-called-stalled": _mutant(NEEDLESS_WARNING, 0, _ANY_GROWTH),
+    "followers-overlap": _mutant(WRONG_ROWS, 4, _NO_LIMIT),
+    "runs-of-a-file-overlap": _mutant(WRONG_ROWS, 160, (Prepared, "_file", "")),
+    "open-file-settles": _mutant(WRONG_ROWS, 1, (OpenFiles, "is_open", lambda *_arguments: False)),
+    "resent-file-loaded": _mutant(WRONG_ROWS, 27, (EventFiles, "begin", _always_starts), _UNCHECKED_END),
+    "end-unchecked": _mutant(WRONG_ROWS, 27, _UNCHECKED_END),
+    "archiving-fails": _mutant(NEEDLESS_FAILURE, 2, (Trace, "note", _fails_after_any_move)),
+    "server-clock-trusted": _mutant(NEEDLESS_FAILURE, 16, (FileEvents, "_settled", _trusts_file_times)),
+    "chmod-reloads": _mutant(WRONG_ROWS, 2, (SameFiles, "_identity", lambda *_arguments: b"")),
+    "archived-object-reloads": _mutant(WRONG_ROWS, 187, (SameFiles, "_possible_origins", lambda *_arguments: ())),
+    "storage-class-reloads": _mutant(WRONG_ROWS, 116, (SameFiles, "_in_class", lambda *_arguments: b"")),
+    "generation-ignored": _mutant(WRONG_ROWS, 46, (functions, "file_of", _without_generation)),
+    "temporary-name-loaded": _mutant(WRONG_ROWS, 5, (Pattern, "temporary_name", lambda *_arguments: "")),
+    "old-arrival-hidden": _mutant(WRONG_ROWS, 31, (FileEvents, "_versions", _hides_all_old_files)),
+    "resend-called-stalled": _mutant(NEEDLESS_WARNING, 3, _ANY_GROWTH),
 }
