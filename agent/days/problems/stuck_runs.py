@@ -11,7 +11,7 @@ from agent.days.problems.tick_ranges import Timelines
 from agent.lineage.job_keys import applied_job, path_of, schedule_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import InstanceKind, Run
-from agent.runtable.runs.concurrency import is_limited
+from agent.runtable.runs.places import is_limited
 from agent.runtable.table import Table
 
 STUCK_MS: Final = 12 * 3_600_000  # half of the default `queue_timeout`
