@@ -82,10 +82,11 @@ def test_a_daily_report_counts_a_late_file_after_its_warning_is_fixed(shop):
 
     def report(ticks, more=""):
         times = [tick.isoformat() for tick in ticks]
-        return LOAD + REPORT.replace("KEYS", f"times={times}, start={day!r}{more}")
+        return LOAD + REPORT.replace("KEYS", f"times={times}, start={day!r}, behavior=dict(expect_gaps=True){more}")
 
     ticks = [first, now + timedelta(days=30)]
-    assert "[allow: event_dependency]" in shop.apply(report(ticks, ", needs=[load]"))
+    shop.define(report(ticks, ", needs=[load]"))
+    assert "[allow: event_dependency]" in shop("job", "apply", code=4)
     assert "[allow: late_events]" in shop.apply(report(ticks))
     assert "[allow: late_events]" in shop("job", "plan"), "also while the job is unchanged"
     assert "[allow:" not in shop.apply(report(ticks, ', allow=["late_events"]'))
