@@ -27,7 +27,8 @@ SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for whi
 ALIAS: Final = "AssetAlias:"  # before the name of an alias in a condition; the scheme of a URI is lowercase
 PARTITION_KEY: Final = "partition_key"  # a param of partitioned DAGs, and of receivers
 EXTRA: Final = "extra"  # the param of a receiver with the `extra` of its event
-FROM_REST_API: Final = {"from_rest_api": True}  # Airflow adds it to that `extra`
+FROM_REST_API: Final = {"from_rest_api": True}  # Airflow adds it to an `extra` that a request has sent
+IMPORTED_RESULTS_MAX: Final = 500  # in one request of `prime run import --capture` (P12)
 TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook
 QUEUED_AT: Final = "DagRunQueuedAtDeadline"
@@ -77,6 +78,9 @@ class TaskDescription(TypedDict):
     copy_of: str
     inlets: Sequence[str]  # the URIs and aliases whose past events it can read; written only if it has any
     histories: Sequence[str]  # likewise, those whose past events it can add to
+    start_date: str  # this and the next two are written only if they are set
+    end_date: str
+    run_as_user: str
 
 
 class LoopDescription(TypedDict):
@@ -119,7 +123,7 @@ class Layout(TypedDict):
     dags: str
     plugins: str
     files: Sequence[str]
-    keep: Sequence[str] | None
+    keep: Sequence[str] | None  # None = an earlier release stored the job, which may change its deployed files
     scratch: Sequence[str]
     mounts: Mapping[str, str]
     home: str
@@ -145,7 +149,7 @@ class DagDescription(Layout):
     tasks: Mapping[str, TaskDescription]
     loops: Mapping[str, LoopDescription]  # by their groups; this and the later keys are written only if they are set
     deadlines: Sequence[DeadlineTerms]
-    hold_future_runs: bool
+    allowed_run_types: Sequence[str]  # empty = all
     release: Sequence[int]  # of Airflow, such as (3, 4); (MAJOR, 0) if the job did not record it
     publishers: Sequence[str]  # the jobs that publish the events that its assets get from outside
     watcher: WatcherDescription | None  # of such a job, if its events come from a trigger
@@ -216,10 +220,11 @@ def described(written: dict[str, Any]) -> DagDescription:
     """Return the JSON of DAG_FILE with the keys that an earlier release did not write. New keys need a default."""
     later: dict[str, Any] = {"outlets": [], "backoff": None, "operator": None, "past_below": False, "aliases": []}
     later |= {"loop": "", "iteration": 0, "copy_of": "", "inlets": [], "histories": []}
+    later |= {"start_date": "", "end_date": "", "run_as_user": ""}
     tasks = {name: {**later, **one} for name, one in written["tasks"].items()}
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
     layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": [], **LAYOUT_DEFAULTS}
-    features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "hold_future_runs": False}
+    features: dict[str, Any] = {"tags": [], "loops": {}, "deadlines": [], "allowed_run_types": []}
     features |= {"partitioned": "", "publishers": [], "watcher": None, "receives": None}
     features |= {"release": [written["major"], 0]}
     return cast(DagDescription, {"consumers": started, **features, **layout, **written, "tasks": tasks})

@@ -538,13 +538,14 @@ def _state(run: Run, inputs: Inputs) -> StateView:
     window = inputs.window
     params = inputs.bundle.params if inputs.bundle is not None and inputs.major else {}
     shown = (DATES, "data_interval", *(("run_id", "conf") if is_near else ()))
+    started_at_ms, finished_at_ms = run.reported_ms or (run.started_at_ms, run.finished_at_ms)
     return StateView(
         id=run.id if is_near else None,
         major=inputs.major,
         params={name: params[name] for name in shown if params.get(name)},
         created_at=moment(run.created_at_ms),
-        started_at=views.maybe(run.started_at_ms),
-        finished_at=views.maybe(run.finished_at_ms),
+        started_at=views.maybe(started_at_ms),
+        finished_at=views.maybe(finished_at_ms),
         scheduled_at=moment(run.scheduled_at_ms),
         origin=run.origin.value,
         by_task=run.requested_by.startswith(BY_TASK),

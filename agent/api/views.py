@@ -47,6 +47,7 @@ def maybe(at_ms: int | None) -> datetime | None:
 def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
     """Convert a run with its instances and attempts. words: workers' reports that are not in the run table yet."""
     reported = {report.instance: _provisional_state(report) for report in reports}
+    started_at_ms, finished_at_ms = row.reported_ms or (row.started_at_ms, row.finished_at_ms)
     return r.RunView(
         id=row.id,
         family=row.job.removesuffix(f".{row.partition}") if row.partition else None,
@@ -61,8 +62,8 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
         state=row.state,
         reason=row.reason,
         created_at=moment(row.created_at_ms),
-        started_at=maybe(row.started_at_ms),
-        finished_at=maybe(row.finished_at_ms),
+        started_at=maybe(started_at_ms),
+        finished_at=maybe(finished_at_ms),
         deadline_at=moment(row.deadline_ms) if row.begun else None,
         cancelled_by=row.cancelled_by,
         instances=[_instance(row, instance, reported.get(instance.plan.name)) for instance in row.instances],

@@ -603,6 +603,8 @@ class EdgeView(TypedDict, closed=True):
 
 class EnableBody(TypedDict):
     jobs: Sequence[str]
+    skip_paused: NotRequired[bool]
+    ignore_capture: NotRequired[bool]
 
 class EndingScheduleView(TypedDict, closed=True):
     project: str
@@ -855,6 +857,12 @@ class ImportOutcomeView(TypedDict, closed=True):
     kind: Literal["history", "partition", "run", "set", "state"]
     name: str
     result: Literal["imported", "kept", "removed", "unchanged"]
+
+class ImportedResult(TypedDict):
+    scheduled_at: str
+    state: Literal["failed", "success"]
+    started_at: str
+    finished_at: str
 
 Including: TypeAlias = Literal["full_refresh", "name", "older", "stale"]
 
@@ -2076,6 +2084,17 @@ class RunDetailAnswer(TypedDict, closed=True):
 class RunEndEvent(TypedDict, closed=True):
     state: str
 
+class RunImportAnswer(TypedDict, closed=True):
+    imported: int
+    index: int
+
+class RunImportBody(TypedDict):
+    captured_at: str
+    paused: bool
+    running: NotRequired[bool]
+    results: NotRequired[Sequence[ImportedResult]]
+    complete: NotRequired[bool]
+
 class RunPlanAnswer(TypedDict, closed=True):
     refused: str | None
     runs: list[str]
@@ -2212,6 +2231,7 @@ class SecretView(TypedDict, closed=True):
     namespace: str
     updated_at: str
     key: str
+    of_trial: bool
 
 class SecretsView(TypedDict, closed=True):
     secrets: list[SecretView]
@@ -3121,6 +3141,8 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["partitions"], str], body: PartitionsBody, *, key: str = ..., read_s: float | None = ...) -> PartitionsChangedView: ...
     @overload
     def post(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-assets"]], body: AssetImportBody, *, key: str = ..., read_s: float | None = ...) -> AssetImportAnswer: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-runs"]], body: RunImportBody, *, key: str = ..., read_s: float | None = ...) -> RunImportAnswer: ...
     @overload
     def post(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["decision"]], body: DecisionBody, *, key: str = ..., read_s: float | None = ...) -> AcceptedAnswer: ...
     @overload

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from enum import Enum, auto
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import Final, NamedTuple
 
 from agent.jobspec import window_lengths
-from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, ScheduleSpec, WindowSpec
+from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale, WindowSpec
 from agent.jobspec.python_calls import is_dag
-from agent.jobspec.timeline import BEGINNING_MS, Timeline
 from agent.jobspec.window_lengths import with_window_rules
-
-_WEEK_HOURS: Final = 168
 
 
 class Order(Enum):
@@ -38,7 +34,6 @@ class PastKind(Enum):
     EACH_TICK = auto()  # `needs_ticks: all`, `catch_up`, `depends_on_past`, or a window with `on_stale: run`
     PRESUMED_BY_WINDOW = auto()  # only its window suggests that each run writes its own period
     DATED_DAG = auto()  # a DAG with empty intervals, whose logical dates count like windows
-    FREQUENT_DAG = auto()  # such a DAG that is due more often than hourly. Only a backfill runs each of its ticks
     LATEST_BY_DEFAULT = auto()  # it has no window, and no key says what it needs
     REBUILD = auto()  # `needs_ticks: latest`
     CURSOR = auto()  # it has `state`, so each run fetches what the earlier ones have left
@@ -61,7 +56,7 @@ class PastKind(Enum):
     @cached_property
     def is_dated(self) -> bool:
         """Whether it is a DAG whose logical dates count like windows, so that a backfill runs each of its ticks."""
-        return self in (PastKind.DATED_DAG, PastKind.FREQUENT_DAG)
+        return self is PastKind.DATED_DAG
 
     @property
     def may_need_older(self) -> bool:
@@ -86,7 +81,6 @@ _RULES: Final = {
     PastKind.EACH_TICK: _Rules(False, Order.ANY, ReadThrough.NO_READER),
     PastKind.PRESUMED_BY_WINDOW: _Rules(False, Order.BY_OPTION, ReadThrough.NO_READER),
     PastKind.DATED_DAG: _Rules(False, Order.BY_OPTION, ReadThrough.NO_READER),
-    PastKind.FREQUENT_DAG: _Rules(True, Order.BY_OPTION, ReadThrough.NO_READER),
     PastKind.LATEST_BY_DEFAULT: _Rules(True, Order.STRICT, ReadThrough.WINDOWED_READERS),
     PastKind.REBUILD: _Rules(True, Order.STRICT, ReadThrough.ALL_READERS),
     PastKind.CURSOR: _Rules(True, Order.STRICT, ReadThrough.NO_READER),
@@ -107,7 +101,7 @@ def past_kind(job: JobSpec, preset: WindowSpec | None = None) -> PastKind:
         repeats_old_ticks = behavior.when_stale is OnStale.RUN  # so its author knows that they are safe to run
         return PastKind.EACH_TICK if repeats_old_ticks else PastKind.PRESUMED_BY_WINDOW
     if job.schedule.interval and is_dag(job):
-        return PastKind.FREQUENT_DAG if _is_frequent(job.schedule) else PastKind.DATED_DAG
+        return PastKind.DATED_DAG
     return PastKind.LATEST_BY_DEFAULT
 
 
@@ -120,11 +114,3 @@ def followed_input(project: str, job: JobSpec) -> str:
     """Return the name of the job that a job runs after, if it also takes the value of that job. Else ""."""
     followed = job.schedule.after.removeprefix(f"{project}/")
     return followed if followed in (job.inputs or ()) else ""
-
-
-@lru_cache(maxsize=4096)
-def _is_frequent(schedule: ScheduleSpec) -> bool:
-    """Return whether a schedule is due more often than hourly, in its first week."""
-    timeline = Timeline.of(replace(schedule, end_date=""))
-    first_ms = timeline.next_ms(BEGINNING_MS) or 0
-    return timeline.count(first_ms, first_ms + _WEEK_HOURS * 3_600_000) > _WEEK_HOURS

@@ -29,6 +29,7 @@ from agent.jobspec.window_lengths import has_length
 from agent.jobspec.workdir import has_workspace, supports_workdir
 from agent.migrations.old_attempts import may_leave_processes, may_mask_artifacts
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
+from agent.migrations.old_dags import may_ignore_dag_settings
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
 from agent.migrations.old_files import has_caret, may_edit_event_file, with_literal_carets
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
@@ -390,6 +391,13 @@ _OF_LEVEL_27: Final = (
         "a run without a window is rejected if its task reads both ends of the window",
         "pass --from and --to, or set `allow: [empty_window]`",
         _may_read_an_empty_window,
+    ),
+    Change(
+        "dags_follow_airflow",
+        "a DAG's deadlines, allowed_run_types, and its tasks' dates and run_as_user take effect, "
+        "and a task with downstream tasks fails if it changes a deployed file",
+        "remove the arguments that you do not want, and list such a file in airflow.scratch",
+        may_ignore_dag_settings,
     ),
     Change(
         "verbatim_percent",

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from agent.migrations import released
+from agent.migrations import old_dags, released
 from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import TableRead
 from agent.runtable.table import Table
@@ -27,6 +27,7 @@ def upgrade(table: Table) -> None:
     """Migrate the rows after the entry that raised the level. It reads only the table, so all agents agree."""
     table.rows.limits = replace(table.rows.limits, mask_secrets=True)
     _fill_reads(table)
+    old_dags.close_forgotten_ticks(table)
     table.recount()  # the fields in `later_fields.py` count from here on
 
 

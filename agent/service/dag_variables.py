@@ -5,16 +5,20 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.errors import Refusal
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.python_calls import step_kind
 from agent.rendering.external_secrets import ExternalSecret
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import secret_key
 from agent.runtable.rows.model import Run
 from agent.security.keyring import SecretError
 from agent.service.context import Context, SuppressRefusal
 from agent.service.jobs.catalog import sealed_secret
+from agent.service.schedules.captured_status import before_takeover, handed_back_ms
 from prime._dag_contract import CONNECTION, VARIABLE
 
 COUNT_MAX: Final = 1000  # of a namespace's Variables (P12): each task has all of them in its environment
@@ -42,6 +46,14 @@ def stored_key(context: Context, project: str, namespace: str, name: str) -> str
     secrets = context.replica.table.rows.secrets
     places = (secret_key(project, own, name) for own in (namespace, ""))
     return next((secrets[place].key for place in places if place in secrets), "")
+
+
+def is_of_trial(context: Context, project: str, namespace: str, name: str) -> bool:
+    """Return whether a secret was last written by a DAG that has never been enabled."""
+    table = context.replica.table
+    secret = table.rows.secrets.get(secret_key(project, namespace, name))
+    off = before_takeover(table, project, secret.job) if secret is not None and secret.job else None
+    return off is not None and handed_back_ms(off) is None
 
 
 async def keys(context: Context, run: Run) -> dict[str, str]:
@@ -82,6 +94,8 @@ async def _write(context: Context, run: Run, name: str, value: str | None, key: 
         raise Refusal("not_allowed", text, 403)
     if value is not None:
         secret = sealed_secret(context, run.project, run.namespace, name, value, key)
+        if table.rows.level >= levels.VARIABLE_WRITERS:
+            secret = replace(secret, job=run.job)
         _check_room(context, run, name, len(secret.ciphertext))
         await context.propose(
             c.PutSecret(secret.updated_at_ms, run.project, run.namespace, name, secret, unblocks=False)

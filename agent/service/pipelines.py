@@ -41,6 +41,7 @@ from agent.service.submit.gates import run_gates, upstreams_of
 from agent.service.submit.overrides import audited_together, require_user
 from agent.service.submit.param_problems import needing_defaults
 from agent.service.submit.pipeline_params import params_by_job, refuse_ambiguous
+from agent.service.submit.run_types import MANUAL, refuse_run_type
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
@@ -245,7 +246,9 @@ class Pipelines:
         blob = await self._catalog.job_blob(row)
         with naming_job(project, name):
             scope = namespace_scope(project, row.namespace)
-            return await self._runs.prepare(project, row.namespace, blob, request, at, scope)
+            prepared = await self._runs.prepare(project, row.namespace, blob, request, at, scope)
+            await refuse_run_type(self._context, prepared.bundle, MANUAL)
+            return prepared
 
     async def _check_inputs(self, bundle: bundles.Bundle, keys: Sequence[JobKey], at_ms: int) -> None:
         """Raise Refusal if a job reads the values of several ticks of another one, which has only one run here."""

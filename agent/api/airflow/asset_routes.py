@@ -67,7 +67,11 @@ async def _show_dataset(request: web.Request, asked: inputs.OneQuery) -> Item:
 
 
 async def _post(
-    request: web.Request, sent: Request, wanted: int | str, extra: Mapping[str, Any], partition_key: str | None = None
+    request: web.Request,
+    sent: Request,
+    wanted: int | str,
+    extra: Mapping[str, Any] | None,
+    partition_key: str | None = None,
 ) -> Item:
     asset = await _asset(request, wanted)
     event = PostedEvent(
@@ -78,7 +82,7 @@ async def _post(
 
 
 async def _post_asset_event(request: web.Request, sent: inputs.AssetEventBody) -> Item:
-    return views.as_sent(await _post(request, sent, sent.asset_id, sent.extra or {}, sent.partition_key), 2)
+    return views.as_sent(await _post(request, sent, sent.asset_id, sent.extra, sent.partition_key), 2)
 
 
 async def _post_dataset_event(request: web.Request, sent: inputs.DatasetEventBody) -> Item:

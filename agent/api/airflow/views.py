@@ -165,7 +165,7 @@ def asset_event(one: ExternalAsset, event: PostedEvent, run: Run) -> Item:
         **dict.fromkeys(("uri", "dataset_uri"), one.uri),
         "name": one.name,
         "group": one.group,
-        "extra": {**event.extra, **FROM_REST_API},
+        "extra": {} if event.extra is None else {**event.extra, **FROM_REST_API},
         **dict.fromkeys(("source_dag_id", "source_run_id", "source_task_id")),
         "source_map_index": -1,
         "created_dagruns": [],

@@ -1,4 +1,4 @@
-"""Routes that load a DAG's asset state and events from Airflow."""
+"""Routes that load a DAG's results, asset state and events from Airflow."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from agent.api.server.routing import Routes, Within, catch_up, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.context import COMMAND_BYTES_MAX
 from agent.service.dags.asset_imports import AssetImportBody, AssetImports, DagAssetsView, ImportOutcomeView
+from agent.service.dags.run_imports import RunImportBody, RunImports
 
 _PATH: Final = "/api/v1/projects/{project}/jobs/{job}/imported-assets"
 ROUTES: Final = Routes()
@@ -24,11 +25,24 @@ class AssetImportAnswer(s.View, frozen=True):
     index: int
 
 
+class RunImportAnswer(s.View, frozen=True):
+    """How many of the results were new, and the log index from which all agents have them."""
+
+    imported: int
+    index: int
+
+
 def _imports(request: web.Request) -> AssetImports:
     """Return the use cases. Few agents need them, so they are loaded with these routes."""
     service = context_of(request).service
     return AssetImports(
-        service.context, service.catalog, service.dags, service.dag_runs, service.runs, service.run_actions
+        service.context,
+        service.catalog,
+        service.dags,
+        service.dag_runs,
+        service.runs,
+        service.run_actions,
+        service.queries,
     )
 
 
@@ -45,3 +59,21 @@ async def _load(request: web.Request, sent: AssetImportBody) -> AssetImportAnswe
     await catch_up(context_of(request).service.context.replica)
     outcomes = await _imports(request).load(info["project"], info["job"], sent, caller(request))
     return AssetImportAnswer(outcomes=outcomes, index=context_of(request).service.context.replica.table.rows.index)
+
+
+@ROUTES.add(
+    "POST",
+    "/api/v1/projects/{project}/jobs/{job}/imported-runs",
+    "importRuns",
+    Role.USER,
+    Within.JOB,
+    refusals=(409, 422),
+)
+async def _load_runs(request: web.Request, sent: RunImportBody) -> RunImportAnswer:
+    """Import a DAG's results from Airflow, and whether Airflow still runs it."""
+    info = request.match_info
+    service = context_of(request).service
+    await catch_up(service.context.replica)
+    imports = RunImports(service.context, service.catalog, service.queries, service.runs)
+    imported = await imports.load(info["project"], info["job"], sent, caller(request))
+    return RunImportAnswer(imported=imported, index=service.context.replica.table.rows.index)

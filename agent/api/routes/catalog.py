@@ -312,8 +312,14 @@ async def _list_secrets(request: web.Request, _parameters: s.ReadQuery) -> c.Sec
     rights = caller(request).rights
 
     def view(namespace: str, name: str, at_ms: int) -> c.SecretView:
-        key = dag_variables.stored_key(context_of(request).service.context, project, namespace, name)
-        return c.SecretView(name=name, namespace=namespace, updated_at=moment(at_ms), key=key or msgspec.UNSET)
+        place = context_of(request).service.context, project, namespace, name
+        return c.SecretView(
+            name=name,
+            namespace=namespace,
+            updated_at=moment(at_ms),
+            key=dag_variables.stored_key(*place) or msgspec.UNSET,
+            of_trial=dag_variables.is_of_trial(*place) or msgspec.UNSET,
+        )
 
     return c.SecretsView(
         secrets=[

@@ -94,7 +94,8 @@ async def _of_day(request: web.Request, days: JobWindows, day: date) -> list[c.D
 async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:
     """Enable schedules atomically."""
     schedules = context_of(request).service.schedules
-    return views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request)))
+    options = {"skip_paused": sent.skip_paused, "ignore_capture": sent.ignore_capture}
+    return views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request), **options))
 
 
 @ROUTES.operate(f"{_P}/schedules/disable", "disableSchedules", Within.JOBS, refusals=(409, 422))

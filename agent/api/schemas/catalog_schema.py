@@ -284,12 +284,17 @@ class PluginsView(View, frozen=True):
 
 
 class SecretView(View, frozen=True):
-    """A secret without its value, which the API never returns. `key`: as in `SecretBody`, if it has one."""
+    """A secret without its value, which the API never returns.
+
+    - `key`: as in `SecretBody`, if it has one.
+    - `of_trial`: present if it is a Variable that a DAG has set before it was taken over from Airflow.
+    """
 
     name: str
     namespace: str
     updated_at: datetime
     key: str | msgspec.UnsetType = msgspec.UNSET
+    of_trial: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class ExternalSecretView(View, frozen=True):

@@ -14,9 +14,15 @@ JobNames = Annotated[list[Name], msgspec.Meta(min_length=1, max_length=10_000)]
 
 
 class EnableBody(Request, frozen=True):
-    """Jobs whose schedules run from now on, all or none."""
+    """Jobs whose schedules run from now on, all or none.
+
+    - `skip_paused`: leave out the DAGs that were paused in every imported capture of Airflow.
+    - `ignore_capture`: also take over the DAGs that the newest imported capture shows unpaused or running.
+    """
 
     jobs: JobNames
+    skip_paused: bool = False
+    ignore_capture: bool = False
 
 
 class DisableBody(Request, frozen=True):

@@ -279,19 +279,24 @@ def import_secrets(
     place = f"{project}{'/' + namespace if namespace else ''}"
     click.echo(f"set {count(len(values), 'secret')} in {place}: {listed(list(values)) or 'none'}")
     if keys and not namespace:
-        _note_overridden(client, project, values)
+        _resolve_overrides(client, project, values)
     if left_out:
         fail(f"skipped {count(left_out, 'value')}; fix the errors in Airflow and capture again", RUN_FAILED)
 
 
-def _note_overridden(client: api.Client, project: str, names: Collection[str]) -> None:
-    """Warn of the namespaces that keep a value of their own, as after `Variable.set` in a task."""
+def _resolve_overrides(client: api.Client, project: str, names: Collection[str]) -> None:
+    """Delete the values with which trial runs have overridden some imported secrets, and warn of other overrides."""
     for row in client.get(("projects", project, "secrets"))["secrets"]:
-        if row["namespace"] and row["name"] in names:
+        if not row["namespace"] or row["name"] not in names:
+            continue
+        if row.get("of_trial"):
+            client.delete(("projects", project, "secrets", row["name"]), namespace=row["namespace"])
+            click.echo(f"replaced the value of {row['name']} that a trial run had set in {row['namespace']}")
+        else:
             formatting.note(
                 f"warning: namespace {row['namespace']} overrides {row['name']} with a value from {row['updated_at']}, "
                 "which its jobs continue to use. Keep that value if your DAGs already run on prime, because a task may "
-                "have saved a newer position in it. If it is left over from a trial, discard it with "
+                "have saved a newer position in it. Otherwise discard it with "
                 f"`prime secret delete {row['name']} --namespace {row['namespace']}`"
             )
 

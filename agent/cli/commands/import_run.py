@@ -24,7 +24,7 @@ from agent.cli.terminal import formatting
 @click.option("--at", help="The run's scheduled time (RFC 3339).", type=TIME)
 @day_option
 @click.option("--state", type=click.Choice(IMPORTED_STATES), help="The run's result. Required without --capture.")
-@capture_option("Import each DAG's last scheduled success, asset state and asset events, or only those of JOB.")
+@capture_option("Import each DAG's scheduled results, asset state and asset events, or only those of JOB.")
 @project_option
 @format_option
 @online
@@ -43,11 +43,11 @@ def import_run(
     wins.
     """
     if capture is not None:
-        from agent.cli.project.last_successes import import_successes
+        from agent.cli.project.captured_runs import import_capture
 
         if at or day or state:
             fail("--capture supplies the times and states of its runs; omit --at, --day and --state", USAGE)
-        import_successes(client, project_name(project), capture, job)
+        import_capture(client, project_name(project), capture, job)
         return
     if job is None or state is None:
         fail("expected JOB and --state, or --capture FILE", USAGE)

@@ -205,6 +205,7 @@ def _ticks_of(tick: api.TickView | api.TickRangeView) -> str:
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
 @click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
 @click.option("--namespace", help="With --all: filter by namespace.")
+@click.option("--ignore-capture", is_flag=True, help="Enable DAGs that the imported capture shows unpaused or running.")
 @partitions_option
 @project_option
 @online
@@ -214,18 +215,21 @@ def enable(
     *,
     every: bool,
     namespace: str | None,
+    ignore_capture: bool,
     partitions: list[str],
     project: str | None,
 ) -> None:
     """Enable job schedules and unpause DAGs.
 
     This also takes over jobs from another scheduler. They start at their next tick or, with catch_up, after the last
-    run that scheduler reported.
+    run that scheduler reported. A DAG without catchup first runs the latest tick since that run. --all leaves out DAGs
+    that were paused in every imported capture of Airflow.
     """
     project = project_name(project)
     url: Final = ("projects", project, "schedules", "enable")
     names = _selected(client, project, names, namespace, partitions, every=every)
-    _change("enable", names, lambda jobs: client.post(url, {"jobs": jobs}))
+    body: api.EnableBody = {"jobs": (), "skip_paused": every, "ignore_capture": ignore_capture}
+    _change("enable", names, lambda jobs: client.post(url, {**body, "jobs": jobs}))
 
 
 @click.command(cls=Command)

@@ -26,10 +26,6 @@ _SUBJECTS: Final = {
     "set": "the incomplete set with {}",
     "partition": "the pending partition {}",
 }
-_CURE_FOR_KEPT_STATE: Final = (
-    "if that was only a trial, run a task that sets Airflow's values in `asset_state_store`, "
-    "as shown in docs/reference/airflow-projects.md#replace-the-state-of-a-trial-run"
-)
 
 
 class AssetImport:
@@ -38,7 +34,7 @@ class AssetImport:
     Attributes:
         outcomes: the agent's result for each part, with its `dag`.
         left_behind: a sentence for each thing that was not imported.
-        has_failed: the agent refused something that it should have been able to import.
+        failed: the DAGs for which the agent refused something that it should have been able to import.
     """
 
     def __init__(self, client: api.Client, project: str, capture: Capture) -> None:
@@ -52,11 +48,11 @@ class AssetImport:
         self._seen_dags: set[str] = set()
         self.outcomes: list[dict[str, Any]] = []
         self.left_behind: list[str] = []
-        self.has_failed = False
+        self.failed: set[str] = set()
 
     def run(self, dags: Mapping[str, CapturedDag]) -> None:
         """Import the assets of some applied DAGs."""
-        if self._assets == Assets():
+        if self._capture.assets is None:
             return
         refused: dict[str, list[str]] = {}  # the DAGs for each reason
         for dag_id, dag in dags.items():
@@ -67,7 +63,7 @@ class AssetImport:
                 refused.setdefault(refusal.detail, []).append(dag_id)
         for reason, dag_ids in refused.items():
             self._leave(f"the assets of {listed(dag_ids, 20)} were not all imported: {reason}")
-        self.has_failed = bool(refused)
+        self.failed = {dag_id for dag_ids in refused.values() for dag_id in dag_ids}
 
     def unused(self) -> Iterator[str]:
         """Yield a sentence for what no applied DAG could take, after all of them were imported."""
@@ -209,8 +205,7 @@ def _why_kept(dag_id: str, kind: str, name: str) -> str:
         cure = f"to process them, use `prime run retry {name}`"
         return f"events still wait for {dag_id} in Airflow, but their run on prime was cancelled; {cure}"
     subject = _SUBJECTS[kind].format(name)
-    text = f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime"
-    return f"{text}; {_CURE_FOR_KEPT_STATE}" if kind == "state" else text
+    return f"{subject} was not imported for {dag_id}, because it has been written or deleted on prime"
 
 
 def _names(events: Iterable[CapturedEvent]) -> Iterator[str]:

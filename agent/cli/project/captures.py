@@ -139,7 +139,7 @@ def last_steps(file: Path, active: list[str]) -> list[str]:
         enable = f"next: take them over with `prime job enable {' '.join(map(job_name, active))}`"
     return [
         *steps,
-        f"next: import their last successes and asset state with `prime run import --capture {name}`",
+        f"next: import their results and asset state with `prime run import --capture {name}`",
         enable,
         f"next: delete the passwords with `rm {name}`",
     ]

@@ -11,8 +11,10 @@ from typing import Final
 
 from agent.cli import api
 from agent.cli.terminal import formatting
-from agent.client.errors import ClientError, Refused
+from agent.client.errors import ClientError, Refused, suppress_refused
+from agent.project.airflow.facts import Facts
 from agent.project.airflow.imports import DagImport, Imported
+from agent.project.airflow.rejections import AssetUse
 from agent.project.children import ChildFailed
 from agent.project.folder import FolderJob, JobOnDisk
 from agent.project.jobs_files import as_yaml
@@ -28,7 +30,22 @@ def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: 
     imported = _import(client, project, order, is_plan=is_plan)
     cluster = client.get(("cluster",))
     hosts = sum("process" in agent["executors"] for agent in cluster["agents"])
-    return replace(imported, has_several_hosts=hosts > 1)
+    return replace(imported, has_several_hosts=hosts > 1, missing=_missing(client, project, order, imported.facts))
+
+
+def _missing(client: api.Client, project: str, order: DagImport, facts: Facts | None) -> dict[str, AssetUse]:
+    """Return the assets of the applied DAGs that may be in a file which cannot be imported. Their jobs stay."""
+    missing: dict[str, AssetUse] = {}
+    if facts is None or not facts.errors:
+        return missing
+    found = {dag.job for dag in facts.dags}
+    with suppress_refused(HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):  # a new namespace, or another team's
+        for job in client.get(("projects", project, "namespaces", order.namespace, "jobs"))["jobs"]:
+            if job["dag"] and job["name"] not in found:
+                uses = client.get(("projects", project, "jobs", job["name"], "imported-assets"))
+                needed = frozenset((*uses["awaited"], *uses["histories"]))
+                missing[job["name"]] = AssetUse(needed, frozenset(uses["outlets"]))
+    return missing
 
 
 def _import(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:

@@ -151,9 +151,6 @@ def _keys(setup: Setup, layout: Layout, packages: Packages, files: list[str]) ->
     if _gets_workspace(setup):
         yield "workspace: true".ljust(31) + " # a run's tasks stay on one agent and share its /tmp"
         yield "shared_home: true".ljust(31) + " # they also share the files that they write in Airflow's home"
-    yield "hold_future_runs: true".ljust(31) + " # a run that is triggered for the future waits"
-    yield "deadlines: true".ljust(31) + " # call the callbacks of missed deadlines"
-    yield "external_assets: []".ljust(31) + " # these assets, and any without a producer, accept events over HTTP"
     if files:
         yield f"files: {_list(files)}"
 

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import REFUSED, RUN_FAILED, USAGE, count, fail, listed, problem_view, show_problems
 from agent.cli.connection.own_namespaces import Own, own_namespaces
-from agent.cli.project.detached_dags import detached_dag_warnings
 from agent.cli.project.environment import refuse_unused
 from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
@@ -177,8 +176,6 @@ def read_jobs(
         _refuse_errors(selection, where)  # they can be reported without an agent
         raise
     _refuse_errors(selection, where)
-    for text in detached_dag_warnings(client, folder.valid_project.name, folder.dags):
-        formatting.note(text)
     return selection
 
 

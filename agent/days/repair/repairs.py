@@ -47,6 +47,7 @@ from agent.service.context import Context, RunRequest, one_line, retry_on
 from agent.service.data_days import DaySpan
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
+from agent.service.submit.run_types import BACKFILL, refuse_run_type
 from agent.service.submit.runs import MINTED_KEEP_MS, Runs, check_request, request_key
 from agent.util.pacing import in_slices
 from agent.util.text import listed
@@ -154,6 +155,9 @@ class Repairs:
         plan.notes += notes_on_approvals(plan)
         await plan_batches(self._context, self._catalog, plan, request.rules)
         if request.backfill is not None:
+            for job in plan.jobs.values():
+                if job.prepared is not None and job.ticks_to_run:
+                    await refuse_run_type(self._context, job.prepared.bundle, BACKFILL)
             plan.notes += notes_on_limits(finder.table, plan, request.parallel)
         return plan, finder
 

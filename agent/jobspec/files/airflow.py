@@ -18,6 +18,16 @@ from prime._dag_contract import BASE64, CONNECTION, VARIABLE, secret_of_file, so
 HOME: Final = "/opt/airflow"
 SECRET_FILES_MAX: Final = 50  # P12
 _SECRET_NAME: Final = re.compile(r"[A-Za-z_]\w{0,99}", re.ASCII)
+_ALWAYS_TRUE: Final = {
+    "exact_context": (
+        "DAGs always get Airflow's context",
+        "check code that reads dag_run.run_type, or `ds` in an Airflow 3 run on assets "
+        "(docs/reference/airflow.md#the-task-context)",
+    ),
+    "deadlines": ("the callbacks of missed deadlines are always called", "remove any deadline that you do not want"),
+    "hold_future_runs": ("a run that is triggered for the future always waits", "trigger runs without a future date"),
+}
+"""The keys that only name the default. Each has the reason, and what to do instead of setting it to false."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,10 +43,8 @@ class AirflowConfig:
         home: AIRFLOW_HOME, if there are mounts.
         image: has Airflow and all packages, and runs the import and the tasks.
         queues: the `queue` of a task counts.
-        deadlines: the callbacks of missed deadlines are called.
-        hold_future_runs: a run that a task triggers for the future waits until then.
         external_assets: the names or URIs of assets that accept events from the REST API, in addition to those without
-            a producer. None = the project does not have the key, so no asset accepts them.
+            a producer.
         workspace: the default of `behavior.workspace` for its DAGs; None = the project does not have the key.
         shared_home: the tasks of a run with a workspace have one copy of the home and the mounts.
         secret_files: for each path that tasks see, the name of the secret with its content. BASE64 can precede it.
@@ -55,9 +63,7 @@ class AirflowConfig:
     home: str = HOME
     image: str = ""
     queues: bool = False
-    deadlines: bool = False
-    hold_future_runs: bool = False
-    external_assets: tuple[str, ...] | None = None
+    external_assets: tuple[str, ...] = ()
     workspace: bool | None = None
     shared_home: bool = False
     secret_files: dict[str, str] = field(default_factory=dict)
@@ -133,20 +139,15 @@ def read_airflow(reader: Reader) -> AirflowConfig:
         home=home,
         image=image,
         queues=reader.boolean("queues", False),
-        deadlines=reader.boolean("deadlines", False),
-        hold_future_runs=reader.boolean("hold_future_runs", False),
-        external_assets=reader.strings("external_assets") if reader.has("external_assets") else None,
+        external_assets=reader.strings("external_assets"),
         workspace=reader.boolean("workspace", False) if reader.has("workspace") else None,
         shared_home=reader.boolean("shared_home", False),
         secret_files=_secret_files(reader),
         upgraded_from=reader.string("upgraded_from", ""),
     )
-    if not reader.boolean("exact_context", True):
-        hint = (
-            "remove the key, and check code that reads dag_run.run_type, or `ds` in an Airflow 3 run on assets "
-            "(docs/reference/airflow.md#the-task-context)"
-        )
-        reader.problem("exact_context", "cannot be false, because DAGs always get Airflow's context", hint=hint)
+    for key, (reason, cure) in _ALWAYS_TRUE.items():
+        if not reader.boolean(key, True):
+            reader.problem(key, f"cannot be false, because {reason}", hint=f"remove the key, and {cure}")
     if config.workspace and "WORKSPACE" in config.env:
         reader.problem("workspace", "sets WORKSPACE, which `env` also defines; rename your variable")
     if config.shared_home and not config.workspace:

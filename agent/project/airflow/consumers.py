@@ -25,6 +25,11 @@ class Consumer(msgspec.Struct, frozen=True, omit_defaults=True):
     producers: tuple[tuple[str, str], ...]
     partitioned: bool = False
 
+    @property
+    def needs_sets(self) -> bool:
+        """Whether its producers must know each other, to tell when a set of updates is complete."""
+        return not self.partitioned and _needs_sets(self.condition)
+
 
 def consumers_of(dags: Sequence[Dag]) -> dict[str, Consumer]:
     """Return those of a namespace's DAGs that run on assets, by their ids."""

@@ -19,6 +19,7 @@ from agent.project.airflow.image_paths import path_warnings
 from agent.project.airflow.imports import DagImport, Imported
 from agent.project.airflow.jobs import Translation, defaults_of, secrets_read
 from agent.project.airflow.receivers import Receiver
+from agent.project.airflow.rejections import AssetUse, linked_refusals, use_of
 from agent.project.airflow.settings import setting_warnings
 from agent.project.airflow.surroundings import surroundings_of
 from agent.project.children import ChildFailed
@@ -125,17 +126,61 @@ class _Links:
         publishers = watchers.publishers_of(dags)
         dags = [*dags, *publishers]
         names = order.source.external_assets
-        external = [] if names is None else receivers.receivers_of(order.namespace, dags, names)
+        external = receivers.receivers_of(order.namespace, dags, names)
         consumers = consumers_of([*dags, *external])
         awaited = {name for one in consumers.values() for name in one.assets}
         producers = {name: dag for dag in dags for task in dag.tasks.values() for name in updated_by(task, awaited)}
-        producers |= receivers.declared(external, names or ())
+        producers |= receivers.declared(external, names)
         return cls(publishers, external, consumers, producers, histories_of(dags) if version.startswith("3.") else None)
 
     @property
     def generated(self) -> list[watchers.Publisher | Receiver]:
         """The made-up DAGs."""
         return [*self.publishers, *self.receivers]
+
+
+@dataclass(frozen=True, slots=True)
+class _Parts:
+    """What the jobs of a namespace's DAGs are made from. unsure: the files that are not checked."""
+
+    order: DagImport
+    facts: Facts
+    parents: Parents
+    unsure: set[str]
+
+    def above(self, dag: Dag) -> tuple[tuple[str, str], ...]:
+        """Return the files whose keys the jobs of a DAG inherit."""
+        file = _file_of(dag, self.order.source)
+        return (*self.parents(file), (f"{file}#{dag.job}", defaults_of(self.order.source)))
+
+    def jobs(self, dag: Dag, links: _Links) -> tuple[list[Defined], list[str]]:
+        """Return the result of `_jobs` for a DAG."""
+        order = self.order
+        above = self.above(dag)
+        own = loops.unrolled(findings.as_honoured(dag, order.source))
+        hosted = (one for one in links.generated if one.host.dag_id == dag.dag_id)
+        translations = [_translation(one, order, self.facts, above, links) for one in (own, *hosted)]
+        return _jobs(translations, order.namespace, _file_of(dag, order.source), above)
+
+
+def _accepted(
+    parts: _Parts, refusals: dict[str, list[str]], missing: Mapping[str, AssetUse]
+) -> tuple[_Links, dict[str, list[Defined]]]:
+    """Return the links and the jobs of the DAGs that can be applied together, and add the others to `refusals`."""
+    facts = parts.facts
+    while True:
+        accepted = [dag for dag in facts.dags if not refusals[dag.dag_id]]
+        links = _Links.of([*map(loops.unrolled, accepted)], facts.version, parts.order)
+        has_histories = links.histories is not None
+        uses = {dag.dag_id: use_of(dag, has_histories=has_histories) for dag in facts.dags if refusals[dag.dag_id]}
+        linked = linked_refusals({**missing, **uses}, accepted, links.generated, links.consumers)
+        further = {dag_id: [text] for dag_id, text in linked.items()}
+        if not further:
+            made = {dag.dag_id: parts.jobs(dag, links) for dag in accepted if parts.unsure.isdisjoint(dag.sources)}
+            further = {dag_id: errors for dag_id, (_made, errors) in made.items() if errors}
+            if not further:
+                return links, {dag_id: jobs for dag_id, (jobs, _errors) in made.items()}
+        refusals.update(further)
 
 
 def _translated(
@@ -152,7 +197,8 @@ def _translated(
     result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
     elsewhere = {digest: name for name, other in others.items() for digest in other.triggers}
     refusals = {dag.dag_id: [*findings.refusals(dag), *watchers.refusals(dag, elsewhere)] for dag in facts.dags}
-    links = _Links.of([loops.unrolled(dag) for dag in facts.dags if not refusals[dag.dag_id]], facts.version, order)
+    parts = _Parts(order, facts, parents, unsure)
+    links, jobs = _accepted(parts, refusals, imported.missing)
     result.triggers = {one.watcher.digest for one in links.publishers}
     for dag in facts.dags:
         dag = findings.as_honoured(dag, source)
@@ -160,18 +206,14 @@ def _translated(
         if not unsure.isdisjoint(dag.sources):
             result.unchecked.append(dag.dag_id)
             continue
-        above = (*parents(file), (f"{file}#{dag.job}", defaults_of(source)))
         errors = refusals[dag.dag_id]
         if not errors:
-            hosted = (one for one in links.generated if one.host.dag_id == dag.dag_id)
-            translations = [_translation(one, order, facts, above, links) for one in (loops.unrolled(dag), *hosted)]
-            jobs, errors = _jobs(translations, order.namespace, file, above)
-            result.jobs += ((job, above) for job in jobs)
-            result.dag_ids |= {job.path: dag.dag_id for job in jobs}
+            result.jobs += ((job, parts.above(dag)) for job in jobs[dag.dag_id])
+            result.dag_ids |= {job.path: dag.dag_id for job in jobs[dag.dag_id]}
         result.problems += (Problem(file, dag.line, 1, dag.dag_id, text) for text in errors)
         result.problems += () if errors else _warnings(dag, file, links, int(facts.version[0]))
         result.secrets.update(dag.secrets)
-    for name in receivers.unknown(links.receivers, source.external_assets or ()):
+    for name in receivers.unknown(links.receivers, source.external_assets):
         text = f"airflow.external_assets lists {name}, but no accepted DAG uses an asset with that name or URI"
         result.problems.append(Problem(source.dag_sources[0], 1, 1, "", text, Severity.WARNING))
     if imported.has_several_hosts and source.workspace is None:

@@ -38,6 +38,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         mails: Airflow sends a mail when it fails.
         assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
         options: its settings that have no effect in prime.
+        start_date, end_date: the first and the last logical date for which it runs, if they are not its DAG's.
         loop: the group of the loop that contains it.
         iteration, copy_of: only after `loops.unrolled`: its iteration, from 1, and its ID in Airflow.
     """
@@ -76,6 +77,9 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     outlets: tuple[str, ...] = ()
     assets: tuple[dict[str, Any], ...] = ()
     options: tuple[str, ...] = ()
+    start_date: str = ""
+    end_date: str = ""
+    run_as_user: str = ""
     loop: str = ""
     iteration: int = 0
     copy_of: str = ""
@@ -200,6 +204,7 @@ class Dag(msgspec.Struct, frozen=True, kw_only=True):
     callbacks: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
     more_options: tuple[str, ...] = ()
+    allowed_run_types: tuple[str, ...] = ()
     tasks: dict[str, Task]
     loops: dict[str, Loop] = {}
     deadlines: tuple[Deadline, ...] = ()

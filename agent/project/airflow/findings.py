@@ -26,21 +26,16 @@ _FAILING_OPERATORS: Final = {
 _CURES: Final = {
     "executor": "set executor in a this.yaml",
     "executor_config": "set executor and resources in a this.yaml",
-    "run_as_user": "set run_as in the namespace's policy",
     "sla": "add a notification on sla_miss in a this.yaml",
     "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
-    "deadline": "set airflow.deadlines to true in the project file",
     _OTHER_DEADLINE: f"use DAGRUN_QUEUED_AT or DAGRUN_LOGICAL_DATE, with a timedelta of up to {DEADLINE_DAYS_MAX} days",
     _LIMIT_IN_LOOP: "each iteration has its own limit, so use a pool",
     QUERY_IN_IMPORT: "move it into a task, because imports can read only Connections and Variables",
     "pool_slots in default_pool": "use another pool",
     "queue": "give agents the label queue=NAME, and set airflow.queues to true",
-    "start_date": "the task runs in every DAG run",
-    "end_date": "the task runs in every DAG run",
     "retry_delay in retry_policy": "retries wait for the task's own retry_delay",
     "wait_for_past_depends_before_skipping": "the task is skipped without waiting for the previous run",
     "access_control": "grant roles on the DAG's namespace",
-    "allowed_run_types": "the DAG accepts every kind of run; check dag_run.run_type in its first task",
     "batch_asset_events": "each update of an asset starts its own run",
     "fail_stop": "the other tasks continue after a failure",
     "fail_fast": "the other tasks continue after a failure",
@@ -84,10 +79,8 @@ def as_honoured(dag: Dag, source: AirflowConfig) -> Dag:
         return task
 
     dag = replace(dag, tasks={task_id: honoured(task) for task_id, task in dag.tasks.items()})
-    if not (source.deadlines and dag.deadlines):
-        return replace(dag, deadlines=())
     supported = tuple(filter(_is_supported, dag.deadlines))
-    options = [one for one in dag.options if one != "deadline"]
+    options = [one for one in dag.options if one != "deadline"]  # the reader of 0.30.0 lists it
     if supported != dag.deadlines:
         options.append(_OTHER_DEADLINE)
     return replace(dag, deadlines=supported, options=tuple(options))
@@ -139,6 +132,8 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
     for option, cure in _CURES.items():
         if tasks := [task_id for task_id, task in dag.tasks.items() if option in task.options]:
             yield f"{listed(tasks)}: {option} has no effect; {cure}"
+    if tasks := [task_id for task_id, task in dag.tasks.items() if task.run_as_user and not task.empty]:
+        yield f"{listed(tasks)}: run_as_user fails the task under any other user; set run_as in the namespace's policy"
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.retries > RETRIES_MAX]:
         yield f"{listed(tasks)}: retries are limited to {RETRIES_MAX}"
     if (runs := dag.schedule.listed) is not None and not runs.runs:

@@ -8,7 +8,7 @@ import re
 import tempfile
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +24,7 @@ from agent.jobspec.template.errors import TemplateError
 from agent.project import children
 from agent.project.airflow.facts import Facts, checked_facts
 from agent.project.airflow.jobs import PLUGIN, as_asset, secrets_of, secrets_read, values_template
+from agent.project.airflow.rejections import AssetUse
 from agent.project.airflow.surroundings import Surroundings, layout_of, surroundings_of
 from agent.project.children import ChildFailed
 from agent.project.sent_files import Packed, Packer
@@ -47,6 +48,7 @@ class Imported:
         denial: why it did not run on an agent although it had to.
         knows_secrets: the cluster was asked which secrets it has.
         has_several_hosts: more than one of its agents runs local processes.
+        missing: the applied DAGs that it has not found although some files failed, by their jobs' names.
     """
 
     facts: Facts | None
@@ -54,6 +56,7 @@ class Imported:
     denial: str = ""
     knows_secrets: bool = False
     has_several_hosts: bool = False
+    missing: Mapping[str, AssetUse] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

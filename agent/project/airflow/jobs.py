@@ -202,8 +202,9 @@ class Translation:
         later = _given(
             loops=msgspec.to_builtins(dag.loops),
             deadlines=msgspec.to_builtins(dag.deadlines),
-            hold_future_runs=source.hold_future_runs,
-            exact_context=True,  # only the tasks of 0.30.0 read it, during a rolling upgrade
+            allowed_run_types=dag.allowed_run_types,
+            hold_future_runs=True,  # only 0.30.0 reads this and the next, during a rolling upgrade
+            exact_context=True,
             release=(self.major, self.minor),
             partitioned=dag.schedule.partitioned,
             publishers=self.publishers,
@@ -348,6 +349,7 @@ class Translation:
             "outlets": list(dict.fromkeys(task.outlets)),
             "backoff": None if task.backoff in (1, 2) else (task.delay_s, task.backoff, task.max_delay_s),
             **_given(loop=task.loop, iteration=task.iteration, copy_of=task.copy_of),
+            **_given(start_date=task.start_date, end_date=task.end_date, run_as_user=task.run_as_user),
             **(
                 {}
                 if self.histories is None

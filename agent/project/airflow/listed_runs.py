@@ -42,22 +42,22 @@ def keys_of(listed: Listed, zone: str) -> dict[str, Any]:
     return {"schedule": schedule, "window": {"preset": "incremental"} if _is_incremental(runs) else _sized(runs, zone)}
 
 
-def tick_ending_at(job: str, end: datetime) -> datetime:
-    """Return the tick whose data interval ends at a time. job: the YAML of a DAG's job.
+def ticks_by_end(job: str) -> dict[datetime, datetime]:
+    """Return the ticks of a DAG by the ends of their data intervals. job: the YAML of its job.
 
-    That is the time itself, unless the job has listed times and a window with a size.
+    The result is empty unless the job has listed times and a window with a size. Any other interval ends at its tick.
     """
     spec = parse_job(job, "job.yaml", ()).draft
     if spec is None or not time_lists.is_list(spec.schedule.interval):
-        return end
+        return {}
     keys = spec.task.window
     if keys is None or keys.preset:  # the window has no size of its own
-        return end
+        return {}
     sized = window.parse(
         3, size=keys.size, offset="", shift_by=keys.shift_by, truncate_to=keys.truncate_to, location=keys.location
     )
     ticks = time_lists.list_of(spec.schedule.interval).times
-    return next((at for at in ticks if sized.interval(at).end == end), end)
+    return {sized.interval(at).end: at for at in reversed(ticks)}
 
 
 def _is_incremental(runs: Runs) -> bool:

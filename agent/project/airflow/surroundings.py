@@ -50,7 +50,7 @@ def layout_of(source: AirflowConfig, config: Iterable[str]) -> Layout:
         "dags": source.dags,
         "plugins": source.plugins,
         "files": source.files,
-        "keep": source.keep,
+        "keep": source.keep or (),
         "scratch": source.scratch,
         "mounts": source.mounts,
         "home": source.home if source.mounts else "",

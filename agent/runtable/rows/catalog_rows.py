@@ -154,11 +154,13 @@ class Secret(FrozenRow, frozen=True):
     """An encrypted value. The keyring of each agent can decrypt it, the table cannot.
 
     key: of the Variable of Airflow that was imported or written into it. Several keys have the same secret.
+    job: the DAG whose task has written it; "" = a user has, or it is not known.
     """
 
     ciphertext: bytes
     updated_at_ms: int
     key: str = ""
+    job: str = ""
 
 
 class Role(StrEnum):

@@ -588,6 +588,7 @@ class Run(Row):
         initiator: it outlasts the replay and the earlier run from which it is derived.
         rewrites: as in `SubmitRun`.
         file: as in `SubmitRun`.
+        reported_ms: of a run from a capture of Airflow, when it started and finished there.
     """
 
     id: str
@@ -650,6 +651,7 @@ class Run(Row):
     initiator: Initiator = Initiator.OTHER
     rewrites: tuple[tuple[int, int], ...] = ()
     file: str = ""
+    reported_ms: tuple[Count, Count] | None = None
 
     @property
     def is_passenger(self) -> bool:

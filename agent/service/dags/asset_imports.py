@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal
@@ -28,8 +28,11 @@ from agent.service.dags.dags import Dag, Dags
 from agent.service.dags.imported_assets import Events
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dag_descriptions import decoded_description
+from agent.service.queries import Queries
+from agent.service.schedules.captured_status import before_takeover, handed_back_ms
 from agent.service.submit.runs import Runs
 from agent.util.text import listed
+from agent.util.timestamps import milliseconds
 from prime._dag_assets import PENDING, QUEUED, PendingSet, newest_that_fit
 from prime._dag_contract import ALIAS, DAG_FILE, DagDescription, TaskDescription, partitions_job
 
@@ -63,7 +66,8 @@ class DagAssetsView(msgspec.Struct, frozen=True, kw_only=True):
 class AssetImportBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """What Airflow had for a DAG. Each part replaces that of an earlier import, unless prime has changed it since.
 
-    - `states`: by asset name. An empty one removes an imported state.
+    - `states`: by asset name. An empty one removes an imported state. Until the DAG is taken over, they also replace
+      what its runs have written.
     - `histories`: by URI or alias. They are merged with prime's own events.
     - `consumer`: the events that wait for the DAG; null = leave them as they are.
     - `paused`: Airflow will not run these events, so prime creates the runs for the complete sets.
@@ -101,7 +105,14 @@ class AssetImports:
     """The use cases. They raise Refusal."""
 
     def __init__(
-        self, context: Context, catalog: Catalog, dags: Dags, dag_runs: DagRuns, runs: Runs, actions: RunActions
+        self,
+        context: Context,
+        catalog: Catalog,
+        dags: Dags,
+        dag_runs: DagRuns,
+        runs: Runs,
+        actions: RunActions,
+        queries: Queries,
     ) -> None:
         self._context = context
         self._catalog = catalog
@@ -109,15 +120,15 @@ class AssetImports:
         self._dag_runs = dag_runs
         self._runs = runs
         self._actions = actions
+        self._queries = queries
 
     async def uses(self, project: str, name: str) -> DagAssetsView:
         """Return what a DAG can take over."""
         dag = await self._dag(project, name)
-        jobs = [job for job in (name, *dag.publishers) if job in self._catalog.table.rows.jobs[project]]
-        descriptions = [one for job in jobs if (one := await self._description(project, job))]
+        descriptions = await self._descriptions(dag)
         tasks = [task for one in descriptions for task in one["tasks"].values()]
         return DagAssetsView(
-            states=sorted({asset["name"] for task in tasks for asset in task["assets"]}),
+            states=sorted(_states_in(descriptions)),
             histories=sorted({inlet for task in tasks for inlet in task["inlets"]}),
             schedule=_schedule_of(dag),
             awaited=await self._awaited(dag, descriptions),
@@ -139,6 +150,11 @@ class AssetImports:
             raise Refusal("not_a_dag", f"the job {name} is not an Airflow DAG, so it has no assets to import", 422)
         return dag
 
+    async def _descriptions(self, dag: Dag) -> list[DagDescription]:
+        """Return the descriptions of a DAG and its publishers."""
+        jobs = [job for job in (dag.name, *dag.publishers) if job in self._catalog.table.rows.jobs[dag.project]]
+        return [one for job in jobs if (one := await self._description(dag.project, job))]
+
     async def _description(self, project: str, name: str) -> DagDescription | None:
         """Return the description of a DAG, or of a publisher, which has one although it is no DAG."""
         blob = await self._catalog.job_blob(self._catalog.job(project, name))
@@ -155,7 +171,8 @@ class AssetImports:
         cancelled: list[ImportOutcomeView] = []
         for _try in range(TRIES_MAX):
             runs = [] if sent.consumer is None else (await self._dag_runs.listed(dag, UNLIMITED))[0]
-            plan = _Plan(dag, sent, self._shelves(dag, owner), runs)
+            shelves = self._shelves(dag, owner)
+            plan = _Plan(dag, sent, shelves, runs, await self._states_of_airflow(dag, sent, shelves[None]))
             await asyncio.to_thread(plan.make)
             what = f"import the assets of {project}/{name} from Airflow"
             changes = tuple(plan.changes)
@@ -174,6 +191,28 @@ class AssetImports:
                     await self._match_partitions(dag, plan.partitions_digest, caller)
                 return [*plan.outcomes, *cancelled]
         raise Refusal("overloaded", "running tasks keep changing these assets; try again", 429, retry_after_s=1)
+
+    async def _states_of_airflow(self, dag: Dag, sent: AssetImportBody, stored: Mapping[str, StoredState]) -> set[str]:
+        """Return the sent states that replace whatever prime has, because only trial runs can have written that."""
+        if not sent.states or not self._is_airflows(dag, sent.captured_at):
+            return set()
+        dags = await self._dags.all(dag.project, UNLIMITED)
+        neighbours = [one for one in dags if one.row.namespace == dag.row.namespace]
+        taken_over = [one for one in neighbours if not self._is_airflows(one, sent.captured_at)]
+        on_trial = {one.name for one in neighbours} - {one.name for one in taken_over}
+        shared = _states_in([each for one in taken_over for each in await self._descriptions(one)])
+        found = sent.states.keys() - shared
+        for name in sent.states.keys() & shared:
+            run_id = stored.get(name, _MISSING).run
+            writer = await self._queries.run_or_none(run_id) if run_id else None
+            if writer is not None and writer.job in on_trial:
+                found.add(name)
+        return found
+
+    def _is_airflows(self, dag: Dag, captured_at: datetime) -> bool:
+        """Return whether a DAG is not taken over. If it was handed back, an earlier capture lacks prime's work."""
+        off = before_takeover(self._catalog.table, dag.project, dag.name)
+        return off is not None and (handed_back_ms(off) or 0) <= milliseconds(captured_at)
 
     def _shelves(self, dag: Dag, owner: str) -> dict[Shelf | None, dict[str, StoredState]]:
         table = self._context.replica.table
@@ -201,6 +240,11 @@ class AssetImports:
         key = f"import:{dag.project}/{job}/{digest}", self._context.replica.table.rows.limits.request_keep_ms
         request = RunRequest(body_hash=digest, shared_key=key, why="partitions were imported from Airflow")
         await self._runs.submit(dag.project, job, request, caller)
+
+
+def _states_in(descriptions: Iterable[DagDescription]) -> set[str]:
+    """Return the names of the assets whose state the tasks of some DAGs can use."""
+    return {asset["name"] for one in descriptions for task in one["tasks"].values() for asset in task["assets"]}
 
 
 def _outlets_of(task: TaskDescription) -> list[str]:
@@ -246,10 +290,12 @@ class _Plan:
         sent: AssetImportBody,
         shelves: Mapping[Shelf | None, Mapping[str, StoredState]],
         runs: list[DagRun],
+        states_of_airflow: Collection[str],
     ) -> None:
         self._dag = dag
         self._sent = sent
         self._shelves = shelves
+        self._states_of_airflow = states_of_airflow
         self._waiting = [run for run in runs if run.summary.state == RunState.QUEUED]
         self._cancelled = [run for run in runs if run.summary.state == RunState.CANCELLED]
         self.changes: list[RowChange] = []
@@ -263,8 +309,10 @@ class _Plan:
         """Fill in the attributes. Raises Refusal."""
         sent = self._sent
         for name, value in sent.states.items():
-            for result in self._replace(f"state:{name}", None, {name: state.encoded(value)} if value else {}).values():
-                self.outcomes.append(ImportOutcomeView("state", name, result))
+            wanted = {name: state.encoded(value)} if value else {}
+            is_airflows = name in self._states_of_airflow
+            results = self._overwrite(name, wanted) if is_airflows else self._replace(f"state:{name}", None, wanted)
+            self.outcomes += (ImportOutcomeView("state", name, result) for result in results.values())
         for name, history in sent.histories.items():
             own = msgspec.json.decode(self._row(Shelf.EVENTS, name).value)
             merged = imported_assets.merged_history(own, history)
@@ -362,6 +410,19 @@ class _Plan:
                 results[name] = "removed"
         self._put(Shelf.IMPORTS, f"receipt:{subject}", msgspec.json.encode(_Receipt(self._sent.captured_at, digests)))
         return results
+
+    def _overwrite(self, name: str, wanted: Mapping[str, bytes]) -> dict[str, Result]:
+        """Replace the state of an asset as `_replace` does, but whoever has written it."""
+        self._receipt(f"state:{name}")
+        digests = {name: _digest(value) for name, value in wanted.items()}
+        self._put(
+            Shelf.IMPORTS, f"receipt:state:{name}", msgspec.json.encode(_Receipt(self._sent.captured_at, digests))
+        )
+        value = wanted.get(name, NO_ROW)
+        if _sorted(self._row(None, name).value) == _sorted(value):
+            return dict.fromkeys(wanted, "unchanged")
+        self._put(None, name, value)
+        return {name: "imported" if wanted else "removed"}
 
     def _receipt(self, subject: str) -> _Receipt:
         """Return what imports have written for a subject. Raises Refusal if one of them had a newer capture."""

@@ -261,8 +261,7 @@ class DagRuns:
 
         resets: the new run takes the id from the run that has it.
         """
-        if dag.holds_future_runs:
-            request = replace(request, held_ms=max(0, _due_ms(request) - self._context.now_ms()))
+        request = replace(request, held_ms=max(0, _due_ms(request) - self._context.now_ms()))
         tries = RESETS_MAX if resets else 1
         for _try in range(tries):
             *used, free = self._keys(dag, run_id)

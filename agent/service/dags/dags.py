@@ -47,7 +47,6 @@ class Dag:
     partitioned: str
     deadlines: tuple[DeadlineTerms, ...]
     publishers: tuple[str, ...]
-    holds_future_runs: bool
     consumers: dict[str, tuple[str, ...]]
 
 
@@ -107,6 +106,5 @@ class Dags:
             partitioned=asset["partitioned"],
             deadlines=tuple(asset["deadlines"]),
             publishers=tuple(asset["publishers"]),
-            holds_future_runs=asset["hold_future_runs"],
             consumers={dag_id: tuple(one["assets"]) for dag_id, one in asset["consumers"].items()},
         )

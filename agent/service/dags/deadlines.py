@@ -77,7 +77,7 @@ class _Progress:
 
 
 class Deadlines:
-    """The deadlines of all DAGs that were applied with `airflow.deadlines`."""
+    """The deadlines of all DAGs."""
 
     def __init__(self, context: Context, dags: Dags, dag_runs: DagRuns, queries: Queries, runs: Runs) -> None:
         self._context = context

@@ -52,9 +52,9 @@ class ExternalAsset:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PostedEvent:
-    """A request to update an asset. key, body_hash: as in `RunRequest`."""
+    """A request to update an asset. extra: None = it has none. key, body_hash: as in `RunRequest`."""
 
-    extra: Mapping[str, Any]
+    extra: Mapping[str, Any] | None
     partition_key: str | None
     key: str
     body_hash: str
@@ -120,7 +120,7 @@ class ExternalAssets:
     async def post(self, asset: ExternalAsset, event: PostedEvent, caller: Caller) -> Run:
         """Submit the run that publishes an event (P1, P2). Raises Refusal: "not_allowed", "invalid", ..."""
         _require_rights(asset, event, caller)
-        _check_extra(event.extra)
+        _check_extra(event.extra or {})
         request = RunRequest(
             origin=Origin.EVENT,
             key=event.key,

@@ -50,6 +50,7 @@ from agent.service.jobs.notes.followed_jobs import follower_notes, stranded
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, first_ticks
 from agent.service.jobs.partitions.checks import refuse_collisions
 from agent.service.queries import Queries
+from agent.service.schedules.captured_status import refuse_obstacles, statuses_before_takeover
 from agent.service.schedules.recorded_ticks import TickRange, newest_ranges
 from agent.service.schedules.statistics import ScheduleStatistics
 from agent.service.schedules.status import (
@@ -126,13 +127,27 @@ class Schedules:
 
     # -- changes -----------------------------------------------------------------------------------------------------
 
-    async def enable(self, project: str, names: Sequence[str], caller: Caller = ANONYMOUS) -> Accepted:
-        """Let the schedules of jobs run, and end the pauses of DAGs, all or none.
+    async def enable(
+        self,
+        project: str,
+        names: Sequence[str],
+        caller: Caller = ANONYMOUS,
+        *,
+        skip_paused: bool = False,
+        ignore_capture: bool = False,
+    ) -> Accepted:
+        """Let the schedules of jobs run, and end the pauses of DAGs, all or none. `EnableBody` describes the options.
 
-        Raises Refusal("unknown_job", "no_schedule", "feature_level").
+        Raises Refusal("unknown_job", "no_schedule", "feature_level", "stale").
         """
         jobs = await self._switchable(project, names)
         replica = self._context.replica
+        captured = statuses_before_takeover(replica.table, project, jobs)
+        skipped = [name for name, status in captured.items() if skip_paused and not status.was_active]
+        for name in skipped:
+            del jobs[name], captured[name]
+        if not ignore_capture:
+            refuse_obstacles(captured)
         offs = {name: off for name in jobs if (off := next(filter(None, self._offs(project, name)), None))}
         terms = {}
         for name in offs:
@@ -141,7 +156,8 @@ class Schedules:
         taken = {name: terms[name].timetable for name, off in offs.items() if is_elsewhere(off)}
         taken = {name: timetable for name, timetable in taken.items() if timetable.interval}
         reported_ms = await continues_after(self._context, self._queries, project, list(taken))
-        after_ms = {name: tick_ms for name, tick_ms in reported_ms.items() if taken[name].catch_up}
+        continuing = {name for name in taken if taken[name].catch_up or name in captured or self.is_dag(project, name)}
+        after_ms = {name: tick_ms for name, tick_ms in reported_ms.items() if name in continuing}
         index = replica.applied_index
         if terms:
             by = caller.by(self._context.agent)
@@ -149,7 +165,10 @@ class Schedules:
             command = c.EnableSchedules(self._context.now_ms(), project, terms, by, holders, after_ms)
             index = (await self._context.propose(command)).index
         notes = await first_ticks(replica.table, project, list(terms), self._ticks, self._catalog.windows)
-        notes += take_over_notes(taken, reported_ms, self._context.now_ms())
+        notes += take_over_notes(taken, reported_ms, continuing, self._context.now_ms())
+        if skipped:
+            text = "left disabled, because every imported capture shows them paused in Airflow; enable them by name"
+            notes = (*notes, f"{text}: {listed(skipped, len(skipped))}")
         if unchanged := [name for name in jobs if name not in terms]:
             notes = (*notes, f"already enabled: {listed(self._as_listed(project, unchanged), NAMED_MAX)}")
         return Accepted(index, names=self._as_listed(project, terms), notes=notes)

@@ -55,6 +55,7 @@ from agent.service.jobs.job_validation import Scope
 from agent.service.replays.overridden_days import override_notes
 from agent.service.replays.request import ReplayRequest, past_period_of, period_of, text_of
 from agent.service.submit.gates import Replayed, Upstreams, replayed_link, upstreams_of
+from agent.service.submit.run_types import BACKFILL, refuse_run_type
 from agent.service.submit.runs import Prepared, Runs, check_request
 from agent.util import ids
 from agent.util.pacing import in_slices
@@ -132,6 +133,7 @@ class ReplayPlans:
             text = f"the schedule {time_lists.shown(job.interval)!r} has no tick from {first} to {last}"
             raise Refusal("no_ticks", f"{text}; run `prime job next` to see when it is due", 422)
         prepared = await self._runs.prepare(request.project, row.namespace, blob, request.run, at, scope, again=True)
+        await refuse_run_type(self._context, prepared.bundle, BACKFILL)
         _check_order(plan, prepared)
         gated = request.check_dependencies and (request.downstream or bool(prepared.bundle.dependencies))
         notes = (*prepared.notes, *notes, *self._notes_on_past(prepared, at), *override_notes(job, prepared.bundle))
@@ -215,6 +217,7 @@ class ReplayPlans:
             assert at is not None
             request = RunRequest(origin=Origin.REPLAY)
             prepared = await self._runs.prepare(project, row.namespace, blob, request, at, scope, again=True)
+            await refuse_run_type(self._context, prepared.bundle, BACKFILL)
             _check_order(plan, prepared)
             notes = dict.fromkeys((*draft.notes, *prepared.notes))
             added = ReplayDraft(plan, (*draft.prepared, prepared), tuple(notes))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from agent.runtable.rows.model import NEVER, Origin, tick_key
@@ -16,7 +17,7 @@ from agent.service.schedules.status import ticks_after
 from agent.store.history.history import RunFilter
 from agent.util.text import listed
 
-REPORTS_MAX: Final = 100  # the last reports of a job that are read, if the table has forgotten all of them
+REPORTS_MAX: Final = 100  # reports of a job that are read at once
 NAMED_MAX: Final = 10  # jobs that a note names
 
 
@@ -30,9 +31,12 @@ async def continues_after(context: Context, queries: Queries, project: str, name
         await asyncio.sleep(0)
         now_ms = context.now_ms()
         tick_ms = _newest_in_table(context.replica.table, project, name, now_ms)
-        if tick_ms is None:
-            page = await queries.page(RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value), REPORTS_MAX)
-            tick_ms = max((run.scheduled_at_ms for run in page.runs if run.scheduled_at_ms <= now_ms), default=None)
+        while True:  # the table can have forgotten a later tick, and the history lists reports by their arrival
+            later = range(0 if tick_ms is None else tick_ms + 1, now_ms + 1)
+            like = RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value, scheduled_ms=later)
+            if not (reports := await queries.summaries(like, REPORTS_MAX)):
+                break
+            tick_ms = max(run.scheduled_at_ms for run in reports)
         if tick_ms is not None and tick_ms >= mark_ms(context.replica.table.rows, project, name):
             found[name] = tick_ms
     return found
@@ -44,15 +48,20 @@ def _newest_in_table(table: Table, project: str, name: str, now_ms: int) -> int 
 
 
 def take_over_notes(
-    timetables: Mapping[str, Timetable], reported_ms: Mapping[str, int], now_ms: int
+    timetables: Mapping[str, Timetable], reported_ms: Mapping[str, int], continuing: Container[str], now_ms: int
 ) -> tuple[str, ...]:
-    """Return notes about the jobs that were taken over, and whose past ticks neither scheduler may have run."""
+    """Return notes about the jobs that were taken over, and whose past ticks neither scheduler may have run.
+
+    continuing: the jobs that continue after their reported tick, and not at the present.
+    """
     unreported = [name for name, timetable in timetables.items() if timetable.catch_up and name not in reported_ms]
-    behind = [
-        name
+    overdue = {
+        name: sum(at_ms < now_ms for at_ms in islice(ticks_after(timetables[name], tick_ms), 2))
         for name, tick_ms in reported_ms.items()
-        if not timetables[name].catch_up and next(ticks_after(timetables[name], tick_ms), now_ms) < now_ms
-    ]
+        if not timetables[name].catch_up
+    }
+    behind = [name for name, number in overdue.items() if number and name not in continuing]
+    with_missed = [name for name, number in overdue.items() if number > 1 and name in continuing]
     notes = []
     if unreported:
         text = "past ticks will not run, because the other scheduler reported no runs; use `prime backfill` for them"
@@ -61,4 +70,7 @@ def take_over_notes(
         text = "ticks since the last imported run will not run without catch-up"
         cure = "`prime backfill` any that the other scheduler missed, after importing its other runs for the same days"
         notes.append(f"{text}; {cure}: {listed(behind, NAMED_MAX)}")
+    if with_missed:
+        text = "only the latest tick since the last imported run runs now, and `prime problems` lists the earlier ones"
+        notes.append(f"{text}: {listed(with_missed, NAMED_MAX)}")
     return tuple(notes)

@@ -75,6 +75,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "renameJob": {"name": "?"},
         "submitFile": {"spec": spec("other")},
         "importRun": {"scheduled_at": TICK, "state": "success"},
+        "importRuns": {"captured_at": TICK, "paused": True, "complete": True},
         "importAssets": {"captured_at": TICK},
         "retryRuns": {"runs": [names["tick"]]},
         "clearPeriod": {"start": DAY, "dry_run": True},

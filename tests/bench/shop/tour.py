@@ -227,6 +227,11 @@ class Tour:
         queued = [{"id": one, "uri": "drop", "at": "2024-01-01T00:00:00Z"} for one in range(1000)]
         consumer = {"condition": ["all", "drop", "other"], "queued": queued}
         self.call("importAssets", {"captured_at": "2024-01-02T00:00:00Z", "consumer": consumer}, job="awaits")
+        ticks = (f"2023-01-01T{minute // 60:02}:{minute % 60:02}:00Z" for minute in range(500))
+        results = [{"scheduled_at": at, "state": "success", "started_at": at, "finished_at": at} for at in ticks]
+        self.call(
+            "importRuns", {"captured_at": "2024-01-02T00:00:00Z", "paused": True, "results": results}, job="awaits"
+        )
         for file in files:
             self.call("deleteJob", namespace="extra", job=file["path"].removesuffix("/job.yaml"))
 

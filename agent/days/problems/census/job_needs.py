@@ -12,6 +12,8 @@ from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.timeline import WindowRule
 from agent.jobspec.window_lengths import has_length, is_incremental, with_window_rules
+from agent.migrations.old_dags import is_frequent
+from agent.runtable import levels
 from agent.runtable.rows.tick_rows import ON_PURPOSE, UNDER_WAY, WROTE, TickRecord, TickState
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -61,7 +63,14 @@ class JobNeeds:
             paths = [
                 path async for path, record in records if every or path in self._facts or _depends_on_needs(record)
             ]
-            return await self._facts.read(paths)
+            needs = await self._facts.read(paths)
+            rows = self._context.replica.table.rows
+            if rows.level < levels.SAFE_DEFAULTS:  # the upgrade has yet to close the old ticks of frequent DAGs
+                for path, one in needs.items():
+                    schedule = rows.schedules.get(path)
+                    if one.kind.is_dated and schedule is not None and is_frequent(schedule.terms.timetable):
+                        needs[path] = one._replace(kind=PastKind.LATEST_BY_DEFAULT)
+            return needs
 
 
 def _depends_on_needs(record: TickRecord) -> bool:

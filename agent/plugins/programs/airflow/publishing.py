@@ -55,15 +55,15 @@ def _of_watcher(attempt: Attempt) -> dict[str, Any]:
 
 def _of_request(attempt: Attempt) -> dict[str, Any]:
     """Return the fields of an event from the REST API. Raises Failure, because `prime job run` takes any values."""
-    extra = attempt.runs.own.param(EXTRA)
-    if not isinstance(extra, dict):
+    extra = attempt.runs.own.detail["params"].get(EXTRA)
+    if not isinstance(extra, dict | None):
         raise Failure(f"the param {EXTRA} must be a JSON object")
     if key := attempt.runs.own.param(PARTITION_KEY):
         try:
             check_key(key)
         except ValueError as error:
             raise Failure(str(error)) from None
-    return {"extra": extra | FROM_REST_API, "partition_key": key}
+    return {"extra": {} if extra is None else extra | FROM_REST_API, "partition_key": key}
 
 
 def _pauses(attempt: Attempt) -> dict[str, bool]:

@@ -56,8 +56,8 @@ _PARTITIONED: Final = {
     "PartitionedAtRuntime": "runtime",
     "PartitionedAssetTimetable": "assets",
 }
-_OPTIONS: Final = ("executor", "executor_config", "run_as_user", "sla", "wait_for_past_depends_before_skipping")
-_DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast", QUERY_IN_IMPORT)
+_OPTIONS: Final = ("executor", "executor_config", "sla", "wait_for_past_depends_before_skipping")
+_DAG_OPTIONS: Final = ("sla_miss_callback", "fail_stop", "fail_fast", QUERY_IN_IMPORT)
 
 
 def main() -> None:
@@ -200,6 +200,7 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collect
         "callbacks": [result for result in ("success", "failure") if getattr(dag, f"on_{result}_callback")],
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
         "more_options": list(_more_options(dag)),
+        "allowed_run_types": sorted(getattr(one, "value", one) for one in getattr(dag, "allowed_run_types", ()) or ()),
         "tasks": {task.task_id: _read_task(task, dates) | _read_assets(task, defined) for task in dag.tasks},
         "loops": dict(_read_loops(dag)),
         "deadlines": [_read_deadline(position, alert) for position, alert in enumerate(deadlines.alerts_of(dag))],
@@ -236,7 +237,8 @@ def _read_deadline(position: int, alert: Any) -> dict[str, Any]:
 
 
 def _more_options(dag: Any) -> Iterator[str]:
-    yield from (name for name in ("access_control", "allowed_run_types") if getattr(dag, name, None))
+    if getattr(dag, "access_control", None):
+        yield "access_control"
     condition = None if _kind(dag.timetable) in _PARTITIONED else getattr(dag.timetable, "asset_condition", None)
     if getattr(dag.timetable, "batch_asset_events", False) and not getattr(condition, "requires_batching", True):
         yield "batch_asset_events"  # `A & B` requires it, and prime combines those events too
@@ -267,7 +269,7 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
     options = [name for name in _OPTIONS if _option(task, name)]
     options += ["retry_delay in retry_policy"] if _delays_retries(_option(task, "retry_policy")) else []
     options += ["ExternalTaskMarker"] if "ExternalTaskMarker" in classes else []
-    options += [name for name, date in dates.items() if getattr(task, name) not in (date, None)]
+    own_dates = [name for name, date in dates.items() if getattr(task, name) not in (date, None)]
     is_quiet = not (task.on_execute_callback or task.on_success_callback or task.outlets)
     return {
         "step": step_name(task.task_id),
@@ -298,6 +300,8 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
         "reports": any(_option(task, name) for name in ("on_failure_callback", "on_retry_callback", "email")),
         "mails": bool(_option(task, "email")) and _option(task, "email_on_failure") is not False,
         "options": options,
+        **{name: getattr(task, name).isoformat() for name in own_dates},
+        "run_as_user": _option(task, "run_as_user") or "",
         "loop": getattr(_loop_of(task), "group_id", ""),
         "aliases": [one.name for one in task.outlets or () if _kind(one).endswith("Alias")],
         "inlet_aliases": [one.name for one in task.inlets or () if _kind(one).endswith("Alias")],

@@ -23,7 +23,6 @@ from .runs import Run, now, time_of
 from .variables import Variables
 
 PRIOR_RUNS_MAX: Final = 100  # that `include_prior_dates` searches
-AHEAD_MAX: Final = timedelta(minutes=1)  # a run that is triggered for less than this ahead gets no warning
 _ENDED: Final = ("success", "failed", "skipped", "upstream_failed")
 _WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret")
 _CURES: Final = {
@@ -403,8 +402,7 @@ class Responder:
         at = time_of(message.get("logical_date") or message.get("run_after") or now()).replace(microsecond=0)
         params = {"conf": message.get("conf") or {}, "run_id": message["run_id"]}
         run_after = time_of(message.get("run_after") or at)
-        is_held = self._attempt.dag["hold_future_runs"]
-        if is_held and run_after.replace(microsecond=0) > max(at, now()):  # the logical date alone would not hold it
+        if run_after.replace(microsecond=0) > max(at, now()):  # the logical date alone would not hold it
             params[DATES] = {"run_after": run_after.isoformat()}
         if not message.get("logical_date"):
             params[DATES] = {**dict.fromkeys(Dates._fields), "run_after": run_after.isoformat()}
@@ -413,11 +411,6 @@ class Responder:
         key = f"{message['run_id']} {sender}" if resets else message["run_id"]
         if not self._start_partition(message, body, key, resets=resets):
             return error("DAGRUN_ALREADY_EXISTS", message["run_id"])
-        if not is_held and (due := max(at, run_after)) > now() + AHEAD_MAX:
-            self._attempt.warn(
-                f"{message['dag_id']} was triggered for {due:%Y-%m-%dT%H:%M:%SZ}, but starts immediately; "
-                "to make future runs wait, set airflow.hold_future_runs to true in the project file"
-            )
         if self._runs.is_paused(message["dag_id"]):
             warn(f"the DAG {message['dag_id']} is paused, so its run stays queued until `prime job enable`")
         return {"type": "OKResponse", "ok": True}

@@ -150,8 +150,8 @@ class Run:
         """All fields of Airflow's DagRun."""
         run = self.detail["run"]
         started, ended = run["started_at"] or now().isoformat(), run["finished_at"]
-        if self._summary["origin"] == "external":  # not known; with the earliest possible time, a cursor skips nothing
-            started = ended = self.not_before.isoformat()
+        if self._summary["origin"] == "external" and not run["started_at"]:  # it was reported without its times
+            started = ended = self.not_before.isoformat()  # with the earliest possible time, a cursor skips nothing
         return {
             **self.row,
             "start_date": started,

@@ -5,9 +5,10 @@ from __future__ import annotations
 import io
 import json
 import os
+import pwd
 import shutil
 import sys
-from contextlib import redirect_stderr
+from contextlib import redirect_stderr, suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -117,18 +118,50 @@ def _without_task(attempt: Attempt) -> int | None:
             if previous.state == "queued":
                 say("that run is queued; if it waits for max_active_runs, cancel this run and retry it later")
             return attempt.wait(attempt.next_look())
-    return attempt.end(rules.SUCCESS) if task["empty"] else None
+    if task["empty"]:
+        return attempt.end(rules.SUCCESS)
+    _check_user(attempt)
+    return None
+
+
+def _check_user(attempt: Attempt) -> None:
+    """Raise Failure if a task's `run_as_user` is not the user of this process."""
+    wanted = attempt.task["run_as_user"]
+    uid = os.geteuid()
+    if not wanted or wanted == f"#{uid}":  # sudo's notation for an ID
+        return
+    with suppress(KeyError):
+        if pwd.getpwnam(wanted).pw_uid == uid:
+            return
+    cure = "set run_as in the namespace's policy, or remove run_as_user"
+    text = f"{attempt.task_id} has run_as_user={wanted!r}, but would run as the user with ID {uid}; {cure}"
+    raise Failure(text, attempt.dag["exit_codes"][rules.FAILED])
+
+
+def _why_out_of_dates(attempt: Attempt) -> str:
+    """Return why a task's own dates leave it out of its run, or "". As in Airflow, a backfill ignores the start."""
+    start, end = attempt.task["start_date"], attempt.task["end_date"]
+    if not (start or end) or attempt.runs.own.is_undated:
+        return ""
+    run = attempt.runs.own
+    if start and run.logical_date < time_of(start) and run.row["run_type"] != "backfill":
+        return f"the logical date is before the task's start_date, {start}"
+    if end and run.logical_date > time_of(end):
+        return f"the logical date is after the task's end_date, {end}"
+    return ""
 
 
 def _held(attempt: Attempt) -> int | None:
-    """Return the exit code of a task whose run is not due yet, or whose loop decides its state; None for any other."""
+    """Return the exit code of a task whose run is not due yet, or whose dates or loop decide its state; else None."""
     task = attempt.task
     is_first = not task["after"] or task["rule"] == "always"
-    if attempt.dag["hold_future_runs"] and is_first:
+    if is_first:
         run = attempt.runs.own
         if run.by_task and run.not_before > now():
             say(f"waiting until {run.not_before.isoformat()}, when the run is due; it counts towards max_active_runs")
             return attempt.wait(run.not_before)
+    if why := _why_out_of_dates(attempt):
+        return _not_started(attempt, "skipped", why)
     if task["loop"] and (decided := loops.without_start(attempt.dag, attempt.task_id, attempt.runs.own)):
         return _not_started(attempt, *decided)
     return None

@@ -29,7 +29,7 @@ from .virtualenvs import share_environment
 
 _OF_A_TASK: Final = {
     "_AIRFLOW_PROCESS_CONTEXT": "client",
-    "_AIRFLOW__REEXECUTED_PROCESS": "1",  # `run_as_user` has no effect
+    "_AIRFLOW__REEXECUTED_PROCESS": "1",  # `start.py` has checked `run_as_user`, so Airflow need not call sudo
 }
 
 

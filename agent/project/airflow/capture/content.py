@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from datetime import datetime
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -19,20 +19,27 @@ _Version = Annotated[str, msgspec.Meta(pattern=r"^[23]\.\d+")]
 _WITH_DATABASE = "capture the scheduler, and put its entrypoint before `python` if it sets the database or Fernet key"
 
 
-class Success(msgspec.Struct, frozen=True, kw_only=True):
-    """The last successful scheduled run of a DAG. Only Airflow 3 has `run_after`."""
+class Result(msgspec.Struct, frozen=True, array_like=True):
+    """A finished scheduled run or backfill run. due: its `run_after`, or on Airflow 2 the end of its data interval."""
 
-    data_interval_end: _Time | None = None
-    run_after: _Time | None = None
+    state: Literal["success", "failed"]
+    due: _Time
+    started_at: _Time
+    finished_at: _Time
 
 
 class CapturedDag(msgspec.Struct, frozen=True, kw_only=True):
-    """A DAG of a running Airflow. unfinished: the number of its scheduled runs that are queued or running."""
+    """A DAG of a running Airflow.
+
+    Attributes:
+        unfinished: the number of its running runs and its queued scheduled runs.
+        results: oldest first.
+    """
 
     file: str = ""
     paused: bool
     unfinished: int = 0
-    last_success: Success | None = None
+    results: tuple[Result, ...] = ()
 
 
 class Assets(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,7 +61,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Capture(msgspec.Struct, frozen=True, kw_only=True):
-    """A running Airflow. A part that is in `unread` is empty. The script of 0.29.0 did not read `assets`."""
+    """A running Airflow. A part that is in `unread` is empty."""
 
     captured_at: _Time
     airflow: _Version
@@ -95,6 +102,9 @@ def read_capture(data: bytes) -> Capture:
     """Return the capture in a file. Raises Damaged."""
     text = unframed(data)
     try:
-        return msgspec.convert(json.loads(text), Capture)
-    except ValueError, RecursionError, msgspec.ValidationError:
+        content = json.loads(text)
+        for dag in content.get("dags", {}).values():  # one line for each result keeps the file small
+            dag["results"] = [line.split() for line in dag.get("results", ())]
+        return msgspec.convert(content, Capture)
+    except ValueError, TypeError, AttributeError, RecursionError, msgspec.ValidationError:
         raise Damaged("is not the output of the `prime capture` script; capture again") from None

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote, urlsplit
 
-FORMAT = 1
+FORMAT = 2
 MARK = "prime-capture> "
 CONNECT_S = 20
 UTC = timezone.utc
@@ -45,6 +45,9 @@ HISTORY_BYTES_MAX = 240 * 1024  # likewise
 HISTORIES_BYTES_MAX = 32 * 2**20  # of all; the assets that tasks have as inlets go first
 QUEUED_MAX = 1000  # events for one DAG, which is how many runs can wait for it in prime
 PENDING_MAX = 20_000  # events in the pending partitions of one DAG
+RESULTS_MAX = 10_000  # finished runs of one DAG, the newest
+ALL_RESULTS_MAX = 1_000_000  # of all DAGs
+OF_TICKS = ("scheduled", "backfill")  # the types of runs
 OWN_STATE_STORE = "airflow.state.metastore.MetastoreBackend"
 
 # Every table of Airflow's database is in one of the following groups. Airflow 2 has `dataset` in place of `asset`.
@@ -262,7 +265,8 @@ class Database:
     def dags(self) -> dict[str, dict[str, Any]]:
         """Return the DAGs whose files still exist, by id."""
         flags = "is_active is_subdag" if self.major == 2 else "is_stale"
-        successes = self._last_successes()
+        continuous = self.continuous()
+        limit = self.results_limit()
         unfinished = self._unfinished()
         found = {}
         for row in self.rows(self.table("dag", f"dag_id fileloc is_paused {flags}").select()):
@@ -272,28 +276,43 @@ class Database:
                     "file": row["fileloc"] or "",
                     "paused": bool(row["is_paused"]),
                     "unfinished": unfinished.get(row["dag_id"], 0),
-                    "last_success": successes.get(row["dag_id"]),
+                    "results": self._results(row["dag_id"], limit, is_continuous=row["dag_id"] in continuous),
                 }
         return found
 
-    def _last_successes(self) -> dict[str, dict[str, str]]:
+    def result_counts(self) -> dict[str, int]:
+        """Return how many finished scheduled runs and backfill runs each DAG has."""
         sql = self.sql
-        date = "execution_date" if self.major == 2 else "run_after"  # a partitioned run has no logical date
-        times = "data_interval_end" if self.major == 2 else "data_interval_end run_after"
-        runs = self.table("dag_run", "dag_id state run_type", f"data_interval_end {date}")
-        counts = sql.and_(runs.c.state == "success", runs.c.run_type == "scheduled")
-        newest = sql.func.max(runs.c[date]).label("newest")
-        latest = sql.select(runs.c.dag_id, newest).where(counts).group_by(runs.c.dag_id).subquery()
-        is_latest = sql.and_(runs.c.dag_id == latest.c.dag_id, runs.c[date] == latest.c.newest)
-        rows = self.rows(sql.select(runs).join(latest, is_latest).where(counts))
-        continuous = self._continuous()  # the next interval begins at that very time
-        found = {}
-        for row in rows:
-            text_of = exact_stamp if row["dag_id"] in continuous else stamp
-            found[row["dag_id"]] = {name: text_of(row[name]) for name in times.split() if row[name]}
+        runs = self.table("dag_run", "dag_id state run_type")
+        query = sql.select(runs.c.dag_id, sql.func.count().label("number")).group_by(runs.c.dag_id)
+        return {row["dag_id"]: row["number"] for row in self.rows(query.where(is_result(sql, runs)))}
+
+    def results_limit(self) -> int:
+        """Return how many results of each DAG fit into a capture."""
+        counts = self.result_counts().values()
+        limit = RESULTS_MAX
+        while limit > 1 and sum(min(count, limit) for count in counts) > ALL_RESULTS_MAX:
+            limit //= 2
+        return limit
+
+    def _results(self, dag_id: str, limit: int, *, is_continuous: bool) -> list[str]:
+        """Return the newest results of a DAG as lines, oldest first. A continuous one needs only its last success."""
+        due = "data_interval_end" if self.major == 2 else "run_after"  # a partitioned run has no logical date
+        runs = self.table("dag_run", "id dag_id state run_type", f"{due} start_date end_date")
+        query = runs.select().where(runs.c.dag_id == dag_id, is_result(self.sql, runs), runs.c[due].isnot(None))
+        if is_continuous:
+            query = query.where(runs.c.state == "success")
+        query = query.order_by(runs.c[due].desc(), runs.c.id.desc()).limit(1 if is_continuous else limit)
+        text_of = exact_stamp if is_continuous else stamp  # the next interval begins at that very time
+        found = []
+        for row in reversed(self.rows(query)):
+            started = row["start_date"] or row[due]  # a run that was only marked can lack its times
+            times = text_of(row[due]), exact_stamp(started), exact_stamp(row["end_date"] or started)
+            found.append(" ".join((row["state"], *times)))
         return found
 
-    def _continuous(self) -> set[str]:
+    def continuous(self) -> set[str]:
+        """Return the DAGs with the schedule `@continuous`."""
         schedule = "schedule_interval" if self.major == 2 else "timetable_summary"
         rows = self.rows(self.table("dag", f"dag_id {schedule}").select())
         return {row["dag_id"] for row in rows if row[schedule] in ("@continuous", '"@continuous"')}
@@ -301,7 +320,8 @@ class Database:
     def _unfinished(self) -> dict[str, int]:
         sql = self.sql
         runs = self.table("dag_run", "dag_id state run_type")
-        counts = sql.and_(runs.c.state.in_(["queued", "running"]), runs.c.run_type == "scheduled")
+        is_due = sql.and_(runs.c.state == "queued", runs.c.run_type == "scheduled")
+        counts = sql.or_(runs.c.state == "running", is_due)
         query = sql.select(runs.c.dag_id, sql.func.count().label("number")).where(counts).group_by(runs.c.dag_id)
         return {row["dag_id"]: row["number"] for row in self.rows(query)}
 
@@ -518,6 +538,11 @@ class Assets:
             self._notes.append(note)
 
 
+def is_result(sql: Any, runs: Any) -> Any:
+    """Return the condition for a finished run of a tick."""
+    return sql.and_(runs.c.state.in_(["success", "failed"]), runs.c.run_type.in_(OF_TICKS))
+
+
 def only_has_events(sql: Any, runs: Any) -> Any:
     """Return the condition for a run that assets have triggered, and that has never begun."""
     is_triggered = runs.c.run_type.in_(ON_ASSETS)
@@ -586,7 +611,7 @@ class LeftBehind:
 
     def notes(self) -> Iterator[dict[str, str]]:
         """Yield `what` stays in Airflow, with the `dag` that it belongs to; "" = all."""
-        of_runs = self._runs, self._failures, self._backfills, self._deadlines
+        of_runs = self._runs, self._old_results, self._backfills, self._deadlines
         for find in (*of_runs, self._earlier_values, self._earlier_times, self._of_all):
             yield from ({"dag": dag_id, "what": what} for dag_id, what in find())
 
@@ -600,22 +625,12 @@ class LeftBehind:
             others = f" and {row['number'] - 1} more" if row["number"] > 1 else ""
             yield row["dag_id"], f"its unfinished run {row['first']}{others}; let Airflow finish that work"
 
-    def _failures(self) -> Iterator[tuple[str, str]]:
-        """The scheduled runs that failed after the last success. Older failures can go back for years."""
-        sql = self._sql
-        date = "execution_date" if self._database.major == 2 else "run_after"
-        runs = self._database.table("dag_run", "dag_id run_id run_type state", date)
-        is_scheduled = runs.c.run_type == "scheduled"
-        newest = sql.select(runs.c.dag_id, sql.func.max(runs.c[date]).label("newest"))
-        last = newest.where(is_scheduled, runs.c.state == "success").group_by(runs.c.dag_id).subquery()
-        is_later = sql.or_(last.c.newest.is_(None), runs.c[date] > last.c.newest)
-        query = sql.select(runs.c.dag_id, sql.func.count().label("number"), sql.func.min(runs.c.run_id).label("first"))
-        query = query.select_from(runs.outerjoin(last, last.c.dag_id == runs.c.dag_id))
-        query = query.where(is_scheduled, runs.c.state == "failed", is_later).group_by(runs.c.dag_id)
-        for row in self._database.rows(query):
-            others = f" and {row['number'] - 1} more" if row["number"] > 1 else ""
-            effect = "prime reruns failed runs only with `catchup`, and then repeats all their tasks"
-            yield row["dag_id"], f"its failed run {row['first']}{others}; {effect}, so clear them in Airflow first"
+    def _old_results(self) -> Iterator[tuple[str, str]]:
+        limit = self._database.results_limit()
+        continuous = self._database.continuous()
+        for dag_id, count in self._database.result_counts().items():
+            if count > limit and dag_id not in continuous:
+                yield dag_id, f"the results before its last {limit:,} runs; a backfill of those days would repeat them"
 
     def _backfills(self) -> Iterator[tuple[str, str]]:
         if "backfill" not in self._names:
@@ -643,27 +658,17 @@ class LeftBehind:
             yield dag_id, f"the XComs of its earlier runs, and its file uses include_prior_dates; {cure}"
 
     def _earlier_times(self) -> Iterator[tuple[str, str]]:
-        """Incremental loads use `prev_*_success` as a cursor, but only a scheduled run's interval is imported."""
+        """Incremental loads use `prev_*_success` as a cursor, but only the runs of ticks are imported."""
         sql = self._sql
         runs = self._database.table("dag_run", "id dag_id run_id run_type state")
         newest = sql.select(sql.func.max(runs.c.id)).where(runs.c.state == "success").group_by(runs.c.dag_id)
-        use_clock = self._mentioning("prev_start_date_success", "prev_end_date_success")
-        use_interval = self._mentioning(
-            "prev_data_interval_start_success", "prev_data_interval_end_success", "prev_execution_date_success"
-        )
+        dates = "start_date", "end_date", "data_interval_start", "data_interval_end", "execution_date"
+        users = self._mentioning(*(f"prev_{date}_success" for date in dates))
         for row in self._database.rows(runs.select().where(runs.c.id.in_(newest))):
-            dag_id = row["dag_id"]
-            if row["run_type"] != "scheduled" and dag_id in use_clock + use_interval:
+            if row["run_type"] not in OF_TICKS and row["dag_id"] in users:
                 lost = f"its last success {row['run_id']}, which was not scheduled, and its file uses prev_*_success"
-            elif dag_id in use_clock:
-                names = "prev_start_date_success or prev_end_date_success"
-                lost = f"the start and end times of its last success, and its file uses {names}"
-            else:
-                continue
-            yield (
-                dag_id,
-                f"{lost}; if that is its cursor, pass the time to its first run, or it may skip or repeat rows",
-            )
+                cure = "if that is its cursor, pass the time to its first run, or it may skip or repeat rows"
+                yield row["dag_id"], f"{lost}; {cure}"
 
     def _mentioning(self, *names: str) -> list[str]:
         """Return the DAGs whose files contain any of some names. The database does not record what tasks read."""
