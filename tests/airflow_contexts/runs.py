@@ -39,12 +39,11 @@ Records = dict[str, dict[str, Any]]
 
 
 def add_dags(project: DagProject) -> None:
-    """Give a project the DAGs, and the keys that `prime init` writes."""
+    """Give a project the DAGs, and let their schedules run."""
     shutil.copy(Path(__file__).with_name("dags.py"), project.root / "dags")
     shutil.copy(Path(__file__).with_name("probes.py"), project.root / "include")
     settings = json.loads((file := project.root / "optimus.yaml").read_text())
     del settings["project"]["config"]
-    settings["namespaces"][0]["airflow"] |= {"deadlines": True}
     file.write_text(json.dumps(settings))
 
 

@@ -31,8 +31,7 @@ def dag_files(dag_id: str, major: int = 3, config: dict[str, str] | None = None,
     tasks = {name: {"step": step_name(name), **task} for name, task in facts.pop("tasks", {"load": {}}).items()}
     named = {"dag_id": dag_id, "job": job_name(dag_id), "file": "dag.py", "tasks": tasks}
     publishers = facts.pop("publishers", ())
-    holds = facts.pop("hold_future_runs", False)
-    return _files(msgspec.convert({**named, **facts}, Dag), major, config, publishers, holds=holds)
+    return _files(msgspec.convert({**named, **facts}, Dag), major, config, publishers)
 
 
 def publisher_files(asset: str, digest: str) -> list[dict[str, Any]]:
@@ -60,9 +59,9 @@ def linked_files(dags: Sequence[Dag], config: dict[str, str]) -> list[dict[str, 
 
 
 def _files(
-    dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str], *, holds: bool = False, **links: Any
+    dag: Dag, major: int, config: dict[str, str] | None, publishers: Sequence[str], **links: Any
 ) -> list[dict[str, Any]]:
-    source = AirflowConfig(dags="dags", requirements="", hold_future_runs=holds)
+    source = AirflowConfig(dags="dags", requirements="")
     made = Translation(
         dag=dag,
         source=source,

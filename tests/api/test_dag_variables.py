@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from agent.service import dag_variables
+from tests.api.dags import dag_files
 from tests.api.harness import in_loop, prime
 from tests.api.tasks import CONFIG, Task, apply, running
 
@@ -106,3 +107,22 @@ async def test_the_task_of_a_dag_lists_the_keys_of_its_own_namespace_and_no_valu
         keys = {"AIRFLOW_CONN_MY_DB": "my-db", "AIRFLOW_VAR_STAGE": ""}
         assert await task.ask("airflow-names") == (200, {"keys": keys, "pools": {"db": 3}})
         assert (await other.ask("airflow-names"))[0] == 403
+
+
+@in_loop
+async def test_a_variable_is_of_a_trial_until_the_dag_that_set_it_is_enabled(tmp_path: Path) -> None:
+    async def of_trial() -> list[bool]:
+        return [one.get("of_trial", False) for one in (await agent.ok("GET", "/api/v1/projects/p/secrets"))["secrets"]]
+
+    async with prime(tmp_path) as agent:
+        specs = dag_files("dag", config={"MOCK_DURATION_MS": "gate"}, starts_paused=True)
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+        run = (await agent.submit("dag"))["id"]
+        attempt = await agent.running(run, "load")
+        assert (
+            await write(Task(agent, run, attempt, f"/{agent.worker.attempts[attempt].capability}/api/v1"), "PAGE", "1")
+            == 200
+        )
+        assert await of_trial() == [True]
+        await agent.ok("POST", "/api/v1/projects/p/schedules/enable", {"jobs": ["dag"]})
+        assert await of_trial() == [False]

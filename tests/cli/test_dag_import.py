@@ -142,7 +142,7 @@ def test_variables_with_defaults_share_one_warning(tmp_path: Path) -> None:
 
 
 @in_loop
-async def test_plan_and_apply_name_the_rejected_dags_that_lose_their_asset_links(
+async def test_plan_and_apply_leave_out_the_producers_of_applied_dags_in_a_broken_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def dag(name: str, file: str, condition: str | None = None, **task: object) -> dict[str, Any]:
@@ -150,8 +150,9 @@ async def test_plan_and_apply_name_the_rejected_dags_that_lose_their_asset_links
         tasks = {"one": {"step": "one", **task}}
         return {"dag_id": name, "job": name, "file": file, "schedule": schedule, "tasks": tasks}
 
-    healthy = [dag("producer", "a.py", outlets=["s3://a/b"])]
-    linked = [dag("consumer", "b.py", "s3://a/b"), dag("historian", "b.py", inlets=["s3://a/b"])]
+    healthy = [dag("producer", "a.py", outlets=["s3://a/b"]), dag("writer", "a.py", outlets=["s3://a/c"])]
+    healthy.append(dag("alone", "a.py", outlets=["s3://a/d"]))
+    linked = [dag("consumer", "b.py", "s3://a/b"), dag("historian", "b.py", inlets=["s3://a/c"])]
     facts = {"version": "3.3.2", "supported": ["3.3"], "dags": [*healthy, *linked, dag("unrelated", "b.py")]}
     monkeypatch.setattr(DagImport, "run_here", lambda order, _secrets: order.facts_in(json.dumps(facts).encode()))
     folder = tmp_path / "shop"
@@ -164,6 +165,6 @@ async def test_plan_and_apply_name_the_rejected_dags_that_lose_their_asset_links
         facts |= {"dags": healthy, "errors": {"dags/b.py": "ImportError: nope"}}
         for command in ("plan", "apply"):
             done = await asyncio.to_thread(terminal.prime, "job", command, folder=folder, env=env)
-            (warning,) = (line for line in done.err.splitlines() if line.startswith("warning") and "consumer" in line)
-            assert "historian" in warning
-            assert "unrelated" not in warning
+            errors = [line for line in done.err.splitlines() if "would miss" in line]
+            assert [("consumer" in line, "historian" in line) for line in errors] == [(True, False), (False, True)]
+            assert (done.code, "alone" in done.err) == (1, False)

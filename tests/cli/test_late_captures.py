@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.client.client import path
-from tests.api.dags import dag_files
+from tests.api.dags import PAST, dag_files
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
 from tests.project.captures import captured
@@ -56,3 +56,20 @@ def test_a_variable_that_a_namespace_overrides_is_reported_with_its_time(agent: 
     done = with_capture(agent, tmp_path, "secret", "import", "--project", "late", variables={"cursor": "page-30"})
     assert (done.code, own["updated_at"] in done.err) == (0, True)
     assert own in client.get(path("projects", "late", "secrets"))["secrets"]
+
+
+def test_the_results_are_imported_and_a_dag_is_enabled_only_once_it_is_paused(
+    agent: AgentProcess, tmp_path: Path
+) -> None:
+    specs = [file for name in ("orders", "retired") for file in dag_files(name, 2, schedule=PAST, starts_paused=True)]
+    agent.client().post(path("projects", "moves", "namespaces", "n", "jobs"), {"specs": specs})
+    results = [" ".join((state, *[f"2024-01-0{day}T02:00:00Z"] * 3)) for day, state in ((2, "failed"), (3, "success"))]
+    enable = ("--host", agent.url, "job", "enable", "--project", "moves", "--all")
+    for hour, (paused, unfinished, new, code) in enumerate(((False, 0, 2, 4), (True, 1, 0, 4), (True, 0, 0, 0))):
+        dags = {"orders": {"paused": paused, "unfinished": unfinished, "results": results}, "retired": {"paused": True}}
+        words = ("run", "import", "--project", "moves", "-o", "json", "--capture")
+        done = with_capture(agent, tmp_path, *words, dags=dags, assets={}, captured_at=f"2026-03-05T1{hour}:00:00Z")
+        assert [(one["results"], one["failed"], one["new"]) for one in done.json()["imported"]] == [(2, 1, new)]
+        assert prime(*enable, folder=tmp_path / "shop").code == code
+    jobs = agent.client().get(path("projects", "moves", "jobs"))["jobs"]
+    assert [job["name"] for job in jobs if job["paused"]] == ["retired"]

@@ -27,9 +27,9 @@ def test_the_innermost_mount_has_a_path_and_kept_sources_are_not_sent() -> None:
     assert [*map(config.source_of, paths)] == ["stock/a.py", "flows/stocks.py", ""]
 
 
-@pytest.mark.parametrize(("value", "keys"), [(True, []), (False, ["exact_context"])])
-def test_the_exact_context_cannot_be_turned_off(value: bool, keys: list[str]) -> None:
-    assert read(exact_context=value)[1] == keys
+@pytest.mark.parametrize("key", ["exact_context", "deadlines", "hold_future_runs"])
+def test_airflows_own_behaviour_cannot_be_turned_off(key: str) -> None:
+    assert [read(**{key: value})[1] for value in (True, False)] == [[], [key]]
 
 
 def test_an_image_needs_no_requirements() -> None:

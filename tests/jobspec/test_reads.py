@@ -154,10 +154,10 @@ def test_a_function_is_a_build_for_a_reader_with_a_window_that_does_not_take_eac
     assert not rebuilds_by_default(scheduled("@daily", config, window={"size": "1d"}))
 
 
-@pytest.mark.parametrize(("interval", "latest"), [("@daily", False), ("@hourly", False), ("*/30 * * * *", True)])
-def test_a_dag_without_intervals_needs_all_its_ticks_unless_it_runs_more_often_than_hourly(interval, latest):
+@pytest.mark.parametrize("interval", ["@daily", "@hourly", "*/30 * * * *"])
+def test_a_dag_without_intervals_needs_all_its_ticks(interval):
     kind = past_kind(scheduled(interval, {DAG_ROLE: "task a"}))
-    assert (kind.closes_earlier, kind.is_dated, kind.may_need_older) == (latest, True, True)
+    assert (kind.closes_earlier, kind.is_dated, kind.may_need_older) == (False, True, True)
     assert not past_kind(scheduled(interval, {DAG_ROLE: "task a"}, behavior={"needs_ticks": "latest"})).is_dated
 
 

@@ -16,7 +16,7 @@ from agent.project.airflow.capture.content import read_capture
 from agent.project.airflow.capture.frame import Damaged
 from agent.project.airflow.capture.script import MARK
 from agent.project.airflow.capture.values import environment_of, secrets_of
-from agent.project.airflow.listed_runs import tick_ending_at
+from agent.project.airflow.listed_runs import ticks_by_end
 from agent.project.capture_marks import is_capture
 from agent.project.folder import load_folder
 from agent.project.sent_files import Packer
@@ -24,7 +24,7 @@ from tests.cli.terminal import prime
 from tests.plugins.attempts import write
 from tests.project.captures import captured
 
-TEXT = captured(variables={"token": f"pw-of-shop\n{MARK}format 1 ", "town": "Köln"})
+TEXT = captured(variables={"token": f"pw-of-shop\n{MARK}format 2 ", "town": "Köln"})
 
 
 def test_the_script_is_python_3_8_and_names_a_python_without_airflow() -> None:
@@ -73,7 +73,7 @@ def test_a_capture_that_is_cut_off_anywhere_is_refused() -> None:
         (TEXT.partition("\n")[2], "first line is missing"),
         (TEXT + TEXT, "2 captures"),
         (TEXT.replace("pw-of-shop", "***"), "checksum"),
-        (TEXT.replace("format 1\n", "format 2\n"), "format 2"),
+        (TEXT.replace("format 2\n", "format 1\n"), "format 1"),
         (captured(pools={"pw-of": "pw-of"}), "not the output"),
     ],
 )
@@ -155,4 +155,4 @@ def test_a_run_of_a_timetable_that_lags_behind_its_data_gets_its_own_tick() -> N
     schedule: {start_date: "2026-03-01", times: ["2026-03-04T06:00:00Z", "2026-03-05T06:00:00Z"]}
     task: {name: shell, window: {size: 1d, shift_by: -2d, truncate_to: d}}
     """
-    assert tick_ending_at(job, datetime(2026, 3, 3, tzinfo=UTC)) == datetime(2026, 3, 5, 6, tzinfo=UTC)
+    assert ticks_by_end(job)[datetime(2026, 3, 3, tzinfo=UTC)] == datetime(2026, 3, 5, 6, tzinfo=UTC)

@@ -1,4 +1,4 @@
-"""Which projects get jobs that receive asset events from the REST API."""
+"""The jobs that receive asset events from the REST API."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CONSUMER = {
 
 
 @pytest.mark.parametrize("names", [None, [], [URI]])
-def test_only_a_project_with_the_key_gets_a_receiver(tmp_path: Path, names: list[str] | None) -> None:
+def test_an_asset_without_a_producer_gets_a_receiver(tmp_path: Path, names: list[str] | None) -> None:
     write(tmp_path, {"dags/a.py": "", "r.txt": "apache-airflow==3.4.1"})
     airflow = {"dags": "dags", "requirements": "r.txt", **({} if names is None else {"external_assets": names})}
     settings = {"project": {"name": "shop"}, "namespaces": [{"name": "pay", "airflow": airflow}]}
@@ -37,5 +37,5 @@ def test_only_a_project_with_the_key_gets_a_receiver(tmp_path: Path, names: list
     jobs = [job for job, _parents in read_dags(order, lambda _file: (), lambda _order: Imported(facts), {}).jobs]
 
     receiver = receiver_job("pay", URI)
-    assert len(jobs) == (1 if names is None else 2)
-    assert any(receiver.encode() in asset for asset in jobs[0].assets.values()) == (names is not None)
+    assert len(jobs) == 2
+    assert any(receiver.encode() in asset for asset in jobs[0].assets.values())

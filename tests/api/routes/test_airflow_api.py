@@ -210,7 +210,7 @@ async def test_ticks_have_the_ids_of_airflow_and_lists_take_its_filters(
 @in_loop
 async def test_a_held_run_has_its_whole_timeout_once_it_is_due_and_keeps_its_dates(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        await put(agent, dag_file("orders", schedule=PAST, timeout_s=3600, hold_future_runs=True))
+        await put(agent, dag_file("orders", schedule=PAST, timeout_s=3600))
         await apply(agent, "asks", "shop", api=True)
         task = await running(agent, "asks", "shop")
         due = datetime.now(UTC) + timedelta(days=40)

@@ -46,7 +46,8 @@ async def test_p2_a_key_repeats_the_response_and_an_invalid_event_starts_nothing
         agent, url, key = world.agent, f"{V2}/events", {"Idempotency-Key": "export-17"}
         await world.apply("ads", *consumer_files("ads", "load", URI))
         first = await agent.ok("POST", url, EVENT, headers=key)
-        assert (first["uri"], first["extra"]) == (URI, {"from_rest_api": True})
+        assert (first["uri"], first["extra"]) == (URI, {})  # as in Airflow, only an `extra` that was sent gets the mark
+        assert (await agent.ok("GET", f"/api/v1/runs/{first['prime_run_id']}"))["params"]["extra"] is None
         assert await agent.ok("POST", url, EVENT, headers=key) == first
         assert (await agent.call("POST", url, EVENT | {"extra": {"n": 1}}, headers=key))[1][
             "code"

@@ -85,18 +85,35 @@ async def test_a_newer_capture_replaces_imported_state_but_never_what_a_task_has
 
 
 @in_loop
-async def test_the_state_of_a_trial_run_is_kept(tmp_path: Path) -> None:
+async def test_a_capture_replaces_the_state_of_trial_runs_until_the_dag_is_taken_over(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "reader", tasks={"load": {"assets": [ORDERS], "inlets": ["orders"]}})
+        await apply(agent, "loader", tasks={"load": {"assets": [ORDERS], "outlets": ["orders"]}}, starts_paused=True)
+        task = await task_of(agent, "loader")
+        for state, outcome in (({}, "state removed"), ({"row": 1}, "state imported"), ({"row": 1}, "state imported")):
+            await task.ask("asset-state", {"asset": "orders", "changes": {"row": 7}})
+            assert await load(agent, "loader", states={"orders": state}) == [outcome]
+            assert await task.ask("asset-state?asset=orders") == (200, {"value": state})
+
+        await agent.ok("POST", "/api/v1/projects/p/schedules/enable", {"jobs": ["loader"]})
+        await task.ask("asset-state", {"asset": "orders", "changes": {"row": 8}})
+        assert await load(agent, "loader", LATER, states={"orders": {"row": 2}}) == ["state kept"]
+
+        back = {"jobs": ["loader"], "reason": "back to Airflow", "external": True}
+        await agent.ok("POST", "/api/v1/projects/p/schedules/disable", back)
+        assert await load(agent, "loader", LATER, states={"orders": {"row": 2}}) == ["state kept"]
+        afterwards = moment(agent.replica.table.rows.time_ms).isoformat()
+        assert await load(agent, "loader", afterwards, states={"orders": {"row": 9}}) == ["state imported"]
+
+
+@in_loop
+async def test_the_import_of_a_dag_on_trial_keeps_the_state_that_a_dag_on_prime_has_written(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, "loader", tasks={"load": {"assets": [ORDERS], "outlets": ["orders"]}})
+        await apply(agent, "reader", tasks={"load": {"assets": [ORDERS], "inlets": ["orders"]}}, starts_paused=True)
         task = await task_of(agent, "loader")
         await task.ask("asset-state", {"asset": "orders", "changes": {"row": 7}})
-        assert await load(agent, "loader", states={"orders": {"row": 1}}) == ["state kept"]
-        assert await load(agent, "loader", states={"orders": {}}) == []
-        assert await task.ask("asset-state?asset=orders") == (200, {"value": {"row": 7}})
-
-        for changes in (None, {"row": 1}, {"file": "a"}):  # the documented way to replace it
-            await task.ask("asset-state", {"asset": "orders", "changes": changes})
-        assert await load(agent, "loader", states={"orders": {"file": "a", "row": 1}}) == ["state unchanged"]
+        assert await load(agent, "reader", states={"orders": {"row": 1}}) == ["state kept"]
 
 
 @in_loop

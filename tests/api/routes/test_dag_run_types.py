@@ -118,3 +118,23 @@ async def test_a_run_that_a_task_started_keeps_its_type_when_a_user_retries_it(
         assert (run["run_type"], run["triggered_by"], run["external_trigger"]) == (run_type, "operator", True)
         (state,) = (await task.ask("projects/shop/jobs/orders/states?run_id=mine"))[1]["runs"]
         assert state["initiator"] == (await task.ask(f"runs/{state['id']}"))[1]["initiator"] == "task"
+
+
+@pytest.mark.parametrize("allowed", ["manual", "operator_triggered", "backfill"])
+@in_loop
+async def test_a_request_for_a_type_of_run_that_the_dag_does_not_allow_is_refused(tmp_path: Path, allowed: str) -> None:
+    async with prime(tmp_path) as agent:
+        await put(agent, {}, schedule=PAST, allowed_run_types=["scheduled", allowed])
+        await apply(agent, "asks", "shop", api=True)
+        task = await running(agent, "asks", "shop")
+        replay = {"project": "shop", "job": "orders", "start": "2024-01-03", "end": "2024-01-03"}
+        backfill = {"project": "shop", "backfill": {"from": "2024-01-01", "to": "2024-01-01"}}
+        responses = [
+            ("manual", await agent.call("POST", "/api/v1/projects/shop/jobs/orders/runs", {})),
+            ("manual", await agent.call("POST", RUNS, {"logical_date": None})),
+            ("operator_triggered", await task.ask("projects/shop/jobs/orders/runs", {}, "key")),
+            ("backfill", await agent.call("POST", REPAIRS, backfill)),
+            ("backfill", await agent.call("POST", REPLAYS, replay)),
+        ]
+        for kind, (status, body, *_headers) in responses:
+            assert (status < 300, "allowed_run_types" in str(body)) == (kind == allowed, kind != allowed), body

@@ -95,6 +95,8 @@ def test_an_event_with_a_key_starts_a_partition_and_a_failed_one_shows_its_key(p
     for key in ("eu", "mars"):
         publish(project, "regions", partition_key=key)
     runs = project.runs("keyed", 2)
+    params = project.agent.client().get(path("runs", runs[0]["id"]))["params"]
+    assert [event["extra"] for event in params["asset_events"]["events"]] == ["{}"]  # the request had none
     assert {run["partition_key"]: run["state"] for run in runs} == {"eu": "success", "mars": "failed"}
     (failed,) = project.agent.client().get(path("problems"), job="keyed", project="moved")["failed_events"]
     assert (failed["partition_key"], failed["event"].startswith("started by keyed--partitions")) == ("mars", True)

@@ -87,8 +87,8 @@ with create_session() as session:
     session.add_all(Connection(**fields) for fields in json.loads(sys.argv[1]))
     session.add_all([Variable(key="shop", val="Köln"), Variable(key="empty", val="")])
     session.add(Pool(pool="warehouse", slots=1, include_deferred=False))
-    runs = ("scheduled", "success"), ("scheduled", "success"), ("scheduled", "failed"), ("manual", "success")
-    for day, (kind, state) in enumerate(runs, start=1):
+    runs = {1: ("scheduled", "failed"), 2: ("scheduled", "success"), 6: ("manual", "success")}
+    for day, (kind, state) in runs.items():
         date = pendulum.datetime(2026, 3, day, 2)
         if is_second:
             dates = {"execution_date": date, "data_interval": (date, date.add(days=1))}
@@ -225,22 +225,23 @@ def test_an_airflow_moves_by_the_printed_commands(production: Production, start_
     apply, again, variables, successes, enable, remove = _next_commands(planned)
     assert "email_on_failure" not in production.type(apply, agent)
     assert "warning: orders was not paused" in production.type(successes, agent)
+    production.type(enable, agent, code=4)
     production.own.execute("UPDATE dag SET is_paused = true")
     production.type(again, agent)
     production.type("echo of-a-trial | prime secret set AIRFLOW_VAR_SHOP --namespace main", agent)
     (reset,) = re.findall("`(prime secret delete .*)`", production.type(variables, agent))
     production.type(reset, agent)
-    (warning,) = re.findall("warning.*", production.type(successes, agent))
-    assert "orders moves without its failed run scheduled__2026-03-03" in warning  # which `catchup` reruns below
+    assert "warning" not in production.type(successes, agent)
     production.type(enable, agent)
     production.type(remove, agent)
     assert documented[2:] == [secrets, plan, apply, again, variables, successes, enable, remove]
 
     project = DagProject(production.root / "view", agent, "", [])
-    runs = project.runs("orders", 3)
+    runs = project.runs("orders", 4)
     outcomes = [(run["origin"], run["state"]) for run in runs]
     logs = "".join(project.logs(run["id"]) for run in runs)
-    assert outcomes == [("external", "success"), ("schedule", "success"), ("schedule", "failed")], logs
+    assert outcomes[0] == ("external", "failed")
+    assert outcomes[1:] == [("external", "success"), ("schedule", "success"), ("schedule", "failed")], logs
     rows = production.warehouse.execute("SELECT * FROM orders").fetchall()
     assert rows == [("2026-03-03", "Köln", "eu-west-1", "hush-of-shop")]
     assert production.mail.recipients == ["oncall@example.com"], logs

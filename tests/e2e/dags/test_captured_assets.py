@@ -62,7 +62,9 @@ write_file("b", "ignored")
 end = pendulum.datetime(2026, 3, 1, 2, 0, 0, 250_000)
 date = dated(end)
 with create_session() as session:
-    session.add(DagRun("copy", "last", run_type="scheduled", state="success", data_interval=(end, end), **date))
+    last = DagRun("copy", "last", run_type="scheduled", state="success", data_interval=(end, end), **date)
+    last.start_date = end.add(minutes=5)
+    session.add(last)
     session.add(DagRun("notify", "by_hand", run_type="manual", state="queued", data_interval=(end, end), **date))
     for days, name in ((-1, "failed_before"), (1, "failed_after")):
         at = end.add(days=days)
@@ -167,21 +169,18 @@ def check(file: Path) -> None:
     counts = {name: len(one.events) for name, one in capture.assets.histories.items()}
     assert counts == {"orders": 2, "notices": 1, "AssetAlias:files": 3}
     named = ("notices", "by_hand", "include_prior_dates", "events of s3://files/b until")
-    named += ("failed_after;", "prev_start_date_success", "prev_*_success")
+    named += ("prev_*_success",)
     found = [(note.dag, next(word for word in named if word in note.what)) for note in capture.left_behind]
     assert sorted(found) == [
         ("by_alias", "events of s3://files/b until"),
         ("by_alias", "prev_*_success"),
-        ("copy", "failed_after;"),
         ("copy", "include_prior_dates"),
-        ("copy", "prev_start_date_success"),
         ("notify", "by_hand"),
         ("notify", "notices"),
         ("write_file", "prev_*_success"),
     ]
-    success = capture.dags["copy"].last_success
-    assert success is not None
-    assert (success.run_after or success.data_interval_end).microsecond == 250_000
+    (success,) = capture.dags["copy"].results
+    assert (success.state, success.due.microsecond, success.started_at.minute) == ("success", 250_000, 5)
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -220,7 +219,8 @@ def test_prime_completes_the_imported_set_once_and_continues_the_interval(with_s
         project.prime("job", "enable", "report", "copy")
         first, *_later = until(lambda: project.marked("copied"), "the first interval", PATIENCE_S)
         project.prime("job", "disable", "copy", "--reason", "it has run")
-        assert first == [datetime(2026, 3, 1, 2, 0, 0, 250_000, UTC).timestamp()] * 3
+        end = datetime(2026, 3, 1, 2, 0, 0, 250_000, UTC).timestamp()
+        assert first == [end, end, end + 300]
 
         for batch in ("r1", "r2"):
             assert project.result(project.start("write_rates", batch=batch))[0] == "success"

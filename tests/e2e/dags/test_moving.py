@@ -10,8 +10,25 @@ import pytest
 from tests.e2e.conftest import Start
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
 from tests.plugins.attempts import wheel, write
+from tests.project.captures import captured
 
 pytestmark = pytest.mark.timeout(1800)
+TRIAL = """\
+from pathlib import Path
+from shared import *  # airflow
+
+with DAG("edits", schedule=None):
+    task(lambda: Path(__file__).with_name("rates.csv").write_text("new"), task_id="edit")() >> empty("read")
+
+with DAG("pages", schedule=None, is_paused_upon_creation=True):
+
+    @task
+    def load():
+        mark("cursor", Variable.get("cursor"))
+        Variable.set("cursor", "of-a-trial")
+
+    load()
+"""
 UNSET = 'from shared import DAG, Variable  # for airflow\n\nVariable.get("my-setting")\n'
 FACTORY = {  # `made` is found in two files, and only `twice` is defined twice
     "factory.py": "from shared import *  # airflow\n"
@@ -53,8 +70,9 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
         "large": "has 1001 tasks, but a job is limited to 1,000 steps",
     }
     warnings = "\n".join(one["message"] for one in report["warnings"] if one["key"] == "warned")
-    for option in ("executor_config", "run_as_user", "queue"):
+    for option in ("executor_config", "queue"):
         assert f"load: {option} has no effect" in warnings
+    assert "load: run_as_user" in warnings
     assert ("is_paused_upon_creation" in warnings, "Variable" in warnings) == (False, False)
     assert ("mark or clear tasks" in warnings, "marker: ExternalTaskMarker has no effect" in warnings) == (True, True)
     config, paths, unset = sorted((one for one in report["warnings"] if not one["key"]), key=lambda one: one["file"])
@@ -122,3 +140,20 @@ def test_a_folder_without_its_requirements_counts_as_no_dag(tmp_path: Path) -> N
     (project.root / "requirements.txt").unlink()
     report = json.loads(project.prime("job", "validate", "-o", "json", code=1))["airflow"]
     assert (report["refused"], report["unread"]) == ([], ["dags"])
+
+
+def test_without_keep_an_edit_fails_and_an_import_replaces_a_trials_variable(
+    start_agent: Start, tmp_path: Path
+) -> None:
+    project = DagProject(tmp_path, start_agent("a", "--executors", "process", *OPTIONS), VERSIONS[0], [])
+    (project.root / "dags/rates.csv").write_text("old")
+    (project.root / "dags/trial.py").write_text(TRIAL)
+    project.apply()
+    assert project.result(project.start("edits")) == ("failed", {"failed": "edit", "upstream_failed": "read"})
+
+    (capture := tmp_path / "airflow.capture").touch(0o600)
+    capture.write_text(captured(variables={"cursor": "of-airflow"}))
+    for _run in range(2):
+        project.prime("secret", "import", str(capture))
+        assert project.result(project.start("pages"))[0] == "success"
+    assert project.marked("cursor") == ["of-airflow"] * 2

@@ -45,7 +45,7 @@ def test_only_what_prime_ignores_or_cannot_run_gets_a_warning(project: DagProjec
     assert report["airflow"]["run"] == ["both", "newest"]
     expected = {
         "ignored": ("batch_asset_events", "in_go: @task.stub", "delayed: retry_delay"),
-        "restricted": ("allowed_run_types",),
+        "restricted": (),
     }
     for dag, subjects in expected.items():
         warnings = [one["message"] for one in report["warnings"] if one["key"] == dag]

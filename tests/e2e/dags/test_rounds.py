@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
@@ -10,22 +9,15 @@ import pytest
 
 from agent.client.client import path
 from tests.e2e.dags import systems
-from tests.e2e.dags.dag_project import NEWEST, PATIENCE_S, DagProject, long
+from tests.e2e.dags.dag_project import NEWEST, PATIENCE_S, DagProject
 from tests.framework.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
 
 
-def set_keys(project: DagProject, **keys: bool) -> None:
-    settings = json.loads((file := project.root / "optimus.yaml").read_text())
-    settings["namespaces"][0]["airflow"] |= keys
-    file.write_text(json.dumps(settings))
-
-
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DagProject]:
     made = DagProject(tmp_path_factory.mktemp("rounds"), None, NEWEST, ["rounds.py"])
-    set_keys(made, deadlines=True, hold_future_runs=True)
     with systems.with_agent(made):
         said = made.prime("job", "apply")
         assert said.count("has no effect") == said.count("a deadline with another reference") == 1, said
@@ -63,7 +55,7 @@ def test_only_the_missed_deadlines_call_their_callbacks(project: DagProject) -> 
 
 def test_a_run_that_is_triggered_for_the_future_waits(project: DagProject) -> None:
     run = project.start("invoice")
-    assert (project.result(run)[0], "starts immediately" in project.logs(run)) == ("success", False)
+    assert project.result(run)[0] == "success"
     reminders = project.agent.client().get(path("runs"), job="reminder")["runs"]
     assert len(reminders) == 2
     for reminder in reminders:
@@ -87,17 +79,18 @@ def test_tasks_see_airflows_own_run_types_dates_and_prior_values(project: DagPro
     ]
 
 
-@long
-def test_without_the_keys_dags_only_get_warnings(tmp_path_factory: pytest.TempPathFactory) -> None:
-    project = DagProject(tmp_path_factory.mktemp("plain"), None, NEWEST, ["rounds.py"])
-    with systems.with_agent(project):
-        said = project.prime("job", "apply")
-        assert "set airflow.deadlines to true" in said
-        assert "punctual--deadline" not in project.prime("job", "list")
-        run = project.start("invoice")
-        assert project.result(run)[0] == "success"
-        assert "airflow.hold_future_runs" in project.prime("run", "show", run)
-        assert [one["state"] for one in project.runs("reminder", 2)] == ["success", "success"]
+def test_a_task_runs_only_between_its_own_dates_but_a_backfill_ignores_its_start(project: DagProject) -> None:
+    early, late = (project.start("seasonal", f"2026-03-0{day}T00:00:00Z") for day in (2, 5))
+    assert project.result(early) == ("success", {"success": "always retired", "skipped": "launched"})
+    assert project.result(late) == ("success", {"success": "always launched", "skipped": "retired"})
+    project.prime("replay", "create", "seasonal", "2026-03-01", "2026-03-01", "--wait")
+    (backfill,) = (run for run in project.runs("seasonal", 3) if run["origin"] == "replay")
+    assert project.result(backfill["id"]) == ("success", {"success": "always launched retired"})
+
+
+def test_a_task_does_not_start_as_another_user_than_its_run_as_user(project: DagProject) -> None:
+    assert project.result(project.start("impersonates")) == ("failed", {"success": "same", "failed": "other"})
+    assert project.marked("impersonated") == []
 
 
 def test_the_data_intervals_of_a_continuous_dag_adjoin_until_a_failure_pauses_it(project: DagProject) -> None:

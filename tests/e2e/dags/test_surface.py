@@ -58,13 +58,13 @@ CLASSIFIED: Final = {
     },
     "DAG argument": {
         SUPPORTED: """
-            auto_register catchup concurrency dag_id dagrun_timeout deadline default_args description end_date
-            is_paused_upon_creation jinja_environment_kwargs max_active_runs max_active_tasks
+            allowed_run_types auto_register catchup concurrency dag_id dagrun_timeout deadline default_args description
+            end_date is_paused_upon_creation jinja_environment_kwargs max_active_runs max_active_tasks
             max_consecutive_failed_dag_runs on_failure_callback on_success_callback params
             render_template_as_native_obj schedule schedule_interval start_date tags task_group template_searchpath
             template_undefined timetable user_defined_filters user_defined_macros
         """,
-        WARNED: "access_control allowed_run_types fail_fast fail_stop sla_miss_callback",
+        WARNED: "access_control fail_fast fail_stop sla_miss_callback",
         DOCUMENTED: "disable_bundle_versioning rerun_with_latest_version",
         UNUSED: "dag_display_name default_view doc_md full_filepath orientation owner_links",
     },
@@ -75,9 +75,9 @@ CLASSIFIED: Final = {
             multiple_outputs on_execute_callback on_failure_callback on_retry_callback on_skipped_callback
             on_success_callback outlets owner params pool pool_slots post_execute pre_execute priority_weight queue
             render_template_as_native_obj retries retry_delay retry_exponential_backoff retry_policy task_concurrency
-            task_group task_id trigger_rule wait_for_downstream
+            task_group task_id trigger_rule wait_for_downstream end_date run_as_user start_date
         """,
-        WARNED: "end_date executor executor_config run_as_user sla start_date wait_for_past_depends_before_skipping",
+        WARNED: "executor executor_config sla wait_for_past_depends_before_skipping",
         DOCUMENTED: "ignore_first_depends_on_past resources weight_rule",
         UNUSED: "doc doc_json doc_md doc_rst doc_yaml map_index_template task_display_name",
     },

@@ -109,3 +109,13 @@ def test_one_that_goes_on_unheard_keeps_the_whole_run_from_being_marked(driver: 
     assert driver.mark("", InstanceState.FAILED, assume_stopped=True).ok
     assert driver.finished[-1].run.state is RunState.FAILED
     assert driver.now_ms < START_MS + HOUR_MS
+
+
+def test_a_report_with_times_takes_the_tick_and_only_its_own_command_repeats_it_p2(driver: Driver) -> None:
+    report(driver, "x1")
+    command = c.ImportRun(
+        driver.now_ms, "x2", "p", "n", "elsewhere", START_MS, RunState.SUCCESS, "ann", "a1", reported_ms=(1, 2)
+    )
+    (finished,) = driver.say(command).finished
+    assert (unpack_run(finished.record).reported_ms, driver.table.rows.ticks) == ((1, 2), {TICK: "x2"})
+    assert driver.say(command).code == "duplicate"

@@ -5,10 +5,14 @@ from __future__ import annotations
 import pytest
 
 from agent.runtable import commands as c
+from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.model import RunState
 from agent.runtable.rows.schedule_rows import OffReason, Schedule, ScheduleTerms, Timetable
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.schedule_ticks import mark_ms
+from agent.runtable.ticks.tick_record import state_of
 from tests.runtable.builders import HOUR_MS, START_MS
-from tests.runtable.scheduling import Scheduling
+from tests.runtable.scheduling import SPEC, Scheduling
 
 
 @pytest.fixture
@@ -73,3 +77,22 @@ def test_a_take_over_after_a_restore_gives_no_run_to_ticks_from_before_it(driver
     assert driver.say(c.NextGeneration(driver.now_ms)).ok
     driver.enable("j", j=START_MS + HOUR_MS)
     assert (row(driver).skip_ms, row(driver).skip_reason) == (driver.now_ms, "restored")
+
+
+@pytest.mark.parametrize("state", [RunState.SUCCESS, RunState.FAILED])
+def test_a_follower_shares_only_the_captured_runs_since_it_began(driver: Scheduling, state: RunState) -> None:
+    disable(driver, external=True)
+    driver.pass_time(2 * HOUR_MS)
+    job = Job("n", SPEC, "me", "", "", "bq2bq", driver.now_ms)
+    terms = ScheduleTerms(Timetable(""), after="p/j")
+    assert driver.say(c.PutScheduledJobs(driver.now_ms, "p", {"mail": job}, {}, {"mail": terms})).ok
+    driver.pass_time(2 * HOUR_MS)
+    before_ms, since_ms = START_MS + HOUR_MS, START_MS + 3 * HOUR_MS
+    for at_ms in (before_ms, since_ms):
+        assert driver.say(
+            c.ImportRun(driver.now_ms, f"x{at_ms}", "p", "n", "j", at_ms, state, "me", "a1", reported_ms=(1, 2))
+        ).ok
+    is_success = state is RunState.SUCCESS
+    assert driver.table.rows.schedules["p/mail"].pending == ((since_ms,) if is_success else ())
+    states = [state_of(driver.table, "p", "mail", at_ms) for at_ms in (before_ms, since_ms)]
+    assert states == [TickState.NONE, TickState.DUE if is_success else TickState.FOLLOWED_FAILED]

@@ -1,5 +1,6 @@
 """Loops, deadlines, runs for the future and run types, which need Airflow 3.4."""
 
+import getpass
 from datetime import UTC, datetime, timedelta, timezone
 
 from airflow.sdk import AsyncCallback, BaseNotifier, DeadlineAlert, DeadlineReference, SyncCallback
@@ -125,3 +126,13 @@ with DAG("on_pages", schedule=[Asset("pages")]):
         mark("on_pages", [dag_run.run_type.value, dag_run.logical_date, sources])
 
     read()
+
+
+with DAG("seasonal", schedule="@daily", start_date=datetime(2026, 3, 1), end_date=datetime(2026, 3, 9), catchup=False):
+    task(lambda: None, task_id="always")()
+    task(lambda: None, task_id="launched", start_date=datetime(2026, 3, 3))()
+    task(lambda: None, task_id="retired", end_date=datetime(2026, 3, 4))()
+
+with DAG("impersonates", schedule=None):
+    task(lambda: None, task_id="same", run_as_user=getpass.getuser())()
+    task(lambda: mark("impersonated", True), task_id="other", run_as_user="etl-of-airflow", retries=2)()
