@@ -27,11 +27,8 @@ async def report(agent: Prime, job: str, hour: int, state: str) -> None:
 
 async def failed(agent: Prime) -> dict[str, int]:
     """Return the number of open ticks of each DAG."""
-    found = {}
-    for job in ("frequent", "hourly"):
-        problems = (await agent.ok("GET", f"/api/v1/problems?project=p&job={job}"))["problems"]
-        found[job] = sum(one["root_ticks"] for one in problems)
-    return found
+    problems = (await agent.ok("GET", "/api/v1/problems?project=p"))["problems"]
+    return {root["job"]: root["count"] for problem in problems for root in problem["roots"]}
 
 
 @in_loop

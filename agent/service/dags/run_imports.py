@@ -139,7 +139,9 @@ class RunImports:
         tick_ms = milliseconds(result.scheduled_at)
         run = known.get(tick_ms)
         if run is None:  # the tick record outlasts the history
-            return tick_record.state_of(table, project, name, tick_ms) not in (TickState.SUCCESS, result.state)
+            recorded = tick_record.state_of(table, project, name, tick_ms)
+            is_known_failure = result.state == "failed" and recorded is TickState.FAILED_ELSEWHERE
+            return recorded not in (TickState.SUCCESS, TickState.FORGOTTEN) and not is_known_failure
         if run.origin is not Origin.EXTERNAL:
             return result.state == "success" and run.state in RUN_UNSUCCESSFUL
         if before_takeover(table, project, name) is None:  # an operator may have marked the run since

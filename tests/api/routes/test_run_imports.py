@@ -39,6 +39,7 @@ async def apply(agent: Prime, *dag_ids: str, more: tuple[dict[str, Any], ...] = 
     await agent.ok("PUT", PROJECT, {"config": {"scheduler": "external"}, "namespaces": {"n": {}}})
     specs = [file for dag_id in dag_ids for file in dag_files(dag_id, schedule=FIVE_DAYS | schedule)]
     await agent.ok("POST", f"{PROJECT}/namespaces/n/jobs", {"specs": [*specs, *more]})
+    agent.start("schedules", "replays")
 
 
 async def load(agent: Prime, job: str, *results: dict[str, str], at: str = EARLIER, **status: bool) -> int:
@@ -102,7 +103,10 @@ async def test_every_result_arrives_once_with_its_times_and_never_undoes_a_repai
         await enable(agent, "orders")
         assert await own_ticks(agent, "orders", 5) == [tick(5)]
         assert await open_ticks(agent) == [("failed", 1)]
-        await agent.ok("POST", "/api/v1/repairs", {"project": "p", "older": True})
+        backfill = {"project": "p", "backfill": {"from": "2024-01-01", "to": "2024-01-05"}}
+        assert (await agent.ok("POST", "/api/v1/repairs", backfill))["plan"]["total"] == 0
+        named = {"project": "p", "ticks": [{"job": "orders", "scheduled_at": tick(2)}], "older": True}
+        await agent.ok("POST", "/api/v1/repairs", named)
         await succeeded(agent, "orders", 2)
         assert await load(agent, "orders", *results, at=LATER) == 0
         assert await open_ticks(agent) == []
@@ -111,7 +115,7 @@ async def test_every_result_arrives_once_with_its_times_and_never_undoes_a_repai
 @in_loop
 async def test_a_job_that_runs_after_a_dag_gets_none_of_its_imported_past(tmp_path: Path) -> None:
     mail = {"version": 3, "name": "mail", "owner": "o", "schedule": {"after": "orders"}}
-    mail |= {"task": {"name": "shell", "executor": "mock", "config": {"SCRIPT": "true"}}}
+    mail |= {"task": {"name": "container", "executor": "mock", "config": {"IMAGE": "mail"}}}
     mail |= {"behavior": {"needs_ticks": "all"}}
     async with prime(tmp_path) as agent:
         await apply(agent, "orders", more=({"path": "mail/job.yaml", "yaml": json.dumps(mail)},))
