@@ -56,7 +56,7 @@ with create_session() as session:  # a run without a record of its events, as Ai
     run.start_date = now
     session.add(run)
 write_file("a", "queued")
-pause("report", "notify", "by_alias")
+pause("report", "notify", "by_alias", "copy")
 write("notices", "n1")
 write_file("b", "ignored")
 end = pendulum.datetime(2026, 3, 1, 2, 0, 0, 250_000)
