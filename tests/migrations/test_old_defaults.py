@@ -48,7 +48,7 @@ def environment(bundle, instance, secrets=None):
         (SQL | {"secrets": ["A"]}, {"exact_environment"}),
         (SQL | {"state": {"last": 0}}, {"unsaved_state_fails"}),
         (SQL | {"state": {"last": 0}, "allow": ["unsaved_state"]}, set()),
-        (DAG, {"frees_variable_names", "steps_inherit_task"}),
+        (DAG, {"dags_follow_airflow", "frees_variable_names", "steps_inherit_task"}),
         (SQL | {"after": "orders"}, {"inherited_window", "serial_refreshes"}),
         (SQL | {"for_each": ["eu", 1, 1.5]}, set()),
         (SQL | {"for_each": "[4.0]"}, {"items_as_written"}),

@@ -42,10 +42,9 @@ def test_a_stuck_task_is_killed_a_policy_reschedules_and_items_know_their_count(
 
 def test_only_what_prime_ignores_or_cannot_run_gets_a_warning(project: DagProject) -> None:
     report = json.loads(project.prime("job", "validate", "-o", "json"))
-    assert report["airflow"]["run"] == ["both", "newest"]
+    assert report["airflow"]["run"] == ["both", "newest", "restricted"]
     expected = {
         "ignored": ("batch_asset_events", "in_go: @task.stub", "delayed: retry_delay"),
-        "restricted": (),
     }
     for dag, subjects in expected.items():
         warnings = [one["message"] for one in report["warnings"] if one["key"] == dag]

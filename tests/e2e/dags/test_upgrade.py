@@ -34,6 +34,9 @@ with DAG("upgraded", schedule=None):
 with DAG("daily", schedule="@daily", start_date=datetime(2026, 1, 1), end_date=datetime(2026, 1, 2), catchup=True):
     task(lambda: None, task_id="load")()
 
+with DAG("edits", schedule=None):
+    task(lambda: open(__file__, "a").write("\\n"), task_id="edit")() >> task(lambda: None, task_id="read")()
+
 with DAG("produces", schedule=None):
     options = {"outlets": [Asset("s3://a/b")], "retries": 1, "retry_delay": timedelta(0)}
     task(lambda ti=None: 1 / (mark("tries", ti.try_number) - 1), task_id="write", **options)()
@@ -67,7 +70,9 @@ def test_a_run_of_the_earlier_release_ends_and_its_stored_jobs_still_start_warm(
         assert project.result(project.start("produces"))[0] == project.runs("consumes", 2)[1]["state"] == "success"
         assert project.marked("tries") == [1, 2]
         assert project.marked("is_dated") == [project.version.startswith("2.")] * 2  # with either release's worker
+        assert project.result(project.start("edits"))[0] == "success"
         project.prime("job", "apply", "--accept-defaults")
+        assert project.result(project.start("edits"))[0] == "failed"
         codes = json.loads(project.prime("job", "code", "daily", "-o", "json"))["codes"]
         assert [code["code"] for code in codes] == [1]
     finally:
