@@ -146,7 +146,7 @@ class Move:
         """Import a capture, and return the warnings."""
         assets = AssetImport(Client([str(self._agent.client.make_url("")).rstrip("/")]), "p", capture)
         await asyncio.to_thread(assets.run, capture.dags)
-        assert not assets.has_failed, assets.left_behind
+        assert not assets.failed, assets.left_behind
         if self._matcher and capture.dags["report"].paused:
             await self._start_partitions(self._matcher)
         return assets.left_behind
