@@ -206,7 +206,7 @@ behaviors = st.builds(
     queue_timeout_s=seconds,
     on_agent_lost=st.sampled_from(OnAgentLost),
     max_active_runs=st.none() | st.integers(1, 9),
-    overlap=st.none() | st.sampled_from(Overlap),
+    overlap=st.none() | st.sampled_from([one for one in Overlap if one is not Overlap.LATEST]),  # which few jobs allow
     notify=tuples(notifications, unique_by=lambda notify: notify.on),
     webhook=tuples(webhooks, unique_by=lambda webhook: webhook.on),
     start_within_s=st.none() | st.timedeltas(timedelta(minutes=1), timedelta(days=3650)).map(timedelta.total_seconds),
