@@ -89,7 +89,7 @@ class Service:
         self.run_actions = RunActions(context, self.queries)
         self.approvals = Approvals(context, self.queries, self.data_days)
         self.webhooks = Webhooks(context, self.catalog, self.runs)
-        self.watchers = Watchers(context, self.catalog, self.queries, self.runs)
+        self.watchers = Watchers(context, self.catalog, self.queries, self.runs, self.run_actions)
         self.watcher_status = WatcherStatus(context, self.catalog, self.queries)
         self.dismissals = Dismissals(context)
         self.run_plans = RunPlans(context, self.queries)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timezone
 from functools import partial
 from hashlib import blake2b
+from itertools import islice
 from typing import Any, Final
 
 from prime._basics import Event
@@ -14,6 +15,7 @@ from prime._file_listing import ATOMIC_STORES, File, list_files
 from prime._file_patterns import Pattern, with_variables
 from prime._file_warnings import FileWarnings, run_of_event, shown
 from prime._open_files import OpenFiles
+from prime._replaced_files import ReplacedFiles
 from prime._same_files import SameFiles
 from prime._seen_files import HASH_BYTES, SeenFiles
 from prime._watch import Json, Unusable, Watcher
@@ -22,7 +24,7 @@ FILES_MAX: Final = 250_000  # that match one pattern (P12)
 OLD_FILES_MAX: Final = 250_000  # before `since`, that are remembered (P12)
 SETTLE_S: Final = 60.0
 _BATCH: Final = 50  # events that are noted together before they are submitted
-_OPEN_MAX: Final = 50  # open files that the next attempt learns of (P12)
+_OPEN_MAX: Final = 50  # open files, and replaced ones, that the next attempt learns of (P12)
 _NOTES: Final = "notes"
 
 Yielded = Event | Unusable | None
@@ -84,6 +86,7 @@ class FileEvents:
         earlier = notes.get("warnings", {}) if notes.get("settings") == self._settings else {}
         self._warnings = FileWarnings(watcher, self._parsed, self._settle_s, earlier, now_s)
         self._warnings.publish()
+        self._replaced = ReplacedFiles(watcher, notes.get("replaced", {}), now_s)
         self._resume()
 
     def _resume(self) -> None:
@@ -113,13 +116,18 @@ class FileEvents:
         has_matches = bool(files or self._seen)
         self._watcher.note = self._note([*opened.values()], len(unseen) - len(settled), has_matches=has_matches)
         self._watcher.waiting = len(unseen)
-        self._warnings.compare(files, {version: file for version, file in unseen.items() if version not in copies})
+        arrived = {version: file for version, file in unseen.items() if version not in copies}
+        self._replaced.compare(
+            self._warnings.loaded, (file for file in arrived.values() if _is_utf8(file.path)), began_s
+        )
+        self._warnings.compare(files, arrived)
         self._warnings.publish()
         self._notes.update(
             file=self._was_file and self._parsed.location,
             settings=self._warnings.latest and self._settings,
             warnings=dict(self._warnings.latest),
             open=sorted(filter(_is_utf8, opened.values()))[:_OPEN_MAX],
+            replaced=dict(islice(self._replaced.pending.items(), _OPEN_MAX)),
             submitting=None,
         )
         new.sort(key=lambda one: (one[1].written_s, one[1].path))

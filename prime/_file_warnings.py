@@ -22,6 +22,7 @@ class FileWarnings:
 
     Attributes:
         latest: by kind, as JSON, so that the next attempt can continue with them.
+        loaded: by path, the listed versions that have a run.
     """
 
     def __init__(
@@ -34,7 +35,7 @@ class FileWarnings:
         self._stalls = Stalls(pattern, settle_s)
         self._departures = Departures(pattern, settle_s)
         self.latest = dict(latest)
-        self._loaded: dict[str, tuple[bytes, File]] = {}  # by path: the listed versions that have a run
+        self.loaded: dict[str, tuple[bytes, File]] = {}
 
     def note_event(self, version: bytes, file: File) -> None:
         """Follow a version that is about to get its run, which may move the file at once."""
@@ -42,13 +43,13 @@ class FileWarnings:
 
     def note_run(self, version: bytes, file: File) -> None:
         """Remember a version that has just got its run."""
-        self._loaded[file.path] = version, file
+        self.loaded[file.path] = version, file
         self._stalls.note_run(version, file, self._now_s())
 
     def compare(self, files: Mapping[bytes, File], new: Mapping[bytes, File]) -> None:
         """Warn about the files that have changed or moved since the previous listing. new: those without a run."""
         contents = {file.path: _content_id(file) for file in new.values()}
-        unlisted = (file for version, file in self._loaded.values() if version not in files)
+        unlisted = (file for version, file in self.loaded.values() if version not in files)
         gone = {_content_id(file): file.path for file in unlisted if contents.get(file.path) != _content_id(file)}
         now_s = self._now_s()
         stalls = {stall.grown.path: stall for stall in self._stalls.compare(files, new.values(), now_s)}
@@ -59,8 +60,8 @@ class FileWarnings:
                 self._report_move(gone[_content_id(file)], file)
         for version, file in self._departures.compare(files, new.values(), now_s).items():
             self._report_departure(version, file)
-        self._loaded = {file.path: (version, file) for version, file in files.items() if version not in new}
-        for version, file in self._loaded.values():  # an earlier attempt may have started their runs
+        self.loaded = {file.path: (version, file) for version, file in files.items() if version not in new}
+        for version, file in self.loaded.values():  # an earlier attempt may have started their runs
             self._stalls.note_run(version, file, now_s)
             self._departures.follow(version, file, now_s)
 

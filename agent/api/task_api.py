@@ -607,6 +607,12 @@ async def _find_event_run(request: web.Request, sent: watch.WatchRunBody) -> wat
     return await context_of(request).service.watchers.earlier_run(_own_key(request), sent)
 
 
+@_TASK_ROUTES.add("POST", "/api/v1/watch/replaced", "reportReplacedFile", Role.VIEWER, Within.ANY)
+async def _report_replaced_file(request: web.Request, sent: watch.WatchReplacedBody) -> watch.WatchReplacedAnswer:
+    """Mark the run of an event as failed if its file was replaced while it worked."""
+    return await context_of(request).service.watchers.replaced(_own_key(request), sent)
+
+
 @_TASK_ROUTES.add("POST", "/api/v1/watch/state", "saveWatcherState", Role.VIEWER, Within.ANY)
 async def _save_watcher_state(request: web.Request, sent: watch.WatchStateBody) -> watch.WatchStateAnswer:
     """Save a watcher's state."""

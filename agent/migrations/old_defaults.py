@@ -347,7 +347,7 @@ _OF_LEVEL_27: Final = (
     ),
     Change(
         "changed_file_fails",
-        "a run fails if the local file of its event is written to or replaced while it works",
+        "a run fails if the file of its event is written to or replaced while it works",
         "if the job edits that file, work on a copy, or set `allow: [changed_file]`",
         may_edit_event_file,
         _allowing(Check.CHANGED_FILE),

@@ -8,7 +8,6 @@ from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, is_allowed
-from agent.jobspec.file_patterns import is_remote
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from prime._contract import CALL
@@ -17,11 +16,9 @@ _CARET: Final = re.compile(r'\[\^([^\]!^/"][^\]/"]*)\]')
 
 
 def may_edit_event_file(bundle: Bundle) -> bool:
-    """Return whether a job's runs are for local files, which the job itself might write to."""
-    files = bundle.job.trigger and bundle.job.trigger.files
-    if not files:
-        return False
-    return not is_remote(files.pattern) and not is_allowed(bundle.job, Check.CHANGED_FILE)
+    """Return whether a job's runs are for files, which the job itself might write to."""
+    job = bundle.job
+    return bool(job.trigger and job.trigger.files) and not is_allowed(job, Check.CHANGED_FILE)
 
 
 def has_caret(bundle: Bundle) -> bool:

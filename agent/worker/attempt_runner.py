@@ -27,6 +27,7 @@ from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.messages import Message, code_of, joined, message_in, message_of
 from agent.runtable.rows.model import InstanceKind, Origin, Reason, Run, policy_of
+from agent.runtable.runs.concurrency import has_later_version
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, ValueGone, is_full
 from agent.store.journal import JournalEntry
@@ -280,7 +281,8 @@ class AttemptRunner:
             bundle = await self._preparer.bundle_of(run)
         except StoreError as error:
             return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, message_in(error))
-        if (obstacle := await self._event_files.begin(attempt, run, bundle, spec.mounts)) is None:
+        has_later = has_later_version(self.replica.table, run)
+        if (obstacle := await self._event_files.begin(attempt, run, bundle, spec.mounts, has_later=has_later)) is None:
             return None
         note = await self._records.refuse(attempt, obstacle.reason, obstacle.message)
         return msgspec.structs.replace(note, facts=obstacle.facts)

@@ -1,7 +1,8 @@
-"""The rule that a run loads no other version of a local file than its event's.
+"""The rule that a run loads no other version of a file than its event's.
 
 A run is skipped if the file changed before any of its tasks succeeded, because the new version gets a run of its own.
 It fails if the file changes while it works, because it may have loaded or archived a part of that version.
+If this host cannot see the file, only its watcher notices a change (`prime/_replaced_files.py`).
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.changed_files import changed_message
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.file_patterns import event_path, is_remote
 from agent.jobspec.jobspec import EVENT
@@ -67,17 +69,24 @@ class EventFiles:
         self._traces = FileTraces()
         self._followed: dict[AttemptKey, _Followed] = {}
 
-    async def begin(self, attempt: LocalAttempt, run: Run, bundle: Bundle, mounts: Sequence[Mount]) -> Obstacle | None:
-        """Return why an attempt must not start, or else follow its file until `end`."""
+    async def begin(
+        self, attempt: LocalAttempt, run: Run, bundle: Bundle, mounts: Sequence[Mount], *, has_later: bool
+    ) -> Obstacle | None:
+        """Return why an attempt must not start, or else follow its file until `end`.
+
+        has_later: the watcher has submitted the file's next version.
+        """
         await self.forget(attempt)
         path = _checked_path(attempt, run, bundle)
         if not path:
             return None
         if any(earlier.facts.get(_FACT) == _REPLACED for earlier in _attempts(run)):
             return _skip(path)
-        own_path = path if attempt.executor == "process" else await self._call(lambda: _on_host(path, mounts))
-        if not own_path:
-            return None
+        own_path = "" if is_remote(path) else path
+        if own_path and attempt.executor != "process":
+            own_path = await self._call(lambda: _on_host(path, mounts)) or ""
+        if not own_path:  # a run that has begun may have moved its file, so it goes on
+            return _skip(path) if has_later and not _has_begun(run) else None
         may_fail = not is_allowed(bundle.job, Check.CHANGED_FILE)
         if may_fail:
             self._followed[attempt.key] = _Followed(own_path, await self._call(lambda: self._traces.begin(own_path)))
@@ -86,7 +95,7 @@ class EventFiles:
             return None
         if _is_later(file, bundle) and not _has_done_work(run):
             return _skip(path)
-        return Obstacle(Reason.EXECUTOR_ERROR, _changed(path), _FINAL) if may_fail else None
+        return Obstacle(Reason.EXECUTOR_ERROR, changed_message(shown(path)), _FINAL) if may_fail else None
 
     async def end(self, attempt: LocalAttempt, run: Run, bundle: Bundle, note: EndNote) -> EndNote:
         """Return the end of an attempt, which has failed if its file changed meanwhile."""
@@ -94,7 +103,7 @@ class EventFiles:
         path = _checked_path(attempt, run, bundle)
         if not path or note.started_at_ms is None or is_allowed(bundle.job, Check.CHANGED_FILE):
             return note
-        if followed is None and attempt.executor != "process":
+        if followed is None and (attempt.executor != "process" or is_remote(path)):
             return note
         own_path, trace = followed or _Followed(path)  # an earlier process of this agent has started it
         file = await self._call(lambda: look_at(own_path))
@@ -106,7 +115,7 @@ class EventFiles:
             return note
         if note.reason is None or (note.reason == Reason.EXIT_CODE and has_left):
             note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=note.facts | _FINAL)
-        return note.with_message(joined(_changed(path), message_of(note)))
+        return note.with_message(joined(changed_message(shown(path)), message_of(note)))
 
     async def forget(self, attempt: LocalAttempt) -> _Followed | None:
         """Stop following an attempt's file."""
@@ -145,10 +154,10 @@ def _on_host(path: str, mounts: Sequence[Mount]) -> str:
 
 
 def _checked_path(attempt: LocalAttempt, run: Run, bundle: Bundle) -> str:
-    """Return the path of the local file that an attempt works on, or ""."""
+    """Return the path of the file that an attempt works on, or ""."""
     instance = run.instance(attempt.instance)
     path = event_path(bundle.job, bundle.params)
-    if run.origin is not Origin.EVENT or is_remote(path) or instance is None or instance.plan.kind not in _CHECKED:
+    if run.origin is not Origin.EVENT or instance is None or instance.plan.kind not in _CHECKED:
         return ""
     is_consumed = any(one.state is AttemptState.SUCCESS and one.facts.get(_FACT) == _GONE for one in _attempts(run))
     return "" if is_consumed else path
@@ -156,6 +165,11 @@ def _checked_path(attempt: LocalAttempt, run: Run, bundle: Bundle) -> str:
 
 def _attempts(run: Run) -> Iterator[Attempt]:
     return (attempt for instance in run.instances for attempt in instance.current)
+
+
+def _has_begun(run: Run) -> bool:
+    checked = (instance for instance in run.instances if instance.plan.kind in _CHECKED)
+    return any(attempt.started_at_ms is not None for instance in checked for attempt in instance.current)
 
 
 def _has_done_work(run: Run) -> bool:
@@ -183,9 +197,3 @@ def _is_later(file: File, bundle: Bundle) -> bool:
 def _skip(path: str) -> Obstacle:
     message = f"{shown(path)} has changed since its event; the new version gets a run of its own"
     return Obstacle(Reason.CONDITION, message, {_FACT: _REPLACED})
-
-
-def _changed(path: str) -> str:
-    problem = f"{shown(path)} changed during the run, which may have read an incomplete or different version"
-    cure = "check the run's data, and move the file back if the run has archived it"
-    return f"{problem}; {cure}. If the job itself edits the file, set `allow: [{Check.CHANGED_FILE}]`"

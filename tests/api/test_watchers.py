@@ -218,14 +218,12 @@ async def test_p8_only_the_open_attempt_of_a_watcher_can_submit(tmp_path: Path) 
 
 
 @in_loop
-async def test_a_watcher_learns_when_an_earlier_events_run_ended_and_shows_its_warnings(tmp_path: Path) -> None:
+async def test_a_watcher_finds_an_earlier_events_run_and_shows_its_warnings(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply_ship(agent)
         loop = await Loop.begin(agent)
         run_id = (await loop.event("a ü"))["run"]
-        assert await loop.ask("run", key="a ü") == {"run": run_id, "ended_s_ago": None}
-        await finish(agent, run_id)
-        assert (await loop.ask("run", key="a ü"))["ended_s_ago"] is not None
+        assert await loop.ask("run", key="a ü") == {"run": run_id}
         assert (await loop.ask("run", key="b"))["run"] == ""
         warnings = [{"kind": "moved", "message": "it moved", "path": "/in/a"}]
         await loop.check(waiting=3, warnings=warnings)
@@ -239,6 +237,24 @@ async def apply_files(agent: Prime, **files: object) -> list[str]:
     task = {"name": "container", "executor": "mock", "config": config}
     applied = await apply(agent, "ship", task=task, trigger={"files": files})
     return [warning["key"] for warning in applied["warnings"]]
+
+
+@pytest.mark.parametrize(
+    ("folder", "replaced_s_ago", "fails"), [("s3://drop", 60, True), ("s3://drop", 0, False), ("/drop", 60, False)]
+)
+@in_loop
+async def test_a_run_fails_if_its_remote_file_was_replaced_before_it_ended(tmp_path, folder, replaced_s_ago, fails):
+    async with prime(tmp_path) as agent:
+        await apply_files(agent, pattern=f"{folder}/*.csv")
+        loop = await Loop.begin(agent)
+        event = {"path": f"{folder}/a.csv", "size": 1, "modified": "2026-03-01T00:00:00Z"}
+        run_id = (await loop.event("a", event))["run"]
+        assert await loop.ask("replaced", key="a", s_ago=0) == {"pending": True}
+        await finish(agent, run_id)
+        for key in ("a", "a", "unknown"):
+            assert await loop.ask("replaced", key=key, s_ago=replaced_s_ago) == {"pending": False}
+        problems = await agent.ok("GET", "/api/v1/problems")
+        assert [one["run"] for one in problems["failed_events"]] == [run_id] * fails
 
 
 @in_loop

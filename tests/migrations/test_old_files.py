@@ -13,13 +13,13 @@ from prime._path_patterns import PathPatterns
 from tests.migrations.jobs import SQL, stored
 
 
-def test_only_a_stored_job_with_local_files_may_edit_them():
+def test_only_a_stored_job_may_edit_its_files():
     def allows(pattern, lacking=("level",)):
         return "changed_file" in (
             spelled_out(stored(SQL | {"trigger": {"files": pattern}}, lacking=lacking)).job.allow or ()
         )
 
-    assert (allows("/inbox"), allows("s3://drop"), allows("/inbox", ())) == (True, False, False)
+    assert (allows("/inbox"), allows("s3://drop"), allows("/inbox", ())) == (True, True, False)
 
 
 @pytest.mark.parametrize("pattern", ["x[^_]", "x[^0-9]", "x[^a-]", "x[^-]", "x[!^]", "x[a^]"])

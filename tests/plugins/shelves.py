@@ -7,17 +7,20 @@ from typing import Any
 
 
 class Shelf:
-    """The two routes of `state-rows`, and `watch/run`.
+    """The two routes of `state-rows`, `watch/run` and `watch/replaced`.
 
     Attributes:
         writes: how many requests have changed a row.
         run: the response to `watch/run`.
+        replaced, is_pending: the requests to `watch/replaced`, and the response.
     """
 
     def __init__(self) -> None:
         self.rows: dict[str, dict[str, Any]] = {}
         self.writes = 0
-        self.run: dict[str, Any] = {"run": "", "ended_s_ago": None}
+        self.run: dict[str, Any] = {"run": ""}
+        self.replaced: list[dict[str, Any]] = []
+        self.is_pending = False
         self.lines: list[str] = []
         self.log = self.lines.append
 
@@ -25,6 +28,9 @@ class Shelf:
         """See `Outside`."""
         if path == "watch/run":
             return self.run
+        if path == "watch/replaced":
+            self.replaced.append(body)
+            return {"pending": self.is_pending}
         if body is None:
             return {"rows": {name: row for name, row in self.rows.items() if name.startswith(path.partition("=")[2])}}
         assert body["version"] == self.rows.pop(body["name"], {"version": 0})["version"]

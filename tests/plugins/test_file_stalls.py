@@ -37,7 +37,7 @@ class Folder(Inbox):
 def test_a_continued_upload_is_reported_once_and_still_gets_its_second_run(tmp_path: Path, start: str) -> None:
     folder = Folder(tmp_path)
     folder.load(start)
-    folder.shelf.run = {"run": "r1", "ended_s_ago": 50}
+    folder.shelf.run = {"run": "r1"}
     folder.write(f"{start}2\n")
     assert (folder.check(), folder.warned()) == ([], {"stalled": str(folder.path)})
     folder.load(f"{start}2\n3\n")

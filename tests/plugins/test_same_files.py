@@ -69,7 +69,7 @@ def test_p2_a_watcher_that_died_with_an_event_in_hand_recognises_the_moved_file(
     inbox, path = RealInbox(tmp_path), write(tmp_path / "a.csv")
     next(inbox.source.check())
     path.rename(tmp_path / "b.csv")
-    inbox.shelf.run = {"run": run, "ended_s_ago": None}
+    inbox.shelf.run = {"run": run}
     inbox.restart()
     assert inbox.check() == runs
 

@@ -33,7 +33,7 @@ class Load:
         self.path.write_text("1\n")
         self.event = event_body(local_file(str(self.path)))
         self.job = parsed(SQL | {"trigger": {"files": "/inbox"}, "allow": allow})
-        driver = Driver().found()
+        self.driver = driver = Driver().found()
         driver.submit(task("first"), task("second"), origin=origin)
         self.run = driver.run()
         self.attempt: Any = SimpleNamespace(key=("r1", "second", 1), instance="second", executor="process")
@@ -43,8 +43,8 @@ class Load:
     def _bundle(self) -> Bundle:
         return Bundle(job=self.job, project="p", namespace="n", plugins={}, params={"event": self.event})
 
-    def begin(self, *mounts: Mount) -> Obstacle | None:
-        return asyncio.run(self.files.begin(self.attempt, self.run, self._bundle, mounts))
+    def begin(self, *mounts: Mount, has_later: bool = False) -> Obstacle | None:
+        return asyncio.run(self.files.begin(self.attempt, self.run, self._bundle, mounts, has_later=has_later))
 
     def end(self) -> EndNote:
         return asyncio.run(self.files.end(self.attempt, self.run, self._bundle, SUCCESS))
@@ -138,3 +138,13 @@ def test_a_containers_file_is_checked_only_in_a_volume(tmp_path: Path) -> None:
     assert (load.begin(), load.end()) == (None, SUCCESS)
     load.event["path"] = "/inbox/a.csv"
     assert load.begin(Mount(tmp_path, "/inbox")).reason is Reason.CONDITION
+
+
+def test_a_remote_files_run_gives_way_to_the_next_version_until_it_has_begun(tmp_path: Path) -> None:
+    load = Load(tmp_path)
+    load.event["path"] = "s3://drop/a.csv"
+    assert (load.begin(), load.end()) == (None, SUCCESS)
+    assert load.begin(has_later=True).reason is Reason.CONDITION
+    load.driver.plan()
+    load.driver.start("first")
+    assert load.begin(has_later=True) is None

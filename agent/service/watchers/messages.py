@@ -39,6 +39,12 @@ class WatchRunBody(msgspec.Struct, frozen=True):
     key: Annotated[str, msgspec.Meta(min_length=1)]
 
 
+class WatchReplacedBody(WatchRunBody, frozen=True):
+    """The key of an earlier event, and how many seconds ago a new version replaced its file."""
+
+    s_ago: Annotated[float, msgspec.Meta(ge=0, le=2**32)]
+
+
 class WatchStateBody(msgspec.Struct, frozen=True):
     """A new state, and the version that it replaces."""
 
@@ -91,10 +97,15 @@ class WatchEventAnswer(WatchAnswer, frozen=True, kw_only=True):
 
 
 class WatchRunAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """The run of an earlier event. `run` is empty if the key has expired, and `ended_s_ago` is null until it ends."""
+    """The run of an earlier event. `run` is empty if the key has expired."""
 
     run: str = ""
-    ended_s_ago: float | None = None
+
+
+class WatchReplacedAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether the run of a replaced file has yet to end, so that the watcher must ask again."""
+
+    pending: bool = False
 
 
 class WatchStateAnswer(WatchAnswer, frozen=True, kw_only=True):

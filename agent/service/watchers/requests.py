@@ -11,7 +11,10 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec import state
+from agent.jobspec.changed_files import changed_message
+from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.checks.delivery_checks import variable_problem
+from agent.jobspec.file_patterns import event_path, is_remote
 from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
 from agent.jobspec.watchers import EPOCH, rejecting_spec
@@ -19,9 +22,10 @@ from agent.migrations.blobs import load_bundle
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.audit import BY_WATCHER
-from agent.runtable.rows.model import Attempt, Origin, Run
+from agent.runtable.rows.model import Attempt, Origin, Run, RunState
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
 from agent.service import event_room, slots
+from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest, SuppressRefusal, new_id
 from agent.service.jobs.catalog import Catalog
@@ -35,6 +39,8 @@ from agent.service.watchers.messages import (
     WatchCheckBody,
     WatchEventAnswer,
     WatchEventBody,
+    WatchReplacedAnswer,
+    WatchReplacedBody,
     WatchRunAnswer,
     WatchRunBody,
     WatchStateAnswer,
@@ -42,6 +48,7 @@ from agent.service.watchers.messages import (
 )
 from agent.util.ids import AttemptKey
 from prime._contract import EVENT_BYTES_MAX
+from prime._file_warnings import shown
 
 LIFETIME_S: Final = 86_400.0
 AFTER_FAILED_ATTEMPT_S: Final = 3600.0  # the next run has all its retries again
@@ -73,11 +80,12 @@ class _Caller(NamedTuple):
 class Watchers:
     """The use cases. Each can be repeated, and raises Refusal("forbidden") once its attempt has ended."""
 
-    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, actions: RunActions) -> None:
         self._context = context
         self._catalog = catalog
         self._queries = queries
         self._runs = runs
+        self._actions = actions
 
     async def begin(self, key: AttemptKey) -> WatchBeginAnswer:
         """Lend an attempt's slot, and return the current state. The first attempt after a reset starts a new epoch."""
@@ -166,14 +174,32 @@ class Watchers:
             await self._context.propose(c.RenewRequest(now_ms, stored_key, keep_ms + keep_ms // RENEWALS))
 
     async def earlier_run(self, key: AttemptKey, sent: WatchRunBody) -> WatchRunAnswer:
-        """Return the run of an event that the watcher has submitted before, and when that run ended."""
+        """Return the run of an event that the watcher has submitted before."""
+        run = await self._run_of(await self._caller(key, sent.epoch), sent)
+        return WatchRunAnswer(run=run.id if run else "")
+
+    async def replaced(self, key: AttemptKey, sent: WatchReplacedBody) -> WatchReplacedAnswer:
+        """Mark a run as failed if it succeeded after its file was replaced, which its agent could not see."""
+        replaced_ms = self._context.now_ms() - sent.s_ago * 1000
         caller = await self._caller(key, sent.epoch)
+        run = await self._run_of(caller, sent)
+        if run is None or run.finished_at_ms is None:
+            return WatchReplacedAnswer(pending=run is not None)
+        if run.state is RunState.SUCCESS and run.finished_at_ms > replaced_ms:
+            bundle = load_bundle(await self._context.load(run.bundle))
+            path = event_path(bundle.job, bundle.params)
+            is_hidden = is_remote(path) or any(one.plan.executor == "kubernetes" for one in run.instances)
+            if path and is_hidden and not is_allowed(bundle.job, Check.CHANGED_FILE):
+                name = BY_WATCHER + caller.run.job
+                watcher = Caller(name, name, why=changed_message(shown(path)))
+                with SuppressRefusal("run_replaced"), SuppressRefusal("run_final"):  # an operator was faster
+                    await self._actions.mark(run.id, None, "failed", watcher)
+        return WatchReplacedAnswer()
+
+    async def _run_of(self, caller: _Caller, sent: WatchRunBody) -> Run | None:
         request = self._context.replica.table.rows.requests.get(_request_key(sent.epoch, "event", _name_of(sent.key)))
         run = await self._queries.run_or_none(request.run_id) if caller.feeds and request else None
-        if run is None or run.project != caller.run.project:
-            return WatchRunAnswer()
-        ended_s_ago = None if run.finished_at_ms is None else (self._context.now_ms() - run.finished_at_ms) / 1000
-        return WatchRunAnswer(run=run.id, ended_s_ago=ended_s_ago)
+        return run if run is not None and run.project == caller.run.project else None
 
     async def save(self, key: AttemptKey, sent: WatchStateBody) -> WatchStateAnswer:
         """Replace the state, unless a user has changed it."""

@@ -7,6 +7,7 @@ import pytest
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import BY_WATCHER
 from agent.runtable.rows.model import InstanceState, Overlap, RunState
+from agent.runtable.runs.concurrency import has_later_version
 from agent.runtable.table import Table
 from tests.runtable.builders import Driver, mentions, task
 
@@ -69,3 +70,12 @@ def test_p4_a_marked_instance_keeps_its_result_when_its_run_is_skipped(driver: D
     assert driver.say(c.MarkInstance(driver.now_ms, "a2", "bq2bq", InstanceState.SUCCESS, "me", "a1")).ok
     ask(driver, "a3", "a", by=WATCHER)
     assert [instance.state for instance in run.instances] == [InstanceState.SUCCESS, InstanceState.SKIPPED]
+
+
+def test_only_a_later_delivery_is_a_later_version(driver: Driver) -> None:
+    ask(driver, "a1", "a", by=WATCHER)
+    ask(driver, "a2", "a")
+    ask(driver, "b1", "b", by=WATCHER)
+    assert not has_later_version(driver.table, driver.run("a1"))
+    ask(driver, "a3", "a", by=WATCHER)
+    assert [has_later_version(driver.table, driver.run(run_id)) for run_id in ("a1", "a3")] == [True, False]

@@ -30,7 +30,7 @@ _VERSIONS: Final = FileEvents._versions
 _NOTE: Final = Trace.note
 
 
-async def _always_starts(*_arguments: object) -> None:
+async def _always_starts(*_arguments: object, **_options: object) -> None:
     return None
 
 

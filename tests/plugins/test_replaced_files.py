@@ -1,0 +1,46 @@
+"""A watcher reports the versions that a listing has replaced, until their runs have ended."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.plugins.inboxes import Inbox
+
+PATH = "s3://drop/a.csv"
+
+
+def loaded() -> Inbox:
+    inbox = Inbox()
+    inbox.put(PATH)
+    assert inbox.check() == [PATH]
+    return inbox
+
+
+@pytest.mark.parametrize(("age_s", "reported_s"), [(10, 10), (86_400, 30)], ids=["its time", "the previous listing"])
+def test_a_replaced_version_is_reported_with_the_time_of_the_change(age_s: float, reported_s: float) -> None:
+    inbox = loaded()
+    inbox.now_s += 30
+    inbox.put(PATH, "b", age_s)
+    assert (inbox.check(0), inbox.check()) == ([PATH], [])
+    assert [report["s_ago"] for report in inbox.shelf.replaced] == [reported_s]
+
+
+def test_the_report_is_repeated_until_the_run_has_ended_even_after_a_restart() -> None:
+    inbox = loaded()
+    inbox.shelf.is_pending = True
+    inbox.put(PATH, "b")
+    inbox.check(5)
+    inbox.restart()
+    inbox.shelf.is_pending = False
+    inbox.check(5)
+    inbox.check(5)
+    first, second = inbox.shelf.replaced
+    assert second == first | {"s_ago": 10}
+
+
+def test_a_delivery_that_takes_the_name_of_an_archived_file_replaces_nothing() -> None:
+    inbox = loaded()
+    inbox.files.clear()
+    inbox.check()
+    inbox.put(PATH, "b")
+    assert (inbox.check(), inbox.shelf.replaced) == ([PATH], [])
