@@ -85,6 +85,7 @@ ROUTES: Final = {
     "transfer": _MEMBERS,
     "setJobState": "no job has state here",
     "importAssets": "no job is a DAG here; `make airflow-cutover` compares an import with Airflow",
+    "importRuns": "no job is a DAG here; `make airflow-cutover` compares an import with Airflow",
     "moveKeep": "no job keeps files here",
     "setLeases": _MEMBERS,
     "resumeCluster": "no cluster is restored here",
