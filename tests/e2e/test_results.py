@@ -43,7 +43,7 @@ def total(doubled):
 
 
 @prime.job(partitions=["acme", "zeta"], **DAILY, **KEYS)
-def keyed():
+def keyed(partition):
     return "loaded"
 
 

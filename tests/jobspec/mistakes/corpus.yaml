@@ -499,3 +499,12 @@ dlt with a cursor that nothing keeps:
       pipeline = dlt.pipeline("shop", pipelines_dir=".tmp/dlt", destination=dlt.destination(print))
       pipeline.run([], incremental=dlt.sources.incremental("id"))
   errors: [dlt_cursor]
+
+# batch_window
+a batch whose script reads only the start of a window that env has:
+  job:
+    schedule: {interval: 0 2 * * *, start_date: "2026-03-01"}
+    behavior: {batch_size: 7}
+    env: {FIRST: "{{ .DSTART }}", LAST: "{{ .DEND }}"}
+    task: {name: shell, config: {SCRIPT: 'echo "$FIRST"'}, window: {size: 1d}}
+  errors: [batch_window]
