@@ -72,3 +72,21 @@ def test_p2_each_file_gets_exactly_one_run(tmp_path: Path, monkeypatch: pytest.M
         runs = check_one_run_each(shop, paths)
         print(f"{len(paths)} files in {kind.__name__}, {len(runs)} runs, {len(shop.written('ship'))} tasks")  # noqa: T201
         shop.end()
+
+
+def test_a_run_fails_if_its_object_is_replaced_while_it_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PRIME_PYTHON_CACHE", str(CACHE))
+    with s3(free_ports(1)[0], tmp_path, S3) as server, cluster(tmp_path) as three:
+        bucket, shop = server.files(), Shop(three.members[0], tmp_path)
+        shop.apply(JOBS.format(environment=server.environment, config=CONFIG))
+        (shop.data / "hold").touch()
+        bucket.pipe("s3://logs/in/a.csv", b"1")
+        ((_path, first),) = shop.wait_written("ship", 1)
+        bucket.pipe("s3://logs/in/a.csv", b"12")
+        until(lambda: len(shop.runs("ship")) == 2, "the new version has its run")
+        (shop.data / "hold").unlink()
+        until(lambda: [run["state"] for run in shop.runs("ship")] == ["failed", "success"], "the first run has failed")
+        problems = shop("problems")
+        assert first[:8] in problems
+        assert "a.csv changed during the run" in problems
+        shop.end()
