@@ -36,6 +36,7 @@ programs:
   - lib/prime/_open_files.py
   - lib/prime/_packed.py
   - lib/prime/_path_patterns.py
+  - lib/prime/_replaced_files.py
   - lib/prime/_same_files.py
   - lib/prime/_seen_files.py
   - lib/prime/_state.py

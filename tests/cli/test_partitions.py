@@ -221,12 +221,12 @@ def test_a_weekly_fan_in_gets_none_for_omitted_days(project, agent):
     assert client.value(client.run("load", partition=7, at="2024-01-10T02:00:00Z")) == "7 9"
 
 
-def test_plan_and_apply_warn_about_sql_that_reads_all_keys(project):
+def test_plan_reports_and_apply_rejects_sql_that_reads_all_keys(project):
     project.job("load", partitions="customers", schedule=PAST, writes=["raw.orders"])
     task = {"name": "sql", "config": {"URL": "sqlite:///:memory:"}}
     project.job("report", partitions="customers", task=task)
     write(project.root, {"jobs/report/assets/query.sql": "SELECT * FROM rates;\nSELECT * FROM raw.orders;"})
-    for printed in (project("job plan", code=5).err, project("job apply").err):
+    for printed in (project("job plan", code=5).err, project("job apply", code=4).err):
         assert (printed.count("query.sql:1:"), printed.count("query.sql:2:")) == (0, 1)
 
 

@@ -76,6 +76,7 @@ def test_a_task_of_a_dag_gets_the_same_package_prime_as_a_function() -> None:
     of_dags, of_functions = (shipped()[name].programs for name in ("airflow", "python"))
     for_jobs_only = {"_typed", "_file_events", "_file_listing", "_seen_files"}  # params and triggers
     for_jobs_only |= {"_file_patterns", "_file_stalls", "_file_warnings", "_file_writes", "_host_keys"}
+    for_jobs_only |= {"_inotify", "_open_files", "_replaced_files", "_same_files"}
     assert {Path(path).stem for path in {*of_functions} - {*of_dags} if path.startswith("lib/")} == for_jobs_only
 
 
