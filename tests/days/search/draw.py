@@ -25,8 +25,9 @@ def with_defaults(story: Story, seed: int) -> Story:
     luck = random.Random(f"defaults {seed}")
     jobs = tuple(_before_its_load(job) if luck.random() < 0.25 else job for job in story.jobs)
     story = replace(story, jobs=_with_followed_times(jobs), files=luck.choice(("", "", *FILES)))
-    manual_runs = (replace(one, at=round(one.at, 3)) for one in _Plots(luck, story).manual_runs())
-    return replace(story, actions=tuple(sorted((*story.actions, *manual_runs), key=lambda action: action.at)))
+    plots = _Plots(luck, story)
+    added = (replace(one, at=round(one.at, 3)) for one in (*plots.manual_runs(), *plots.overtaken_rebuild()))
+    return replace(story, actions=tuple(sorted((*story.actions, *added), key=lambda action: action.at)))
 
 
 def _before_its_load(job: Job) -> Job:
@@ -173,6 +174,12 @@ class _Plots:
             load, midnight = luck.choice(loads), (story.begin + luck.randrange(story.nights) + 1) * DAY
             at, day = self._user_time(midnight), self._past_day(midnight)
             yield Action(at, "run_by_hand", load.name, day, hours=luck.choice((0, 0, 0, 1.5)))
+
+    def overtaken_rebuild(self) -> Iterator[Action]:
+        """Sometimes yield a rebuild that is still running after the last night, so that no later one hides its data."""
+        story = self._story
+        if any(job.kind == "build" for job in story.jobs) and self._luck.random() < 0.3:
+            yield Action((story.begin + story.nights - 1) * DAY, "slow", "build", hours=26)
 
     def _half_a_table(self, midnight: int) -> Iterator[Action]:
         """Yield a reload with equal rows that has deleted its day when a rebuild begins.
