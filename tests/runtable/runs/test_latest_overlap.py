@@ -88,6 +88,13 @@ def test_a_follower_of_a_skipped_tick_is_replaced_like_it(driver):
     assert counted_ticks(driver.table, on("clean", 1, 2)) == [at(1), at(3)]
 
 
+def test_a_follower_that_skips_several_ticks_itself_is_replaced_by_the_one_that_it_runs(driver):
+    for hour in (1, 2, 3, 4):
+        driver.ran("copy", hour)
+        driver.accept("clean", hour, origin=Origin.SCHEDULE, max_active=1, overlap=Overlap.LATEST)
+    assert counted_ticks(driver.table, on("clean", 1, 2)) == [at(1), at(4)]
+
+
 def test_a_tick_stays_skipped_if_no_later_run_is_known(driver):
     slow(driver, 1)
     driver.accept("copy", 2, origin=Origin.SCHEDULE, max_active=1, overlap=Overlap.SKIP)
