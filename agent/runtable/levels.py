@@ -13,6 +13,7 @@ NEWEST: Final = 27  # this release
 # Name each feature's level below. A guard uses that name, because `NEWEST` rises with each release.
 SAFE_DEFAULTS: Final = 27  # every job follows the same rules, and logs are masked
 REWRITTEN_TICKS: Final = 27  # a run without a tick makes the readers of its window stale
+OLD_MARKS: Final = 27  # marking a build's old tick as successful does not count as a rebuild
 RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key
 IMPORTED_TIMES: Final = 27  # `ImportRun.reported_ms`
 VARIABLE_WRITERS: Final = 27  # `Secret.job`

@@ -174,8 +174,10 @@ class DayStates:
         return day in self._running and min(self[day].read_at.values()) < changed_at
 
     def has_upstream_work(self, day: Day) -> bool:
-        """Return whether a task is writing a day's inputs."""
-        return bool(self._running) and not self._running.isdisjoint(self.prerequisites(day))
+        """Return whether a task is writing a day's inputs, or their load is due later that night."""
+        inputs = self.prerequisites(day)
+        is_early = any(self.jobs[one.job].tick_of(one.number) > self.now for one in inputs)
+        return is_early or not self._running.isdisjoint(inputs)
 
     def work_ahead(self, day: Day) -> set[Day]:
         """Return the work on a day's job or a connected one that its automatic repair may be waiting for."""

@@ -35,6 +35,19 @@ def test_the_late_hooks_of_an_older_tick_do_not_make_the_build_older():
     assert len({start for start, _end in d.record("job").builds}) == 1
 
 
+def test_a_mark_counts_as_a_rebuild_only_if_no_later_tick_has_data():
+    d = Hourly().begin("job")
+    d.put("job", supersedes=True)
+    older = d.failed("job", 1)
+    d.ran("job", 2)
+    newest = d.failed("job", 3)
+    counts = []
+    for run_id in (older, newest):
+        assert d.mark_run(run_id, failed=False).ok
+        counts.append(len(d.record("job").builds))
+    assert counts == [1, 2]
+
+
 def test_the_upgrade_closes_the_ticks_before_a_success_until_their_state_changes():
     d = Hourly().begin("job", "build")
     d.put("build", supersedes=True)
