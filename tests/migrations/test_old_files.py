@@ -37,7 +37,7 @@ def test_a_stored_watcher_keeps_its_carets_and_its_job_lists_the_change():
     bundle = stored(
         SQL | {"trigger": {"files": {"pattern": "s3://drop/[^_]*", "exclude": "[^a]b"}}}, lacking=("level",)
     )
-    assert [change.name for change in changes_of(bundle)] == ["caret_negates"]
+    assert [change.name for change in changes_of(bundle)] == ["changed_file_fails", "caret_negates"]
     watcher = replace(watcher_spec(bundle.job), level=bundle.job.level)
     python = stored({"task": {"name": "python"}}, lacking=("level",))
     call = spelled_out(replace(python, job=watcher)).job.task.config[CALL]
