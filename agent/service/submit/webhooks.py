@@ -19,7 +19,7 @@ from agent.security.keyring import SecretError
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest
 from agent.service.jobs.catalog import Catalog
-from agent.service.submit.runs import Runs
+from agent.service.submit.runs import Runs, scoped_key
 from agent.service.submit.senders import SENDERS, SIGNED_AGE_MAX_S, Delivery, Sender, signing
 from agent.store.errors import BlobError
 
@@ -109,19 +109,23 @@ class Webhooks:
         if webhook.id_header:
             key = _named_id(delivery, webhook.id_header) or key
         digest = hashlib.sha256(delivery.body).hexdigest()
+        caller = Caller(f"{SENDER}:{delivery.job}", SENDER, address=delivery.address)  # each job has its own keys
         if isinstance(signed := sender.signed_id(delivery, event), str) and signed:
             digest = hashlib.sha256(signed.encode(errors="replace")).hexdigest()  # a retry can have another body
             key = signed if _PLAIN_ID.fullmatch(signed) else f"sha256:{digest}"
-        elif webhook.signature:
+        elif webhook.signature or self._has_key(delivery, caller, f"sha256:{digest}"):
             key = key or f"sha256:{digest}"
         why = f"event {key or f'sha256:{digest}'}"
         if webhook.id_header and not delivery.header(webhook.id_header.lower()):
             why += "; it lacks the job's id_header"
         request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params=values, why=why)
-        caller = Caller(f"{SENDER}:{delivery.job}", SENDER, address=delivery.address)  # each job has its own keys
         done = await self._runs.submit(delivery.project, delivery.job, request, caller)
         assert done.run is not None
         return DeliveryView(run_id=done.run.id, duplicate=done.duplicate)
+
+    def _has_key(self, delivery: Delivery, caller: Caller, key: str) -> bool:
+        """Return whether a key is stored. One from before an upgrade or a change of the job holds until it expires."""
+        return scoped_key(delivery.project, caller, key) in self._context.replica.table.rows.requests
 
     async def _webhook(self, delivery: Delivery) -> WebhookTriggerSpec:
         row = self._catalog.job(delivery.project, delivery.job)

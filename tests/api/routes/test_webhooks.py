@@ -65,6 +65,8 @@ async def test_a_request_without_a_key_is_a_new_event_unless_the_job_sets_a_sign
         plain = {(await send(agent, b"{}"))[1]["run_id"] for _ in range(2)}
         resent = {(await send(agent, b"{}", headers, "p/signed"))[1]["run_id"] for _ in range(2)}
         assert (len(plain), len(resent)) == (2, 1)
+        await apply(agent, "signed")
+        assert {(await send(agent, b"{}", job="p/signed"))[1]["run_id"]} == resent, "a stored key holds"
 
 
 @in_loop
