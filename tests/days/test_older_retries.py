@@ -1,4 +1,4 @@
-"""Commands do not restore old data unasked, and do not report success for ticks that they left out."""
+"""Commands do not restore old data unasked."""
 
 import json
 
@@ -85,18 +85,3 @@ def test_the_suggested_retry_of_an_older_tick_works(shop):
     (command,) = (part for part in output.split("`") if part.startswith("prime run retry"))
     code, output = shop.type(command)
     assert code == 0, output
-
-
-@pytest.mark.parametrize(
-    ("options", "code"), [("--yes --wait", 1), ("--yes", 0), ("--dry-run --wait", 0), ("--yes --wait --except load", 0)]
-)
-def test_a_repair_that_waits_fails_if_it_leaves_out_a_missing_tick(shop, options, code):
-    shop.begin()
-    assert shop.type(f"prime repair -p shop {options}")[0] == code
-    assert shop.started == []
-
-
-def test_a_repair_succeeds_once_the_tick_is_dismissed(shop):
-    shop.begin()
-    assert shop.type(f"prime problems dismiss {FIRST} --reason unneeded")[0] == 0
-    assert shop.type("prime repair shop/load --yes --wait")[0] == 0

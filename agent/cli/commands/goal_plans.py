@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 ROWS_MAX: Final = 100  # of each table; beyond that, a row has all ticks of a job with one reason
 RISKY_JOBS_MAX: Final = 5  # beside one risk
-_SETTLED: Final = ("superseded", "excepted", "in_repair")  # `--wait` waits for the other repair too
 _CAUSES: Final = {
     "late": "its input was loaded late, reloaded or rebuilt",
     "old_code": "a macro or a parent model changed",
@@ -117,12 +116,6 @@ def all_left_out(plan: api.RepairPlanView) -> list[api.LeftOutTickView]:
 def excluded(plan: api.RepairPlanView) -> int:
     """Return how many left-out ticks need attention."""
     return plan["left_out_total"] - plan["under_way_total"]
-
-
-def left_undone(plan: api.RepairPlanView) -> int:
-    """Return how many ticks a repair leaves missing or stale, although its request has not excepted them."""
-    settled = [tick for tick in all_left_out(plan) if tick["reason"] in _SETTLED and not tick["under_way"]]
-    return excluded(plan) - len(settled)
 
 
 def note_left_out(plan: api.RepairPlanView, *, is_backfill: bool) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 import click
 
 from agent.cli.commands import replay
-from agent.cli.commands.goal_plans import all_left_out, left_undone, note_left_out, show_plan
+from agent.cli.commands.goal_plans import all_left_out, note_left_out, show_plan
 from agent.cli.commands.submission import submit_once
 from agent.cli.common import RUN_FAILED, USAGE, F, count, fail, format_option, listed, reason_option, with_reason
 from agent.cli.project.unapplied import wait_for_dev
@@ -64,11 +64,7 @@ def goal_options(command: F) -> F:
         ),
         click.option("--dry-run", is_flag=True, help="Show the plan without running it."),
         click.option("-y", "--yes", is_flag=True, help="Skip confirmation."),
-        click.option(
-            "--wait",
-            is_flag=True,
-            help="Wait for completion. Exit with 1 if a run fails or cannot start, or a repair leaves one out.",
-        ),
+        click.option("--wait", is_flag=True, help="Wait for completion. Exit with 1 if a run fails or cannot start."),
         click.option("--request-id", help="Idempotency key: repeating the request starts nothing new.", metavar="ID"),
         reason_option,
         format_option,
@@ -90,12 +86,6 @@ def start(client: api.Client, body: api.RepairBody, **options: Any) -> None:
     plan, has_failed = run(client, body, ask=_with_answers, **options)
     if has_failed:
         raise SystemExit(RUN_FAILED)
-    if options["wait"] and not options["dry_run"] and "backfill" not in body and (undone := left_undone(plan)):
-        fail(
-            f"the repair left out {count(undone, 'run')}",
-            RUN_FAILED,
-            hint="include them as the plan says, or dismiss them",
-        )
     repairs_days = "backfill" not in body and "from" in body and "to" in body
     is_complete = not (plan["total"] or plan["open_total"] or plan["under_way_total"])
     if repairs_days and is_complete and not formatting.wants_document():
