@@ -73,7 +73,7 @@ def test_a_capture_that_is_cut_off_anywhere_is_refused() -> None:
         (TEXT.partition("\n")[2], "first line is missing"),
         (TEXT + TEXT, "2 captures"),
         (TEXT.replace("pw-of-shop", "***"), "checksum"),
-        (TEXT.replace("format 2\n", "format 1\n"), "format 1"),
+        (TEXT.replace("format 2\n", "format 3\n"), "format 3"),
         (captured(pools={"pw-of": "pw-of"}), "not the output"),
     ],
 )

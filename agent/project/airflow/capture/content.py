@@ -105,6 +105,9 @@ def read_capture(data: bytes) -> Capture:
         content = json.loads(text)
         for dag in content.get("dags", {}).values():  # one line for each result keeps the file small
             dag["results"] = [line.split() for line in dag.get("results", ())]
+            last = dag.get("last_success") or {}  # all that format 1 has
+            if due := last.get("run_after") or last.get("data_interval_end"):
+                dag["results"] = [["success", due, due, due]]
         return msgspec.convert(content, Capture)
     except ValueError, TypeError, AttributeError, RecursionError, msgspec.ValidationError:
         raise Damaged("is not the output of the `prime capture` script; capture again") from None

@@ -34,7 +34,7 @@ def unframed(data: bytes) -> str:
     if len(starts) > 1:
         raise Damaged(f"contains {len(starts)} captures; {_AGAIN}, and replace the file instead of appending to it")
     first, *lines = lines[starts[0] :]
-    if first != f"format {FORMAT}":
+    if first not in ("format 1", f"format {FORMAT}"):
         raise Damaged(f"uses {first}, but this prime reads format {FORMAT}; {_AGAIN} with this version's script")
     end = next((at for at, line in enumerate(lines) if re.match(r"end [0-9a-f]{64}", line)), None)
     if end is None:
