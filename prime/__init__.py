@@ -183,6 +183,7 @@ if TYPE_CHECKING:
         assets: Mapping[str, Any] = ...,
         run_name: str = ...,
         workdir: str = ...,
+        keep: Sequence[str] = ...,
         volumes: Sequence[str] = ...,
         artifacts: Sequence[str] = ...,
         env: Mapping[str, Any] = ...,
@@ -254,8 +255,9 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         secrets: the names of secrets to pass as environment variables of the same name.
         run_name: a template that labels each run in lists and notifications, such as "{{ .params.customer }}".
         workdir: "shared" starts all steps and hooks in one folder that holds the job's `files`, on one agent.
+        keep: the files and folders that last between runs, such as ["prices.db"]. The job then runs one at a time.
         volumes: the named volumes that Docker containers mount, such as ["archive:/archive:ro"].
-        artifacts: patterns for the files to keep from each attempt, such as ["report.html", "logs/**"].
+        artifacts: patterns for the files to download from each attempt, such as ["report.html", "logs/**"].
         notify: the channels to alert when the job has a problem, such as ["mail://data@example.com"].
         edition: has no effect. Only 2027 is accepted.
         allow: the named checks to silence, such as ["not_expanded"].

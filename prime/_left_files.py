@@ -113,13 +113,18 @@ def named(paths: Collection[str]) -> str:
 
 def is_disposable(entry: os.DirEntry[str]) -> bool:
     """Return whether losing a file or folder loses no data, because it is temporary or a tool rebuilds it."""
-    return entry.name.startswith(SCRATCH) or entry.name in _REBUILT or _is_left_by_sqlite_reader(entry)
+    return has_disposable_name(entry.name) or _is_empty_wal(entry)
 
 
-def _is_left_by_sqlite_reader(entry: os.DirEntry[str]) -> bool:
-    """Return whether a file is a database's WAL index or its empty WAL, which even a query creates or deletes."""
+def has_disposable_name(name: str) -> bool:
+    """Return whether everything with this name is disposable. That includes the index of a SQLite WAL."""
+    return name.startswith(SCRATCH) or name in _REBUILT or name.endswith("-shm")
+
+
+def _is_empty_wal(entry: os.DirEntry[str]) -> bool:
+    """Return whether a file is the empty WAL of a database, which even a query creates or deletes."""
     if not entry.name.endswith("-wal"):
-        return entry.name.endswith("-shm")
+        return False
     try:
         return entry.stat(follow_symlinks=False).st_size == 0
     except OSError:  # its last connection has just closed

@@ -758,6 +758,8 @@ class JobSpec:
     """`shared` starts the instances of a run in one folder (`workdir.py`)."""
     inherits_workdir: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False, compare=False)
     """True if a `this.yaml` sets `workdir`."""
+    keep: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    """The files and folders that last between runs (`keep.py`). "." is all of them."""
     volumes: tuple[str, ...] | UnsetType = key(UNSET, edit=Edit.CODE, watcher=True)
     """The volumes that its containers mount, as `NAME:PATH[:ro]` (`volumes.py`)."""
     revision: int | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)

@@ -100,6 +100,7 @@ SAMPLES = {
         "artifacts": ("*.csv",),
         "inherits_artifacts": True,
         "workdir": "shared",
+        "keep": ("prices.db",),
         "inherits_workdir": True,
         "volumes": ("archive:/archive",),
         "revision": 2,

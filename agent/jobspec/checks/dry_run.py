@@ -18,6 +18,7 @@ from agent.jobspec.artifacts import artifact_problems
 from agent.jobspec.bundle import Bundle, Place, Planned, Precedence, spec_of
 from agent.jobspec.checks.delivery_checks import delivery_problems
 from agent.jobspec.checks.event_warnings import event_warnings
+from agent.jobspec.checks.keep_checks import keep_problems
 from agent.jobspec.checks.requirements_checks import requirements_problems
 from agent.jobspec.checks.sql_warnings import sql_warnings
 from agent.jobspec.checks.workdir_checks import workdir_problems
@@ -93,7 +94,8 @@ def try_bundle(
     missing: list[Problem] = []
     warnings: list[Problem] = []
     deliveries = delivery_problems(bundle.job, bundle.variables)
-    for problem in (*workdir_problems(bundle), *run_name_problems(bundle, at), *artifact_problems(bundle), *deliveries):
+    of_folders = (*workdir_problems(bundle), *keep_problems(bundle))
+    for problem in (*of_folders, *run_name_problems(bundle, at), *artifact_problems(bundle), *deliveries):
         (problems if problem.severity is Severity.ERROR else warnings).append(problem)
     left_out: list[dict[str, Problem]] = []
     tasks: list[Compiled] = []

@@ -39,7 +39,7 @@ INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")
 """The names of tasks, hooks and plugins. They become parts of paths and of container names."""
 INSTANCE_EXPECTED: Final = f"a plugin name of 1 to 100 {CHARACTERS}"
 _CONFIG_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
-OF_JOB: Final = ("workdir", "volumes")  # top-level keys that users may put on a task or a step
+OF_JOB: Final = ("workdir", "keep", "volumes")  # top-level keys that users may put on a task or a step
 _OF_METADATA: Final = {"memory": "metadata.resource.request.memory", "memory_limit": "metadata.resource.limit.memory"}
 _MEMORY: Final = re.compile(r"[0-9]+(\.[0-9]+)?(k|[MGTPE]|[KMGTPE]i)?")  # a Kubernetes quantity without an exponent
 _EMPTY_IN_CONFIG: Final[dict[str, Collection[str]]] = {

@@ -33,6 +33,7 @@ from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_memory, read_tables
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.json_values import read_json
+from agent.jobspec.files.keep import with_keep
 from agent.jobspec.files.keywords import JOB_KEYWORDS, expand
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
@@ -261,6 +262,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     job = with_workdir(with_partitions(job, reader), reader)
     job = with_explicit_zero(job, reader)
     job = with_start(with_implied_behavior(with_window_zone(job)), reader.child("schedule"))
+    job = with_keep(job, reader)
     check_approvals(job, reader)
     check_conditions(job, reader)
     check_on_stale(job, reader)
