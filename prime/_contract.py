@@ -47,7 +47,7 @@ BATCH_SIZE_MAX: Final = 400
 ONLY_COMPARES: Final = "PRIME_ONLY_COMPARE"  # a `with.batch` test asks the `sql` task for the rows of COMPARE
 ARTIFACTS: Final = "PRIME_ARTIFACTS"  # one pattern per line, if the worker collects them in the working directory
 ALLOW: Final = "PRIME_ALLOW"  # the checks that the job of a Python, SQL or dbt task allows, with commas between
-EDITS_WATCHED: Final = "PRIME_EDITS_WATCHED"  # the worker reports the files that a Python task edits or deletes
+EDITS_WATCHED: Final = "PRIME_EDITS_WATCHED"  # the worker reports the files that a Python task creates or edits
 WORKDIR: Final = "PRIME_STARTS_IN_WORKSPACE"  # the job has `workdir: shared`
 COMPARES: Final = "PRIME_COMPARE_DATA"  # the job has `compare_data`, so its task reports a hash
 
@@ -65,6 +65,7 @@ COPY_FOLDER: Final = ".prime-job"  # beside `in/`: has the copy of it in which s
 STATE_FILE: Final = ".state.json"  # in `in/` of a job with `state`: what its run has loaded
 OUTPUTS_FILE: Final = "outputs.json"  # in `out/`
 ERROR_FILE: Final = ".error"  # in `out/`: the exception that has ended a function
+INSTALLED_FILE: Final = ".installed"  # in `out/`: what installing packages has created in `in/`, NUL-separated
 RETURNED_FILE: Final = ".returned"  # in `out/`: the returned files, NUL-separated, relative to where it started
 KEPT_MARK: Final = ".prime-mark"  # in a kept folder
 

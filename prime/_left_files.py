@@ -1,7 +1,7 @@
 """The warnings about files that a task leaves in its folder, which is deleted when the attempt ends.
 
-The worker (`agent/worker/lost_files.py`) uses the same words. A Python task reports its own new files, and also its
-edits where no worker can see them, as in a pod.
+The worker (`agent/worker/lost_files.py`) uses the same words. A Python task reports its own files only where no worker
+can see them, as in a pod.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ NAMED_MAX: Final = 5
 SCRATCH: Final = (".tmp", ".prime-", "__pycache__")  # how the names begin that get no warning
 _REBUILT: Final = frozenset({".git", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".venv", "node_modules"})
 DELETED_WITH_ATTEMPT: Final = "deleted with the attempt's folder"
-ABSOLUTE_PATH: Final = "an absolute path or a symlink to one"
+KEEP: Final = "`keep`"
+ABSOLUTE_PATH: Final = "an absolute path"
 VOLUME: Final = "a volume"
 ARTIFACTS: Final = "use `artifacts`"
 ARTIFACTS_IN_OUT: Final = "use `artifacts` with a path in $JOB_DIR/out"
@@ -33,18 +34,16 @@ class LeftFiles:
         self.root = os.getcwd()  # noqa: PTH109  scripts need not import pathlib
         self._process = os.getpid()
         # The names of the variables are those in `_contract`, because scripts load only this file.
-        self._is_shared = "PRIME_STARTS_IN_WORKSPACE" in os.environ
         self._artifacts = os.environ.get("PRIME_ARTIFACTS", "")
         self._allowed = os.environ.get("PRIME_ALLOW", "").split(",")
         is_watched = "PRIME_EDITS_WATCHED" in os.environ and _TEMPORARY_COPY not in self.root
-        self._reports_edits = not is_watched and "edited_files" not in self._allowed
-        self._before = {} if self._is_shared else self._listing()
+        self._is_silent = is_watched or "PRIME_STARTS_IN_WORKSPACE" in os.environ
+        self._reports_edits = "edited_files" not in self._allowed
+        self._before = {} if self._is_silent else self._listing()
 
     def warn(self, other_download: str = "", returned: Collection[str] = ()) -> None:
         """Name the files that have been changed, deleted or created since. returned: real paths."""
-        if os.getpid() != self._process:  # a child of the task ends
-            return
-        if self._is_shared:  # the worker watches a `workdir`, because it knows whether later steps follow
+        if self._is_silent or os.getpid() != self._process:  # or a child of the task ends
             return
         after = self._listing()
         lasting_place, download = _cures()
@@ -134,7 +133,7 @@ def _is_empty_wal(entry: os.DirEntry[str]) -> bool:
 def _cures() -> tuple[str, str]:
     """Return how a task can keep a file for later runs, and for download. A container's folder yields no artifacts."""
     if os.environ.get("JOB_DIR") != "/data":
-        return ABSOLUTE_PATH, ARTIFACTS
+        return KEEP, ARTIFACTS
     return VOLUME, "" if "KUBERNETES_SERVICE_HOST" in os.environ else ARTIFACTS_IN_OUT
 
 

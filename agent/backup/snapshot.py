@@ -25,7 +25,7 @@ from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table, TableLoader
 from agent.security.keyring import sealed_with
 from agent.service.context import Context
-from agent.store.blob_references import blob_references, named_by_run
+from agent.store.blob_references import blob_references, manifests_in, named_by_run
 from agent.store.errors import BlobError, HistoryError
 from agent.store.history.history import START, HistoryBatch, Position, end_of
 from agent.store.run_records import run_of
@@ -55,6 +55,7 @@ def named_by_rows(rows: TableImage) -> Iterator[Root]:
     for replay in rows.replays.values():
         yield from (("bundle", job.bundle) for job in replay.plan.jobs)
     yield from (("bundle", row.bundle) for row in rows.announced.values())
+    yield from manifests_in(rows)
     for run in rows.runs.values():
         yield from named_by_run(run)
 

@@ -371,6 +371,9 @@ class AgentConfig:
     private: bool = _setting(
         False, kinds.YES, "Only execute requested runs, without schedules or alerts (development).", hidden=True
     )
+    local_files: str = _setting(
+        "", kinds.FILE, "A folder for kept files, in place of the run table (development).", hidden=True
+    )
     development: bool = _setting(
         False, kinds.YES, "New watchers of remote sources start disabled (development).", hidden=True
     )

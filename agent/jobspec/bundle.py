@@ -124,6 +124,7 @@ class Bundle:
         batch: the number of ticks that `interval` combines. Unset, and missing in the blob, unless it is a batch.
         original_names: {file param: the name with which its file was uploaded}, where that is not the safe `name`.
             Only for display. Unset if there are none.
+        discards_files: its run never holds changes, because it is an experiment or its job has old defaults.
         trims_env: the values of `env` and `secrets` lose their outer spaces, like those of `config`. Never stored.
         keeps_host_zone: the job's time zone does not set TZ. Never stored.
     """
@@ -149,6 +150,7 @@ class Bundle:
     former_windows: tuple[FormerWindow, ...] | msgspec.UnsetType = msgspec.UNSET
     batch: int | msgspec.UnsetType = msgspec.UNSET
     original_names: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    discards_files: bool | msgspec.UnsetType = msgspec.UNSET
     trims_env: bool | msgspec.UnsetType = msgspec.UNSET
     keeps_host_zone: bool | msgspec.UnsetType = msgspec.UNSET
 

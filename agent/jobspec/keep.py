@@ -1,13 +1,11 @@
-"""The job key `keep`: the paths that it covers, and the jobs that can use it (docs/design/kept-files.md)."""
+"""The job key `keep`, and the paths that its entries cover (docs/design/kept-files.md)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable, Iterator
 from typing import Final
 
-from agent.jobspec.bundle import Bundle, executor_of
 from agent.jobspec.file_entries import WHOLE_PROJECT, normal_entry, place_of
-from agent.jobspec.instances import tasks_of
 from agent.jobspec.yaml_document import shorten
 from prime._left_files import has_disposable_name
 
@@ -23,12 +21,16 @@ def kept_path(text: str) -> str:
     return path
 
 
-def covers(entries: Iterable[str], path: str) -> bool:
+def covers(entries: Container[str], path: str) -> bool:
     """Return whether a path is one of these entries, lies below one, or is the journal of one."""
-    return any(
-        entry in (WHOLE_PROJECT, path) or path.startswith(f"{entry}/") or path in journals_of(entry)
-        for entry in entries
-    )
+    databases = (path.removesuffix(ending) for ending in JOURNALS)
+    return any(owner in entries for owner in (WHOLE_PROJECT, path, *parents(path), *databases))
+
+
+def parents(path: str) -> Iterator[str]:
+    """Yield the folders around a path, the innermost first."""
+    while path := path.rpartition("/")[0]:
+        yield path
 
 
 def journals_of(path: str) -> tuple[str, ...]:
@@ -39,19 +41,3 @@ def journals_of(path: str) -> tuple[str, ...]:
 def overlaps(entries: Iterable[str], path: str) -> bool:
     """Return whether some entries cover a path, or anything below it."""
     return any(covers([entry], path) or covers([path], entry) for entry in entries)
-
-
-def why_unable_to_keep(bundle: Bundle) -> str:
-    """Return why a job cannot set `keep`, or "" if it can."""
-    job = bundle.job
-    if job.partitions or job.partition:
-        return "the members of a partitioned job would overwrite each other's files"
-    if job.workdir:
-        return "the new files of `workdir: shared` are scratch for one run"
-    plugins = ((task, bundle.plugins[task.name]) for task in tasks_of(job).values())
-    scripts = [task for task, plugin in plugins if plugin.is_shell or plugin.origin == "python"]
-    if not scripts:
-        return "only shell and Python tasks can keep files, and this job has none"
-    if any(executor_of(bundle, task) != "process" for task in scripts):
-        return "only tasks that run as processes can keep files, and this job uses a container or pod"
-    return ""

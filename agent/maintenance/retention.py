@@ -18,7 +18,7 @@ from agent.maintenance.log_sweep import LogSweep
 from agent.replication.divergence import SKEW_MS
 from agent.replication.replica import Replica
 from agent.runtable.rows.audit import BY_WATCHER
-from agent.store.blob_references import blob_references, named_by_run
+from agent.store.blob_references import blob_references, manifests_in, named_by_run
 from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, LogsError, StoreError, is_full
 from agent.store.finished_blobs import FinishedBlobs, Root
@@ -156,6 +156,7 @@ class Housekeeper:
         )
         pruned = await asyncio.to_thread(prune)
         await _despite_failure(self._pack_blobs())
+        await self._worker.held_folders.sweep(self._replica.clock.host_ms())
         async with self._using_index():
             if self._fetch is None:
                 more = 0
@@ -320,6 +321,7 @@ class Housekeeper:
             chain.from_iterable(list(named_by_run(run)) for run in self._replica.runs_not_in_history()),
             (("bundle", event.bundle) for event in events),
             [("bundle", row.bundle) for row in rows.announced.values()],
+            manifests_in(rows),
         )
 
     def _find_reachable(self, roots: list[Root], finished: FinishedBlobs | None) -> ReachableBlobs:

@@ -27,7 +27,7 @@ from agent.jobspec.python_calls import has_argument, has_sources, is_dag, is_fro
 from agent.jobspec.render.launch import runs_own_code, script_file, starts_beside_files, task_zone
 from agent.jobspec.window_lengths import has_length
 from agent.jobspec.workdir import has_workspace, supports_workdir
-from agent.migrations.old_attempts import may_leave_processes, may_mask_artifacts
+from agent.migrations.old_attempts import may_leave_files, may_leave_processes, may_mask_artifacts
 from agent.migrations.old_commands import may_change_a_value, may_have_inner_failure
 from agent.migrations.old_dags import may_ignore_dag_settings
 from agent.migrations.old_environment import may_pad_a_variable, with_old_variables, with_trimmed_variables
@@ -337,6 +337,13 @@ _OF_LEVEL_27: Final = (
         "wait for the process or stop it, or set `allow: [background_processes]`",
         may_leave_processes,
         _allowing(Check.BACKGROUND_PROCESSES),
+    ),
+    Change(
+        "left_files_hold",
+        "a task that leaves a file in its folder fails, and its job waits until you say whether to keep that file",
+        "list the file in `keep`, or set `allow: [new_files]` if it is scratch",
+        may_leave_files,
+        lambda bundle: replace(bundle, discards_files=True),
     ),
     Change(
         "artifacts_stay_intact",

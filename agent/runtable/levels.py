@@ -16,4 +16,5 @@ REWRITTEN_TICKS: Final = 27  # a run without a tick makes the readers of its win
 OLD_MARKS: Final = 27  # marking a build's old tick as successful does not count as a rebuild
 RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key
 IMPORTED_TIMES: Final = 27  # `ImportRun.reported_ms`
+KEPT_FILES: Final = 27  # `SaveFiles`
 VARIABLE_WRITERS: Final = 27  # `Secret.job`

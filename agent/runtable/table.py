@@ -341,6 +341,18 @@ class Table:
         """Return whether a project exists and is one for tests."""
         return project in self.rows.projects and self.rows.projects[project].for_tests
 
+    def has_job(self, project: str, namespace: str, name: str) -> bool:
+        """Return whether a job is applied in this namespace."""
+        job = self.rows.jobs.get(project, {}).get(name)
+        return job is not None and job.namespace == namespace
+
+    def open_attempt(self, run_id: str, name: str, number: int) -> Attempt | None:
+        """Return an attempt, unless it has been closed."""
+        run = self.rows.runs.get(run_id)
+        instance = run.instance(name) if run is not None else None
+        attempt = instance.open_attempt if instance is not None else None
+        return attempt if attempt is not None and attempt.number == number else None
+
     def add_run(self, run: Run) -> None:
         """Add a run to the table, or update the indexes for its deadline and its place."""
         self.unfinished[scope_of(run.project, run.namespace)] += run.id not in self.rows.runs

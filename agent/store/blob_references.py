@@ -3,13 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from agent.migrations.blobs import load_bundle, load_job
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Run, TableImage
 from agent.store.finished_blobs import Root
+
+FILES: Final = "files"  # the kind of a `SealedManifest`
+
+
+class SealedManifest(msgspec.Struct, array_like=True, frozen=True):
+    """The blob that lists kept files or held changes. Only its references can be read without the project's key."""
+
+    blobs: tuple[str, ...]
+    ciphertext: bytes
+
+
+def manifests_in(rows: TableImage) -> list[Root]:
+    """Return the manifests of all kept files and held changes."""
+    return [(FILES, digest) for digest in (*rows.kept_files.values(), *rows.held_files.values())]
 
 
 def named_by_run(run: Run) -> Iterator[Root]:
@@ -32,6 +46,8 @@ def blob_references(kind: str, data: bytes) -> Iterable[str]:
         return load_job(data).blobs
     if kind == "bundle":
         return load_bundle(data).blobs
+    if kind == FILES:
+        return msgspec.msgpack.decode(data, type=SealedManifest).blobs
     if kind in ("outputs", "asset"):
         return ()
     manifest: dict[str, Any] = msgspec.json.decode(data)

@@ -19,6 +19,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.executor_registry import fetch
+from agent.file_store.manifest import Kind
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.task_outputs import OutputsRefused
 from agent.leases.interface import FOREVER, LeaseGuard
@@ -42,6 +43,8 @@ from agent.worker.conditions import Conditions
 from agent.worker.data_hashes import DataHashes
 from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answered, until_stopped
 from agent.worker.event_files import EventFiles
+from agent.worker.file_ends import FileEnds
+from agent.worker.file_starts import FileStarts
 from agent.worker.kept_folders import KeptFolders
 from agent.worker.log_copier import copy_logs_to_end
 from agent.worker.questions import Questions
@@ -67,7 +70,6 @@ from prime._contract import (
     ARTIFACTS_FACT,
     COMPLETE,
     DROPPED,
-    EDITED_FACT,
     ERROR_FACT,
     OUTPUTS_FACT,
     VALUE_FACT,
@@ -102,11 +104,15 @@ class AttemptRunner:
         workspaces: Workspaces,
         kept: KeptFolders,
         renderer: Renderer,
+        file_starts: FileStarts,
+        file_ends: FileEnds,
     ) -> None:
         self.replica = replica
         self._records = records
         self._workspaces = workspaces
         self._kept = kept
+        self._file_starts = file_starts
+        self._file_ends = file_ends
         self._executors = executors
         self._preparer = preparer
         self._reporter = reporter
@@ -155,11 +161,10 @@ class AttemptRunner:
         note = await self._with_event_file(attempt, note)
         note = await self._with_workspace(attempt, note)
         note, artifacts = await self._with_artifacts(attempt, note)
-        if entry is not None and note.reason is None:
+        if entry is not None and not attempt.internal_error:
             await self._resume_file_check(attempt, entry)
-        if attempt.file_check is not None:
-            run = self.replica.table.rows.runs.get(attempt.run_id)
-            self._preparer.close_file_check(attempt, run, note, artifacts)
+        is_rebooted = entry is not None and entry.boot_id != self._settings.boot_id
+        note = self._file_ends.close_check(attempt, note, artifacts, is_rebooted=is_rebooted)
         note = await self._with_outputs(attempt, note)
         note = await self.hashes.with_hash(attempt, note)
         await self._ledgers.end(attempt, note)
@@ -395,6 +400,7 @@ class AttemptRunner:
         if network is None or run is None:
             return
         await network.fetch_whole("bundle", run.bundle, read=True)
+        await self._file_starts.fetch(attempt, run)
         for instance in run.instances:
             for outputs in filter(None, (instance.outputs, instance.left)):
                 try:
@@ -443,6 +449,7 @@ class AttemptRunner:
             where = f"the executor {attempt.executor} of the agent {self._settings.agent_id}"
             raise Blocked(f"the policy of its namespace has the user {attempt.user}, which {where} cannot use: {why}")
         await self._states.check_start(attempt, run)
+        await self._file_starts.release(attempt, run)
         await self._workspaces.open(attempt, run)
         inputs = await self._preparer.inputs(attempt, run, self.replica, self._reporter.network)
         if orders := await self._ledgers.begin(attempt):
@@ -453,9 +460,25 @@ class AttemptRunner:
             folder = AttemptFolder(prepared[0].directory)
             await deliver(inputs.sources, folder, self._reporter.blobs, self._reporter.values)
         await self._deliver_uploads(attempt, run, AttemptFolder(prepared[0].directory))
+        spec = await self._with_kept_files(attempt, run, prepared[0])
         if (bundle := await self._preparer.bundle_with_artifacts(run)) is not None:
             await self._artifacts.note_files(attempt, run, bundle)
-        return await self._kept.give(attempt, run, prepared[0]), prepared[1]
+        return await self._kept.give(attempt, run, spec), prepared[1]
+
+    async def _with_kept_files(self, attempt: LocalAttempt, run: Run, spec: AttemptSpec) -> AttemptSpec:
+        """Give an attempt its namespace's files. They come last, so that nothing is written through their links."""
+        if (check := attempt.file_check) is None:
+            return spec
+        if check.is_shared and spec.workspace is not None:
+            access = await self._preparer.workdir_access(attempt, run)
+            await self._file_starts.give_shared(check, run, spec.workspace, access)
+            await self._preparer.list_workdir(attempt, run, spec.workspace)
+            return spec
+        await self._file_starts.give(check, run)
+        if spec.warm is None or not check.kept:
+            return spec
+        files = (path for path, entry in check.kept.items() if entry.kind is not Kind.FOLDER)
+        return replace(spec, warm=replace(spec.warm, own_files=[*spec.warm.own_files, *files]))
 
     async def _deliver_uploads(self, attempt: LocalAttempt, run: Run, folder: AttemptFolder) -> None:
         """Copy the files of a run's params. Raises ValueGone for a task; a hook may have to report that failure."""
@@ -639,10 +662,8 @@ class AttemptRunner:
             attempt.failure = note
         current = self._preparer.secrets(self.replica.table, run)
         collected = await self._preparer.collect_outputs(attempt, run, current, outputs_of_run(run))
-        if attempt.lost_files:  # as after a shutdown, nothing may repeat the work automatically
-            facts = {**note.facts, "result": "unknown", EDITED_FACT: "true"}
-            note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=facts)
-            note = note.with_message(joined(attempt.lost_files, message_of(note)))
+        if attempt.leftovers is not None:
+            note = await self._file_ends.with_files(attempt, note, *attempt.leftovers)
         if attempt.withheld and note.reason is None:  # its work is done, so nothing may repeat it automatically
             note = msgspec.structs.replace(note, reason=Reason.EXECUTOR_ERROR, facts=note.facts | {"result": "unknown"})
         note = note.with_message(joined(message_of(note), attempt.withheld))

@@ -1,7 +1,7 @@
 """What a task has changed in a folder, from listings before and after its attempt.
 
 The agent may be more privileged than the task, so no link is followed, even if a task swaps one in meanwhile. All
-functions block, and none raises an error: a folder that cannot be read looks empty.
+functions block. To a listing, a folder that cannot be read looks empty.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Folder:
     def listing(self) -> Listing:
         """Return at most ENTRIES_MAX entries, without prime's own and the disposable ones."""
         found: Listing = {}
-        with contextlib.suppress(OSError), self._opened(()) as folder:
+        with contextlib.suppress(OSError), self.opened(()) as folder:
             self._add_entries(found, folder, "")
         return found
 
@@ -72,11 +72,11 @@ class Folder:
     def change_of(self, member: Member) -> str:
         """Return "changed" or "deleted" if a deployed file has lost its content, or else "".
 
-        Replacing the file or one of its folders with a link is no change, because that is how a task keeps the file.
+        Replacing the file or one of its folders with a link is no change, because the data then lives elsewhere.
         """
         *folders, name = member.path.split("/")
         try:
-            with self._opened(folders) as folder:
+            with self.opened(folders) as folder:
                 found = open_if(lambda status: stat.S_ISREG(status.st_mode), name, folder)
             if found is None:
                 return ""
@@ -90,7 +90,7 @@ class Folder:
         return "" if is_same else "changed"
 
     @contextlib.contextmanager
-    def _opened(self, names: Sequence[str]) -> Iterator[int]:
+    def opened(self, names: Sequence[str]) -> Iterator[int]:
         """Yield the descriptor of this folder, or of one below it. Raises OSError."""
         folder = os.open(self.root, _FOLDER_FLAGS)
         try:
@@ -142,10 +142,12 @@ def edits(folder: Folder, deployed: Mapping[str, Member], before: Listing, after
 
 def new_files(before: Listing, after: Listing, kept: Collection[str] = ()) -> set[str]:
     """Return the files that have appeared and are not `kept`. A new folder stands for all files in it."""
-    if len(before) >= ENTRIES_MAX:
-        return set()
-    paths = (path for path, state in after.items() if state and path not in before and path not in kept)
-    return {_outermost_part(path, before) for path in paths}
+    return {outermost_part(path, before) for path in each_new_file(before, after) if path not in kept}
+
+
+def each_new_file(before: Listing, after: Listing) -> list[str]:
+    """Return the path of every file that has appeared."""
+    return [] if len(before) >= ENTRIES_MAX else [path for path, state in after.items() if state and path not in before]
 
 
 def unread_files(deployed: Collection[str], before: Listing, after: Listing) -> set[str]:
@@ -161,7 +163,7 @@ def unread_files(deployed: Collection[str], before: Listing, after: Listing) -> 
         if state is None or not state.size or path in deployed:
             continue
         is_used = state.read_ns > state.written_ns or state.is_written_since(before.get(path))
-        (used if is_used else unread).add(_outermost_part(path, known))
+        (used if is_used else unread).add(outermost_part(path, known))
     return unread - used
 
 
@@ -177,7 +179,7 @@ def records_reads(folder: str) -> bool:
         return False
 
 
-def _outermost_part(path: str, known_folders: Collection[str]) -> str:
+def outermost_part(path: str, known_folders: Collection[str]) -> str:
     """Return the outermost folder around a file that is not among the known ones, or else the file's path."""
     folder = ""
     for name in path.split("/")[:-1]:

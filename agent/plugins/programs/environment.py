@@ -34,7 +34,9 @@ from prime._contract import (
     CACHE,
     CACHE_BYTES,
     COMMAND,
+    EDITS_WATCHED,
     INPUTS_FILE,
+    INSTALLED_FILE,
     LEFT_FILE,
     NOT_INSTALLED,
     PLUGIN_FOLDER,
@@ -318,13 +320,25 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
             # environment, because a file with settings could name another.
             own = folder / "bin" / "python"
             target = ("--python", str(own.resolve() if request.install[0] == "sync" else own))
-            with _set_aside(request.leftovers):
+            with _reporting_new_files(), _set_aside(request.leftovers):
                 run_uv(*request.install, *target, failure=f"the packages of {request.source} cannot be installed")
     for packages in folder.glob("lib/*/site-packages"):
         (packages / "prime-sources.pth").write_text(_ADD_SOURCES)
     if CACHE in settings:
         _sync(folder)
     (folder / READY).touch()
+
+
+@contextlib.contextmanager
+def _reporting_new_files() -> Iterator[None]:
+    """Tell the worker which files a build creates in `in/`, so that it does not blame the task for them."""
+    if EDITS_WATCHED not in os.environ:
+        yield
+        return
+    before = set(Path().rglob("*"))
+    yield
+    if created := set(Path().rglob("*")) - before:
+        Path(os.environ["JOB_DIR"], "out", INSTALLED_FILE).write_bytes(b"\0".join(map(os.fsencode, created)))
 
 
 @contextlib.contextmanager

@@ -54,6 +54,9 @@ def _link_tree(source: str, target: str, left_out: Collection[str] = ()) -> None
     Path(target).mkdir()
     for entry in [entry for entry in os.scandir(source) if entry.name not in left_out]:
         copy = f"{target}/{entry.name}"
+        if entry.is_symlink():  # a kept one
+            Path(copy).symlink_to(Path(entry.path).readlink())
+            continue
         if entry.is_dir():
             _link_tree(entry.path, copy)
             continue

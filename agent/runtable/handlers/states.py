@@ -32,12 +32,9 @@ def put(table: Table, cmd: c.PutState) -> str:
     """Replace a state if it still has the expected version."""
     if cmd.writer is None:
         return _set_by_user(table, cmd)
-    run_id, name, number = cmd.writer
-    run = table.rows.runs.get(run_id)
-    instance = run.instance(name) if run is not None else None
-    attempt = instance.open_attempt if instance is not None else None
-    if run is None or attempt is None or attempt.number != number:
+    if (attempt := table.open_attempt(*cmd.writer)) is None:
         return "stale"
+    run = table.rows.runs[cmd.writer[0]]
     if cmd.shelf is not None:
         return _set_on_shelf(table, cmd, run, cmd.shelf)
     if cmd.key:

@@ -904,6 +904,9 @@ class TableImage(Row):
     generation_set_back_ms: Count = 0  # how far clock corrections have lowered `generation_ms`, over all generations
     shelves: dict[str, dict[str, StoredState]] = {}  # by `job_shelf` or `events_shelf`, and then by name
     triggered: dict[str, Triggered] = {}  # by `project/job`
+    kept_files: dict[str, str] = {}  # the hashes of manifests, by `project/namespace`
+    held_files: dict[str, str] = {}  # the same, by `project/job`
+    first_successes: dict[str, Count] = {}  # when each applied job first succeeded, by `project/job`
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

@@ -48,8 +48,7 @@ def load_of(run: Run) -> Instance | None:
 
 def stored_for(table: Table, run: Run) -> StoredState | None:
     """Return the state of a run's job. None: the run's namespace has no such job, so another team may have the name."""
-    job = table.rows.jobs.get(run.project, {}).get(run.job)
-    is_applied = job is not None and job.namespace == run.namespace
+    is_applied = table.has_job(run.project, run.namespace, run.job)
     return table.rows.states.get(f"{run.project}/{run.job}", NO_STATE) if is_applied else None
 
 

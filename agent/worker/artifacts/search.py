@@ -29,7 +29,14 @@ _OWN_INPUTS: Final = frozenset({
     *(contract.VALUES_FOLDER, contract.STATE_FILE),
 })  # fmt: skip
 _OWN_OUTPUTS: Final = frozenset(
-    {"value", "return.json", contract.OUTPUTS_FILE, contract.ERROR_FILE, contract.RETURNED_FILE}
+    {
+        "value",
+        "return.json",
+        contract.OUTPUTS_FILE,
+        contract.ERROR_FILE,
+        contract.RETURNED_FILE,
+        contract.INSTALLED_FILE,
+    }
 )
 _OWN_FILES: Final[Mapping[str, frozenset[str]]] = {"": frozenset({".secret"}), "in": _OWN_INPUTS, "out": _OWN_OUTPUTS}
 """prime's files in an attempt's directory, by folder. Names with `OWN_PREFIX` are prime's everywhere."""

@@ -1,0 +1,156 @@
+"""Finding what a task has changed under some paths. Unlike a listing, a scan fails rather than miss a file.
+
+It hashes every file, because neither size nor time shows all edits. No link is followed.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection, Iterator
+from functools import partial
+from typing import IO
+
+import msgspec
+
+from agent.file_store.errors import NotSaveable
+from agent.file_store.manifest import (
+    DEPTH_MAX,
+    ENTRIES_MAX,
+    LIMITS,
+    PIECE_BYTES,
+    Change,
+    Changes,
+    Entry,
+    Files,
+    Kind,
+    file_entry,
+    is_same,
+    largest,
+    share_of_limits,
+)
+from agent.jobspec.keep import covers, parents
+from agent.util.files import open_if
+from agent.worker.folder_changes import Folder
+from agent.worker.kept_files.baseline import Baseline
+from prime._left_files import has_disposable_name, is_disposable, named
+
+
+def changes_under(base: Baseline, entries: Collection[str]) -> Changes:
+    """Return the changes to the paths that some entries cover. Blocks; raises NotSaveable."""
+    entries = set(entries)
+    found = _outline(base, entries)
+    if share_of_limits({path: entry for path, entry in found.items() if path not in base.written}) > 1:
+        raise NotSaveable(f"a namespace can keep {LIMITS}; the largest are {largest(found)}")
+    earlier = (path for path in (*base.written, *base.kept) if covers(entries, path) and not _is_ignored(base, path))
+    changes = {}
+    for path in dict.fromkeys((*found, *earlier)):
+        now = found.get(path)
+        if now is not None and now.kind is Kind.FILE:
+            now = _hashed(base.folder, path, now)
+        change = Change(base.kept.get(path), _entry_to_store(base, path, now))
+        if not is_same(*change):
+            changes[path] = change
+    return changes
+
+
+def read_piece(folder: Folder, path: str, position: int) -> bytes:
+    """Return one piece of a file. Blocks; raises NotSaveable."""
+    try:
+        with _opened(folder, path) as file:
+            return os.pread(file.fileno(), PIECE_BYTES, position * PIECE_BYTES)
+    except OSError as error:
+        raise _unreadable(path, error) from error
+
+
+def _entry_to_store(base: Baseline, path: str, now: Entry | None) -> Entry | None:
+    """Return the entry that gives later tasks what this one has left at a path. None: they need no entry."""
+    old = base.kept.get(path)
+    replaced = base.deployed_digest(path) or (old.replaced if old else "")
+    if now is None:
+        if path in base.written or replaced:
+            return Entry(Kind.DELETED, content=replaced, replaced=replaced)
+        return old if old is not None and old.kind is Kind.DELETED else None  # another job may deploy that folder
+    if path not in base.present and _is_as_deployed(base, path, now):
+        return None
+    return msgspec.structs.replace(now, replaced=replaced)
+
+
+def _is_as_deployed(base: Baseline, path: str, now: Entry) -> bool:
+    """Return whether a path is the project's own. A new mode does not count, because scripts often run `chmod +x`."""
+    if path not in base.written:
+        return False
+    if (state := base.written[path]) is None:
+        return now.kind is Kind.FOLDER
+    is_touched = state.size >= 0 and now.modified_ns != state.written_ns  # after a restart, the time can be unknown
+    return now.kind is Kind.FILE and now.content == base.deployed_digest(path) and not is_touched
+
+
+def _is_ignored(base: Baseline, path: str) -> bool:
+    """Return whether a path is neither saved nor recorded as deleted."""
+    is_deployed_scratch = path not in base.kept and any(map(has_disposable_name, path.split("/")))
+    return path in base.assets or is_deployed_scratch
+
+
+def _outline(base: Baseline, entries: Collection[str]) -> Files:
+    """Return the covered paths, without the hashes of files."""
+    on_the_way = {folder for entry in entries for folder in parents(entry)}
+    found: Files = {}
+    pending = [""]
+    for prefix in pending:  # grows in the loop
+        if prefix.count("/") > DEPTH_MAX:
+            raise NotSaveable(f"{named([prefix.partition('/')[0]])} has more than {DEPTH_MAX} levels of folders")
+        for path, entry in _children(base, prefix):
+            if is_covered := covers(entries, path):
+                found[path] = entry
+            if entry.kind is Kind.FOLDER and (is_covered or path in on_the_way):
+                pending.append(f"{path}/")
+            if len(found) > ENTRIES_MAX + len(base.written):
+                raise NotSaveable(f"a namespace can keep {LIMITS}; the largest are {largest(found)}")
+    return found
+
+
+def _children(base: Baseline, prefix: str) -> Iterator[tuple[str, Entry]]:
+    """Yield the files, folders and links in one folder. Sockets and pipes hold no data."""
+    try:
+        with base.folder.opened(prefix.split("/")[:-1]) as folder, os.scandir(folder) as children:
+            for child in children:
+                path = prefix + child.name
+                if is_disposable(child) or _is_ignored(base, path) or (not prefix and base.folder.is_own(path)):
+                    continue
+                status = child.stat(follow_symlinks=False)
+                if stat.S_ISREG(status.st_mode):
+                    yield path, Entry(Kind.FILE, status.st_mode, status.st_mtime_ns, status.st_size)
+                elif stat.S_ISDIR(status.st_mode):
+                    yield path, Entry(Kind.FOLDER, status.st_mode & 0o777)
+                elif stat.S_ISLNK(status.st_mode):
+                    yield path, Entry(Kind.LINK, content=os.readlink(child.name, dir_fd=folder))
+    except OSError as error:
+        raise _unreadable(prefix or "its working directory", error) from error
+
+
+def _hashed(folder: Folder, path: str, outline: Entry) -> Entry:
+    try:
+        with _opened(folder, path) as file:
+            return file_entry(iter(partial(file.read, PIECE_BYTES), b""), outline.mode, outline.modified_ns)
+    except OSError as error:
+        raise _unreadable(path, error) from error
+
+
+def _opened(folder: Folder, path: str) -> IO[bytes]:
+    """Open a task's file. The agent may be more privileged, so a hard link to another user's file does not count."""
+    *folders, name = path.split("/")
+    with folder.opened(folders) as parent:
+        owner = os.fstat(parent).st_uid
+
+        def is_own(status: os.stat_result) -> bool:
+            return stat.S_ISREG(status.st_mode) and (status.st_nlink == 1 or status.st_uid == owner)
+
+        descriptor = open_if(is_own, name, parent)
+    if descriptor is None:
+        raise NotSaveable(f"{named([path])} is not a regular file of the task's user")
+    return os.fdopen(descriptor, "rb")
+
+
+def _unreadable(path: str, error: OSError) -> NotSaveable:
+    return NotSaveable(f"{named([path])} cannot be read: {error.strerror}")
