@@ -33,6 +33,7 @@ from agent.service.jobs.job_plans import JobPlans
 from agent.service.jobs.partitions.sets import PartitionSets
 from agent.service.jobs.plain_projects import PlainProjects
 from agent.service.jobs.schedules import Schedules
+from agent.service.kept_files import KeptFiles
 from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
@@ -75,6 +76,7 @@ class Service:
         self.applier = JobApplier(context, self.catalog, self.queries)
         self.partition_sets = PartitionSets(context, self.catalog)
         self.states = States(context, self.catalog)
+        self.kept_files = KeptFiles(context, self.catalog)
         self.access = AccessFiles(context, self.catalog)
         self.job_plans = JobPlans(context, self.catalog)
         self.codes = CodeRecords(context, self.catalog)

@@ -324,6 +324,9 @@ class ChangeView(TypedDict, closed=True):
     before: Any
     after: Any
 
+class ChangedFilesAnswer(TypedDict, closed=True):
+    paths: list[str]
+
 class ChangedModelView(TypedDict, closed=True):
     id: str
     cause: OutdatedCause
@@ -1080,10 +1083,25 @@ class JobsView(TypedDict, closed=True):
 class JwtBody(TypedDict):
     jwt: str
 
+class KeptFileView(TypedDict, closed=True):
+    path: str
+    kind: Kind
+    size: int
+    modified_at: str | None
+
+class KeptFilesAnswer(TypedDict, closed=True):
+    files: list[KeptFileView]
+    held_jobs: list[str]
+    run: str | None
+    message: str | None
+    meta: MetaView
+
 class KeyCounts(TypedDict, closed=True):
     total: int
     healthy: int
     attention: list[str]
+
+Kind: TypeAlias = Literal["deleted", "file", "folder", "link"]
 
 class LackingTickView(TypedDict, closed=True):
     scheduled_at: str
@@ -2890,6 +2908,17 @@ ListProblemsQuery = TypedDict("ListProblemsQuery", {
     "to": NotRequired[str | None],
 })
 
+class ListKeptFilesQuery(ReadQuery):
+    held: NotRequired[str | None]
+
+class DeleteKeptFilesQuery(TypedDict):
+    file: NotRequired[str | None]
+    held: NotRequired[str | None]
+
+class GetKeptFilesQuery(ReadQuery):
+    held: NotRequired[str | None]
+    file: NotRequired[str | None]
+
 class DiffJobCodeQuery(ReadQuery):
     code: NotRequired[int | None]
 
@@ -3021,6 +3050,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["partitions"], str], **query: Unpack[ReadQuery]) -> PartitionSetView: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["state"]], **query: Unpack[ReadQuery]) -> StateValueAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["files"]], **query: Unpack[ListKeptFilesQuery]) -> KeptFilesAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-assets"]], **query: Unpack[ReadQuery]) -> DagAssetsView: ...
     @overload
@@ -3180,6 +3211,8 @@ class Client(client.Client):
     @overload
     def delete(self, path: tuple[Literal["projects"], str, Literal["pools"], str], **query: Unpack[NoQuery]) -> AppliedView: ...
     @overload
+    def delete(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["files"]], **query: Unpack[DeleteKeptFilesQuery]) -> ChangedFilesAnswer: ...
+    @overload
     def delete(self, path: tuple[Literal["access"], Literal["file"]], **query: Unpack[DeleteAccessFileQuery]) -> AccessAppliedView: ...
     @overload
     def delete(self, path: tuple[Literal["tests"], str], **query: Unpack[NoQuery]) -> AppliedView: ...
@@ -3209,6 +3242,8 @@ class Client(client.Client):
     def text(self, path: tuple[Literal["runs"], str, Literal["result"]], **query: Unpack[RunResultQuery]) -> Iterator[bytes]: ...
     @overload
     def text(self, path: tuple[Literal["runs"], str, Literal["artifacts"], str, str], **query: Unpack[RunArtifactQuery]) -> Iterator[bytes]: ...
+    @overload
+    def text(self, path: tuple[Literal["projects"], str, Literal["namespaces"], str, Literal["files"], Literal["archive"]], **query: Unpack[GetKeptFilesQuery]) -> Iterator[bytes]: ...
     @overload
     def text(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["logs"]], **query: Unpack[InstanceLogsQuery]) -> Iterator[bytes]: ...
     @overload

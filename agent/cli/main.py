@@ -51,6 +51,7 @@ SECTIONS: Final = {
     "Work on a project": {
         "test": ("agent.cli.commands.test:test", "Run the project's tests"),
         "secret": ("agent.cli.commands.catalog:secret", "Passwords and keys for jobs; `secret set` stores one"),
+        "files": ("agent.cli.commands.files:files", "Files that jobs keep between runs"),
         "partition": ("agent.cli.commands.partition:partition", "Keys of partitioned jobs, such as customers"),
         "project": ("agent.cli.commands.catalog:project", "Projects: variables, presets, namespaces"),
         "plugin": ("agent.cli.commands.catalog:plugin", "Plugins for tasks and hooks"),

@@ -63,6 +63,12 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
         "list": "List undelivered notifications and their errors",
         "retry": "Retry undelivered notifications now",
     },
+    "files": {
+        "list": "List the kept files",
+        "get": "Download kept files",
+        "put": "Upload a file or folder to keep",
+        "rm": "Delete kept files, or release a held job",
+    },
     "secret": {
         "set": "Set a secret",
         "list": "List secret names",

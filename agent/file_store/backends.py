@@ -47,6 +47,10 @@ class Backend(Protocol):
     """The run table of a cluster, or the folder of local runs."""
 
     @property
+    def is_local(self) -> bool:
+        """Whether it serves `--local`, where nothing is applied and runs end with their command."""
+
+    @property
     def blobs(self) -> Blobs:
         """The blobs on this disk."""
 
@@ -59,6 +63,9 @@ class Backend(Protocol):
 
     def has_succeeded(self, place: Place) -> bool:
         """Return whether a run of the job has ever succeeded."""
+
+    def held_jobs(self, place: Place) -> list[str]:
+        """Return the namespace's jobs that have held changes."""
 
     async def fetch(self, manifest: str) -> None:
         """Get whatever is missing or damaged of a manifest and its pieces from other agents. Raises BlobError."""
@@ -85,6 +92,7 @@ class TableBackend:
     blobs: BlobStore
     keyring: Keyring
     peers: Peers | None = None
+    is_local = False
 
     def version(self, place: Place) -> Version:
         """See `Backend`."""
@@ -95,6 +103,12 @@ class TableBackend:
     def has_succeeded(self, place: Place) -> bool:
         """See `Backend`."""
         return f"{place.project}/{place.job}" in self.replica.table.rows.first_successes
+
+    def held_jobs(self, place: Place) -> list[str]:
+        """See `Backend`."""
+        table = self.replica.table
+        held = (path.partition("/") for path in sorted(table.rows.held_files))
+        return [job for project, _, job in held if project == place.project and table.has_job(*place[:2], job)]
 
     async def fetch(self, manifest: str) -> None:
         """See `Backend`."""

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
@@ -28,9 +27,7 @@ from agent.store.blob_references import FILES, blob_references
 from agent.store.blobs import name_of
 from agent.store.errors import BlobDamaged, BlobMissing
 from agent.util.files import write_whole
-
-INDEX: Final = "index.json"
-SUCCEEDED: Final = "succeeded"
+from prime._contract import LOCAL_INDEX, LOCAL_SUCCESSES
 
 
 class _Index(msgspec.Struct):
@@ -71,6 +68,8 @@ class _BlobFolder:
 class FolderBackend:
     """See `Backend` for its methods."""
 
+    is_local = True
+
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self.blobs = _BlobFolder(folder / "blobs")
@@ -82,7 +81,12 @@ class FolderBackend:
 
     def has_succeeded(self, place: Place) -> bool:
         """Return whether a local run of the job has ever succeeded."""
-        return (self._folder / SUCCEEDED / place.job).exists()
+        return (self._folder / LOCAL_SUCCESSES / place.job).exists()
+
+    def held_jobs(self, place: Place) -> list[str]:
+        """Return the jobs that have held changes, in any namespace."""
+        del place
+        return sorted(self._index().held)
 
     async def fetch(self, manifest: str) -> None:
         """Do nothing, because there is no other copy."""
@@ -101,13 +105,13 @@ class FolderBackend:
                 return "files_moved"
             kept = _with(old.kept, place.namespace, command.after.kept)
             new = _Index(command.key, kept, _with(old.held, place.job, command.after.held))
-            write_whole(self._folder / INDEX, msgspec.json.encode(new), replace=True)
+            write_whole(self._folder / LOCAL_INDEX, msgspec.json.encode(new), replace=True)
             for digest in self._blobs_of(old) - self._blobs_of(new):
                 (self.blobs.path / digest).unlink(missing_ok=True)
         return "ok"
 
     def _index(self) -> _Index:
-        path = self._folder / INDEX
+        path = self._folder / LOCAL_INDEX
         try:
             return msgspec.json.decode(path.read_bytes(), type=_Index)
         except FileNotFoundError:
@@ -116,8 +120,9 @@ class FolderBackend:
             raise BlobDamaged(f"{path} is damaged ({error}); restore its folder, or delete it to start over") from None
 
     def _blobs_of(self, index: _Index) -> set[str]:
-        found = {*index.kept.values(), *index.held.values()}
-        for manifest in found:
+        manifests = (*index.kept.values(), *index.held.values())
+        found = set(manifests)
+        for manifest in manifests:
             with suppress(BlobMissing, BlobDamaged):  # its pieces are useless without it
                 found.update(blob_references(FILES, self.blobs.get(manifest)))
         return found

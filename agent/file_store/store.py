@@ -32,6 +32,11 @@ type ReadPiece = Callable[[str, int], bytes]
 """Returns one piece of a new file, by its path and the piece's position."""
 
 
+def no_new_pieces(path: str, _position: int) -> bytes:
+    """The `ReadPiece` of a save that only moves or deletes files."""
+    raise AssertionError(f"no manifest has the pieces of {path}")
+
+
 @dataclass(frozen=True, slots=True)
 class _Cipher:
     """AES-256-GCM with a project's key, and a random nonce before each ciphertext."""

@@ -14,6 +14,7 @@ from agent.runtable.runs.lifecycle import LOST
 from agent.worker.attempt import EndNote, LocalAttempt
 from agent.worker.file_saves import FileSaves, Saved
 from agent.worker.file_starts import place_of
+from agent.worker.kept_files.messages import for_local_run
 from agent.worker.lost_files import FileCheck, Leftovers, is_final_reader
 from prime._contract import EDITED_FACT
 
@@ -62,4 +63,5 @@ class FileEnds:
             return note
         facts = {**note.facts, "result": "unknown", EDITED_FACT: "true"}  # nothing may repeat the work automatically
         note = replace(note, reason=Reason.EXECUTOR_ERROR if left.is_finished else note.reason, facts=facts)
-        return note.with_message(joined(attempt.without_secrets(saved.error), message_of(note)))
+        error = for_local_run(saved.error) if self.saves.store.backend.is_local else saved.error
+        return note.with_message(joined(attempt.without_secrets(error).removesuffix("."), message_of(note)))

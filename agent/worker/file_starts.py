@@ -14,7 +14,7 @@ from agent.errors import Refusal
 from agent.file_store.backends import Place, Version
 from agent.file_store.errors import NotSaveable
 from agent.file_store.manifest import Files, Held, merged
-from agent.file_store.store import FileStore, Save, View
+from agent.file_store.store import FileStore, Save, View, no_new_pieces
 from agent.jobspec.artifacts import patterns_of
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.instances import tasks_of
@@ -62,13 +62,14 @@ class FileStarts:
             return
         place = place_of(run)
         while self.store.backend.version(place).manifests.held:
-            with _naming_lost_files():
+            with self._explaining():
                 view = await self.store.read(place)
             blob = await self.jobs.job((run.project, run.job))
             if view.held is None or blob is None:
                 return
-            kept = await asyncio.to_thread(_released, view.kept, view.held, blob.job)
-            save = Save(self.store, _has_no_new_pieces, attempt.key)
+            with self._explaining():
+                kept = await asyncio.to_thread(_released, view.kept, view.held, blob.job)
+            save = Save(self.store, no_new_pieces, attempt.key)
             try:
                 code = await save.commit(view, kept, None, self.replica.clock_ms())
             except Refusal as refusal:
@@ -81,7 +82,7 @@ class FileStarts:
     async def fetch(self, attempt: LocalAttempt, run: Run) -> None:
         """Replace the blobs of an attempt's files that are missing or damaged on this disk."""
         if attempt.file_check is not None:
-            with _naming_lost_files():
+            with self._explaining():
                 await self.store.fetch(Place(run.project, run.namespace))
 
     async def give(self, check: FileCheck, run: Run) -> None:
@@ -89,28 +90,40 @@ class FileStarts:
         place = Place(run.project, run.namespace)
         if not self._has_files(check.job, place):
             return
-        with _naming_lost_files():
+        with self._explaining():
             view = await self.store.read(place, with_content=True)
 
         def give() -> None:
             check.kept = without_shadowed(_wanted(check.job, view.kept), check.baseline())
             lay(check.baseline(), view, Access(any_user=not check.is_local))
 
-        await asyncio.to_thread(give)
+        with self._explaining():
+            await asyncio.to_thread(give)
 
     async def give_shared(self, check: FileCheck, run: Run, workdir: Path, access: Access) -> None:
         """Lay the kept files over a shared working directory, if this is the first attempt to use it."""
         place = Place(run.project, run.namespace)
         view = View(place, Version(b"", Manifests()), self.store.backend.blobs)
         if self._has_files(check.job, place):
-            with _naming_lost_files():
+            with self._explaining():
                 view = await self.store.read(place, with_content=True)
 
         def give() -> Files:
             folder = Folder(str(workdir))
             return lay_once(Baseline(folder, {}, Workdir(workdir).deployed_files(), view.kept), view, access)
 
-        check.kept = await asyncio.to_thread(give)
+        with self._explaining():
+            check.kept = await asyncio.to_thread(give)
+
+    @contextmanager
+    def _explaining(self) -> Iterator[None]:
+        """Turn the reasons why an attempt can never get its files into a ValueError that says what to do."""
+        try:
+            yield
+        except (BlobLost, SecretError, ValueError) as error:
+            text = str(error) if isinstance(error, ValueError) else messages.unreadable(error)
+            text = messages.for_local_run(text) if self.store.backend.is_local else text
+            raise ValueError(text.removesuffix(".")) from error
 
     def _has_files(self, job: JobSpec, place: Place) -> bool:
         return bool(self.store.backend.version(place).manifests.kept and (job.keep or job.files != ()))
@@ -136,15 +149,3 @@ def _released(kept: Files, held: Held, job: JobSpec) -> Files:
         return merged(kept, {path: change for path, change in held.changes.items() if covers(keep, path)})
     except NotSaveable as error:
         raise ValueError(messages.unreleasable(job.name, held, error)) from error
-
-
-def _has_no_new_pieces(path: str, _position: int) -> bytes:
-    raise AssertionError(f"the held manifest lacks a piece of {path}")
-
-
-@contextmanager
-def _naming_lost_files() -> Iterator[None]:
-    try:
-        yield
-    except (BlobLost, SecretError) as error:
-        raise ValueError(messages.unreadable(error)) from error

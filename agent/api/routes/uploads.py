@@ -45,13 +45,13 @@ class UploadAnswer(s.View, frozen=True):
 async def upload(request: web.Request) -> UploadAnswer:
     """Upload a file for a job's file param; the body is the file itself, and repeating the request is safe."""
     info = request.match_info
-    size = _size(request)
+    size = body_size(request)
     uploads = context_of(request).service.runs.uploads
-    file = await uploads.store(info["project"], info["job"], request.query["name"], size, _pieces(request, size))
+    file = await uploads.store(info["project"], info["job"], request.query["name"], size, body_pieces(request, size))
     return UploadAnswer(upload=file.upload, name=file.name, size=file.size)
 
 
-def _size(request: web.Request) -> int:
+def body_size(request: web.Request) -> int:
     """Return the size of the file. Raises Refusal unless the body is the plain file, with a known length."""
     hint = "send the file itself as the body, as with `curl --data-binary @FILE`"
     if request.content_type.startswith("multipart/"):
@@ -63,7 +63,7 @@ def _size(request: web.Request) -> int:
     return request.content_length
 
 
-async def _pieces(request: web.Request, size: int) -> AsyncIterator[bytes]:
+async def body_pieces(request: web.Request, size: int) -> AsyncIterator[bytes]:
     """Yield the body in the pieces of a value, so that it is never in memory as a whole (P12). Raises Refusal."""
     began_s = loop_time()
     for offset in range(0, size, PIECE_BYTES):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -15,6 +15,7 @@ from agent.cli import common
 from agent.cli.commands import follow
 from agent.cli.commands.artifacts import save_local_artifacts
 from agent.cli.commands.job_state import first_state
+from agent.cli.commands.local_files import LocalFiles
 from agent.cli.commands.local_job import checked, find
 from agent.cli.commands.local_state import LocalState
 from agent.cli.commands.pipeline import scope_of
@@ -78,10 +79,15 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
     checked(folder, lambda: _reject_approvals(index, running))
     states = LocalState(index, applied, {} if state is None else {spec.name: given})
     states.refuse_if_lost(running)
+    files = LocalFiles(folder)
+    keeping = next((name for name in applied if index.job(name).spec.keep), None)
+    if keeping in running:
+        files.refuse_if_lost(keeping)
     executors, fallback = checked(folder, lambda: _executors(index, applied, environment))
     plain = is_plain("`prime job run --local`")
     adopt_context(os.environ)
-    agent = PrivateAgent(executors, fallback, purpose="local", passed=[cloud_identity.IDENTITY], plain=plain)
+    passed = [cloud_identity.IDENTITY]
+    agent = PrivateAgent(executors, fallback, purpose="local", options=files.agent_options, passed=passed, plain=plain)
     with client_errors(), agent, _advice_about_secrets(environment), follow.runs_ending_with_command():
         secrets = secret_values(index, applied, environment)
         client = Client([agent.url], user_name())
@@ -93,9 +99,10 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
                 _wait_for_other_runs(client, index)
             if any(has_artifacts(index.job(name).spec) for name in applied):
                 save_local_artifacts(cast("api.Client", client), folder.root)
+            files.note_results(sorted({run["job"] for run in _runs_in(client, index.project, "success")}))
             states.show(client, running, spec.name)
 
-        with states.kept(client):
+        with states.kept(client), files.in_use() if keeping else nullcontext():
             try:
                 command(client=cast("api.Client", client), **{**options, "project": index.project, "follow": True})
             except SystemExit as end:

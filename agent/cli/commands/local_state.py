@@ -59,7 +59,7 @@ class LocalState:
         self._folder.mkdir(parents=True, exist_ok=True)
         (self._root / ".gitignore").write_text("*\n")
         with (self._folder / "lock").open("w") as lock:
-            _wait_for(lock.fileno())
+            wait_for_lock(lock.fileno())
             for name in self._names:
                 if (value := self._given.get(name) or self._saved(name)) is not None:
                     client.put(self._url(name), {"value": value, "version": 0, "reason": "local state"})
@@ -111,10 +111,10 @@ def _has_own_state(spec: JobSpec) -> bool:
     return bool(spec.state) and not (spec.partitions and not spec.partition)
 
 
-def _wait_for(lock: int) -> None:
+def wait_for_lock(lock: int) -> None:
     """Take the lock, so that two runs do not continue from the same state."""
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        formatting.note("waiting for another local run with state in this project")
+        formatting.note("waiting for another local command that uses this project's state or files")
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -19,6 +19,7 @@ MEANT_AS_STATE: Final = frozenset({STATE_FILE, OUTPUTS_FILE, f"$JOB_DIR/{OUTPUTS
 HOW_TO_SET_STATE: Final = f'write {{"{STATE_KEY}": {{"KEY": VALUE}}}} to $JOB_DIR/out/{OUTPUTS_FILE}'
 WORK_IS_DONE: Final = "Its work is done, so accept this run with `prime run mark` instead of retrying it."
 NOT_RETRIED: Final = "It is not retried until then, because a retry could repeat its work."
+_FILES_COMMAND: Final = re.compile(r"`prime files (get|put|rm)")
 _PLAIN_IN_YAML: Final = re.compile(r"[\w.][\w./-]*", re.ASCII)
 
 
@@ -91,7 +92,7 @@ def undecided(job: str, held: Held, paths: Iterable[str], cure: str) -> str:
     """Return why a job with held changes does not start. cure: the keys that would release them."""
     return (
         f"{job} is held, because run {held.run} left changes to {named(list(paths))} that this run would not find. "
-        f"{cure} Then apply the job. To discard the changes instead, run `prime files rm --held {shlex.quote(job)}`."
+        f"{cure} To discard the changes instead, run `prime files rm --held {shlex.quote(job)}`."
     )
 
 
@@ -122,6 +123,11 @@ def unreadable(cause: object) -> str:
         f"the namespace's kept files cannot be read: {cause}. Restore them from a snapshot, or start over with "
         f"`prime files rm {WHOLE_PROJECT}`."
     )
+
+
+def for_local_run(message: str) -> str:
+    """Return a message as it applies to `--local`."""
+    return _FILES_COMMAND.sub(r"\g<0> --local", message).replace(f" {WORK_IS_DONE}", "")
 
 
 def nearly_full(kept: Mapping[str, Entry], share: float) -> str:
