@@ -13,10 +13,10 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.file_store.archives import Upload, write_archive
-from agent.file_store.backends import Place, TableBackend
+from agent.file_store.backends import Place
 from agent.file_store.errors import NotSaveable
 from agent.file_store.manifest import Change, Changes, Entry, Files, Held, Kind, merged
-from agent.file_store.store import FileStore, ReadPiece, Save, View, no_new_pieces
+from agent.file_store.store import ReadPiece, Save, View, no_new_pieces
 from agent.jobspec.file_entries import WHOLE_PROJECT
 from agent.jobspec.keep import covers, journals_of, kept_path, overlaps
 from agent.jobspec.yaml_document import nearest
@@ -66,7 +66,7 @@ class KeptFiles:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
-        self._store = context.files or FileStore(TableBackend(context.replica, context.blobs, context.keyring))
+        self._store = context.file_store
 
     async def list(self, place: Place) -> KeptFilesView:
         """Return the files of a place."""

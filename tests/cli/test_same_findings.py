@@ -55,6 +55,7 @@ FAULTY = {
         "a.txt", {"load": RUN | {"files": ["a.txt"], "assets": {"a.txt": "a"}}}, {"a.txt": "b"}
     ),
     "a password": Case("password", {"load": RUN | {"files": ["db.txt"]}}, {"db.txt": "postgres://me:Xk29fjq81@db/a"}),
+    "a shared kept file": Case("overwrite", {"load": RUN | {"keep": ["data"]}, "sum": RUN | {"keep": ["data/a.db"]}}),
     "a weekday load": Case("no run covers", {"load": DAILY | {"cron": "0 2 * * MON-FRI"}}),
     "a follower's gap": Case("no run covers", {"load": DAILY, "total": RUN | {"after": "load", "window": "1h"}}),
     "a wait for events": Case("event_dependency", {"load": ON_EVENTS, "total": DAILY | {"needs": ["load"]}}),

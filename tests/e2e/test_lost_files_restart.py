@@ -41,7 +41,7 @@ EXPECTED = {  # the state, and the file that is named
     "edits": ("failed", ["sent.txt"]),
     "edits-workdir": ("failed", ["sent.txt"]),
     "edited-before-retry": ("failed", ["sent.txt"]),
-    "leaves-file": ("success", ["state.txt"]),
+    "leaves-file": ("failed", ["state.txt"]),
 }
 
 

@@ -28,6 +28,7 @@ from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.audit import BY_WATCHER, By
 from agent.runtable.rows.catalog_rows import Job, Secret
 from agent.runtable.rows.code_rows import CodeChange
+from agent.runtable.rows.file_rows import Manifests
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.messages import Message, MessageCode
@@ -535,6 +536,10 @@ class RunTableMachine(RuleBasedStateMachine):
     def start(self, pick: int) -> None:
         for run_id, name in self._picked(pick):
             self.driver.start(name, run_id)
+
+    @rule(before=st.sampled_from(["", "a"]), after=st.sampled_from(["", "a"]), key=st.sampled_from([b"k", b"l"]))
+    def save_files(self, before: str, after: str, key: bytes) -> None:
+        self.driver.say(c.SaveFiles(self.driver.now_ms, "p", "n", "", key, Manifests(before), Manifests(after)))
 
     @rule(before=st.sampled_from(["", "a", "b"]), mark=st.sampled_from("ab"), written=st.booleans())
     def record_a_kept_folder(self, before: str, mark: str, written: bool) -> None:

@@ -23,6 +23,7 @@ from agent.jobspec.errors import (
     SpecError,
 )
 from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.files.pools import pools_of
 from agent.jobspec.partitions import split_member
 from agent.jobspec.render.resources import Resources
 from agent.jobspec.window_lengths import with_window_rules
@@ -78,7 +79,9 @@ class FolderLinks:
     @cached_property
     def _job_set(self) -> JobSet:
         jobs = {(self._project, name): self._linked(name) for name in self._specs}
-        return JobSet(self._project, jobs.keys(), jobs, datetime.now(UTC))
+        return JobSet(
+            self._project, jobs.keys(), jobs, datetime.now(UTC), pools_of(self._folder.valid_project.config)[0]
+        )
 
     def _linked(self, name: str) -> LinkedJob:
         project, graph = self._project, self._graph

@@ -92,6 +92,7 @@ class Job(FrozenRow, frozen=True):
         dependencies: those of its spec, to find circles whenever jobs are applied (`dependencies.py`).
         verdict: the result of its checks, which only the service reads (`unchanged_jobs.py`); empty = there is none.
         family, partition: of a member, its family's name and its key. It shares `spec` with the family.
+        keep: that of its spec, to find the other jobs that save a path.
     """
 
     namespace: str
@@ -105,6 +106,7 @@ class Job(FrozenRow, frozen=True):
     verdict: bytes = b""
     family: str = ""
     partition: str = ""
+    keep: tuple[str, ...] = ()
 
 
 class TableRead(FrozenRow, frozen=True):

@@ -28,6 +28,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import placed
+from agent.service.jobs.kept_moves import move_problem
 from agent.service.schedules.terms import followed_key
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
@@ -53,9 +54,13 @@ class LinkedJobs:
         has_triggers = table.rows.triggered or any(blob.job.trigger or blob.job.schedule.continuous for blob in blobs)
         applied = families.definitions(table.rows, project) if has_triggers else {}
         others = {name: _links(table, project, name, row) for name, row in applied.items()}
-        return self._placed(
-            await asyncio.to_thread(errors_between, jobs, others, is_complete=not table.is_test(project))
-        )
+        found = await asyncio.to_thread(errors_between, jobs, others, is_complete=not table.is_test(project))
+        for name, namespace in namespaces.items():
+            row = self._catalog.defined(project, name)
+            moves = row is not None and row.namespace != namespace and (project, name) in jobs.checked
+            if row and moves and (problem := await move_problem(self._catalog.file_store, project, name, row)):
+                found.append(Finding(name, problem))
+        return self._placed(found)
 
     async def before_apply(self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]) -> JobSet:
         """Return new versions of jobs, with those that they follow, exchange values with or may await in vain."""
@@ -68,8 +73,11 @@ class LinkedJobs:
         if batched := {(project, blob.job.name) for blob in blobs if blob.job.behavior.batch_size}:
             applied = families.definitions(self._table.rows, project).items()
             related |= {(project, name) for name, row in applied if not batched.isdisjoint(awaited_jobs(row))}
+        if any(blob.job.keep for blob in blobs):
+            related |= {(project, name) for name, row in self._table.rows.jobs.get(project, {}).items() if row.keep}
         await self._load([*checked, *sorted(related)], lambda key: filter(None, [self._jobs[key].followed]))
-        return JobSet(project, checked, self._jobs, moment(self._table.rows.time_ms))
+        pools = self._table.rows.projects.get(project, Project()).pools
+        return JobSet(project, checked, self._jobs, moment(self._table.rows.time_ms), pools)
 
     async def warnings(self, blobs: Mapping[str, JobBlob], now: datetime) -> list[Problem]:
         """Return the warnings about jobs that are in the run table, by name. A member stands for its family."""

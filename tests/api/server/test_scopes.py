@@ -92,6 +92,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "setJobState": {"value": {}, "version": 0, "reason": "why"},
         "setPool": {"slots": 1},
         "createTest": {"project": project},
+        "deleteKeptFiles": {"file": "a.csv"},
         "uploadFile": {"name": "a.csv"},
         "runValue": {"instance": "shell"},
         "runInputs": {"instance": "shell"},

@@ -26,6 +26,10 @@ LEFT_OUT: Final = {
     "transfer": "needs a second agent, and reads no job or run",
     "resumeCluster": "needs a restored cluster; it changes every schedule and run, about as `acceptClock` does",
     "uploadFile": "needs a file param; tests/e2e/stories/test_uploads.py checks that a large one causes no election",
+    **dict.fromkeys(
+        ("listKeptFiles", "getKeptFiles", "putKeptFiles", "deleteKeptFiles"),
+        "needs kept files; it reads one manifest, in a thread",
+    ),
     "submitEvent": "needs the secret of a webhook; it reads one job, and does less than `submitRun`",
     **dict.fromkeys(
         ("runInputs", "runValue", "runResult", "runArtifacts", "runArtifact"),

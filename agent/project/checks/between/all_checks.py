@@ -14,6 +14,7 @@ from agent.project.checks.between.fan_in_capacity import capacity_warnings
 from agent.project.checks.between.followers import chain_warnings, window_misfits, window_seams
 from agent.project.checks.between.inputs import batched_inputs, foreign_inputs, missed_batches
 from agent.project.checks.between.job_set import Check, Finding, JobSet
+from agent.project.checks.between.kept_paths import shared_kept_paths
 from agent.project.checks.between.late_rows import late_row_warnings
 from agent.project.checks.between.repeated_values import repeated_value_warnings
 from agent.project.checks.between.window_waits import wait_warnings
@@ -25,6 +26,7 @@ _REJECTING: Final[tuple[Check, ...]] = (
     window_misfits,
     window_seams,
     event_dependencies,
+    shared_kept_paths,
 )
 _WARNING: Final[tuple[Check, ...]] = (
     chain_warnings,

@@ -64,12 +64,14 @@ class JobSet:
     Attributes:
         checked: the jobs of `project` to report on.
         jobs: these and their neighbours. A link can name a job that is missing here.
+        pools: the slots of the project's pools.
     """
 
     project: str
     checked: Collection[JobKey]
     jobs: Mapping[JobKey, LinkedJob]
     now: datetime
+    pools: Mapping[str, int] = field(default_factory=dict)
     _timings: dict[JobKey, Bundle] = field(default_factory=dict, init=False)
 
     def name_of(self, key: JobKey) -> str:

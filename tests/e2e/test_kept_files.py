@@ -1,0 +1,293 @@
+"""Kept files and held changes on a real agent, judged by what tasks find in their folders."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sqlite3
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from agent.security.keyring import Keyring
+from tests.cli.terminal import Answer, prime
+from tests.e2e import dying_saver
+from tests.e2e.agents import AgentProcess
+from tests.framework.waiting import until
+from tests.project.trees import write
+
+pytestmark = [pytest.mark.system, pytest.mark.e2e]
+
+SEND = 'echo "$PRIME_RUN_ID" >> sent.txt; wc -l < sent.txt >> "$SEEN"'
+SENDS = {"run": SEND, "keep": ["sent.txt"]}
+WAIT = 'touch "$SEEN.waiting"; until [ -e "$SEEN.go" ]; do sleep 0.05; done'
+KILLED_WRITER = """\
+import os, signal, sqlite3, sys
+db = sqlite3.connect("rows.db", isolation_level=None)
+db.executescript(f"PRAGMA journal_mode={sys.argv[1]}; PRAGMA cache_size=1; CREATE TABLE IF NOT EXISTS t (x)")
+db.execute("INSERT INTO t VALUES ('committed')")
+db.execute("BEGIN")
+db.executemany("INSERT INTO t VALUES (?)", [["x" * 1000]] * 500)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+COUNT = (
+    """python3 -c 'import sqlite3; print(*sqlite3.connect("rows.db").execute("SELECT count(*) FROM t").fetchone())'"""
+)
+
+
+class Project:
+    """A project of its own on an agent. Its tasks append to the file $SEEN."""
+
+    def __init__(self, agent: AgentProcess, root: Path) -> None:
+        self.agent = agent
+        self.name = root.name.replace("_", "-").lower()
+        self.folder = root / "project"
+        self.log = root / "seen"
+        self.log.touch()
+
+    @property
+    def seen(self) -> list[str]:
+        return self.log.read_text().split()
+
+    def prime(self, *words: str | Path) -> Answer:
+        return prime("--host", self.agent.url, *words, folder=self.folder)
+
+    def must(self, *words: str | Path) -> Answer:
+        done = self.prime(*words)
+        assert done.code == 0, done
+        return done
+
+    def write(self, config: dict | None = None, **jobs: dict) -> None:
+        jobs = {name: {"env": {"SEEN": str(self.log)}, **job} for name, job in jobs.items()}
+        write(self.folder, {"prime.yaml": json.dumps({"project": self.name, "config": config or {}, "jobs": jobs})})
+
+    def apply(self, config: dict | None = None, **jobs: dict) -> None:
+        self.write(config, **jobs)
+        self.must("job", "apply")
+
+    def start(self, job: str) -> str:
+        return self.agent.client().post(f"/api/v1/projects/{self.name}/jobs/{job}/runs", {})["run"]["id"]
+
+    def run(self, job: str) -> str:
+        """Return "success", or the error of each attempt that has failed."""
+        run = self.agent.wait_final(self.start(job))
+        attempts = (attempt for instance in run["instances"] for attempt in instance["attempts"])
+        return run["state"] if run["state"] == "success" else "\n".join(one["message"] for one in attempts)
+
+    def files(self, *words: str) -> list[str]:
+        return [file["path"] for file in self.must("files", "list", *words, "-o", "json").json()["files"]]
+
+
+@pytest.fixture(scope="module")
+def shared_agent(tmp_path_factory):
+    agent = AgentProcess(tmp_path_factory.mktemp("kept") / "data", "--executors", "process", "--slots", "4")
+    agent.start()
+    yield agent
+    agent.leave()
+
+
+@pytest.fixture
+def project(shared_agent, tmp_path) -> Project:
+    return Project(shared_agent, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("cure", "counts"),
+    [({"keep": ["sent.txt"]}, "123"), ({"allow": ["new_files"]}, "111"), ({"artifacts": ["*.txt"]}, "111")],
+)
+def test_a_left_file_holds_its_job_until_the_applied_job_says_what_it_is(project, cure, counts):
+    job = {"run": SEND, "retries": 2, "retry_delay": "0s"}
+    project.apply(send=job)
+    assert "`keep: [sent.txt]`" in project.run("send")
+    assert "prime files rm --held send" in project.run("send")
+    assert (project.seen, project.files(), project.files("--held", "send")) == (["1"], [], ["sent.txt"])
+    project.apply(send=job | cure)
+    assert [project.run("send"), project.run("send"), "".join(project.seen)] == ["success", "success", counts]
+
+
+def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_meanwhile(project):
+    hook = {"hooktype": "fail", "run": 'echo hook >> "$SEEN"'}
+    project.apply(send=SENDS | {"run": f"{SEND}; [ $(wc -l < sent.txt) != 1 ] || touch stray", "hooks": [hook]})
+    assert "`keep: [sent.txt, stray]`" in project.run("send")
+    assert project.run("send") != "success"
+    project.must("files", "rm", "--held", "send")
+    assert (project.run("send"), project.seen) == ("success", ["1", "hook", "hook", "2"])
+
+
+def test_failed_timed_out_and_cancelled_attempts_save_their_changes(project):
+    project.apply(send=SENDS | {"run": f"{SEND}; exit 1"})
+    assert project.run("send") != "success"
+    project.apply(send=SENDS | {"run": f"{SEND}; sleep 600"})
+    run_id = project.start("send")
+    until(lambda: len(project.seen) == 2)
+    refused = project.prime("files", "rm", "sent.txt")
+    assert (refused.code, "files_in_use" in refused.err) == (4, True)
+    project.must("run", "cancel", run_id)
+    assert project.agent.wait_final(run_id)["state"] == "cancelled"
+    project.apply(send=SENDS)
+    assert (project.run("send"), project.seen) == ("success", ["1", "2", "3"])
+
+
+@pytest.mark.parametrize("mode", ["delete", "wal"])
+def test_a_killed_sqlite_writer_keeps_its_committed_rows_and_a_reader_may_recover_them(project, mode):
+    write(project.folder, {"writer.py": KILLED_WRITER})
+    writer = {"run": f"python3 writer.py {mode}", "files": ["writer.py"], "keep": ["rows.db"]}
+    project.apply(writer=writer, reader={"run": f'{COUNT} >> "$SEEN"'})
+    for _ in range(2):
+        assert project.run("writer") != "success"
+        assert (len(project.files()), project.run("reader")) == (2, "success")
+    assert project.seen == ["1", "2"]
+    project.must("files", "get", "rows.db", "--dir", "copy")
+    with closing(sqlite3.connect(project.folder / "copy/rows.db")) as db:
+        assert db.execute("SELECT count(*) FROM t").fetchall() == [(2,)]
+    project.must("files", "put", "copy/rows.db", "rows.db")
+    assert project.files() == ["rows.db"]  # the old journal would corrupt it
+
+
+def test_python_tasks_keep_files_and_are_held_like_scripts(project):
+    code = """\
+import os
+from pathlib import Path
+import prime
+
+@prime.job(env={"SEEN": "LOG"}, KEYS)
+def count():
+    with open(".env", "a") as file:
+        file.write("x")
+    with open(os.environ["SEEN"], "a") as seen:
+        print(len(Path(".env").read_text()), file=seen)
+""".replace("LOG", str(project.log))
+    for keys, is_held in (("", True), ('keep=["."]', False), ('keep=["."]', False), ('keep=["."]', False)):
+        write(
+            project.folder, {"jobs/counting.py": code.replace("KEYS", keys), "prime.yaml": f"project: {project.name}"}
+        )
+        project.must("job", "apply")
+        assert (project.run("count") != "success") == is_held
+    assert (project.seen, project.files()) == (["1", "2", "3", "4"], [".env"])
+
+
+def test_other_jobs_read_kept_files_but_cannot_change_them_unnoticed(project):
+    read = {"run": '(cat sent.txt || true) | wc -l >> "$SEEN"'}
+    project.apply(
+        send=SENDS,
+        read=read,
+        shared=read | {"workdir": "shared"},
+        without=read | {"files": []},
+        edit={"run": "echo more >> sent.txt"},
+        hooked={"run": "true", "hooks": [{"hooktype": "post", "run": "echo more >> sent.txt"}]},
+    )
+    assert [project.run(job) for job in ("send", "read", "shared", "without")] == ["success"] * 4
+    assert all("changed sent.txt" in project.run(job) for job in ("edit", "hooked", "hooked"))
+    assert (project.run("send"), project.seen) == ("success", ["1", "1", "1", "0", "2"])
+    assert project.must("files", "list", "-o", "json").json()["held_jobs"] == ["edit"]
+
+
+def test_a_file_beyond_the_limit_holds_its_job_and_the_previous_version_stays_whole(project):
+    project.apply(send=SENDS | {"run": f'{SEND}; [ ! -e "$SEEN.grow" ] || truncate -s 300M sent.txt'})
+    assert project.run("send") == "success"
+    project.log.with_suffix(".grow").touch()
+    error = project.run("send")
+    [left] = (project.agent.data_dir / "held").glob("*/in/sent.txt")
+    assert (left.stat().st_size, str(left.parents[1]) in error) == (300 * 2**20, True)
+    project.log.with_suffix(".grow").unlink()
+    assert project.run("send") != "success"
+    project.must("files", "rm", "--held", "send")
+    assert (project.run("send"), project.seen) == ("success", ["1", "2", "2"])
+
+
+def test_a_huge_scratch_file_does_not_cost_the_small_one_that_is_kept_later(project):
+    job = {"run": f"{SEND}; truncate -s 300M .download; mv .download download"}
+    project.apply(send=job)
+    assert project.run("send") != "success"
+    project.apply(send=job | {"keep": ["sent.txt"], "allow": ["new_files"]})
+    assert (project.run("send"), project.seen) == ("success", ["1", "2"])
+    shutil.rmtree(project.agent.data_dir / "held")
+
+
+def test_two_writers_need_a_pool_with_one_slot_and_resizing_it_loses_no_change(project):
+    jobs = {"slow": SENDS | {"run": f"{SEND}; {WAIT}"}, "fast": SENDS}
+    project.write(**jobs)
+    assert project.prime("job", "apply").code != 0
+    project.apply({"pool.sent": 1}, **{name: job | {"pool": "sent"} for name, job in jobs.items()})
+    project.must("pool", "set", "sent", "2")
+    slow = project.start("slow")
+    until(project.log.with_suffix(".waiting").exists)
+    assert project.run("fast") == "success"
+    project.log.with_suffix(".go").touch()
+    assert project.agent.wait_final(slow)["state"] == "failed"
+    project.must("files", "get", "--held", "slow")
+    assert (project.folder / "sent.txt").read_text().split() == [slow]
+    assert "something else has saved sent.txt" in project.run("slow")
+
+
+def test_experiments_and_tests_never_touch_the_files_of_production(project):
+    project.apply(send=SENDS, other={"run": "true"})
+    assert project.run("send") == "success"
+    assert project.prime("job", "run", "send", "--config", "SCRIPT=true").code == 4
+    project.must("job", "run", "other", "--config", "SCRIPT=touch stray", "--wait")
+    assert (project.run("other"), project.run("send"), project.seen) == ("success", "success", ["1", "2"])
+
+
+def test_a_file_can_be_put_before_the_first_apply_and_local_runs_have_a_store_of_their_own(project):
+    project.write(send=SENDS)
+    write(project.folder.parent, {"old.txt": "a\nb\n"})
+    project.must("files", "put", "../old.txt", "sent.txt")
+    project.apply(send=SENDS)
+    assert project.run("send") == "success"
+    assert project.prime("job", "run", "send", "--local").code == 2  # as in CI, which has lost the store
+    project.must("files", "put", "../old.txt", "sent.txt", "--local")
+    for _ in range(2):
+        project.must("job", "run", "send", "--local")
+    assert (project.run("send"), project.seen) == ("success", ["3", "3", "4", "4"])
+    assert not (project.folder / "sent.txt").exists()
+
+
+@pytest.mark.parametrize("stage", dying_saver.STAGES)
+def test_an_agent_that_dies_at_any_stage_of_a_save_saves_once(tmp_path, stage):
+    agent = AgentProcess(tmp_path / "data", "--executors", "process")
+    project = Project(agent, tmp_path)
+    agent.prefix = [sys.executable, dying_saver.__file__, stage]
+    agent.start()
+    try:
+        project.apply(send=SENDS)
+        first = project.start("send")
+        agent.wait_exit()
+        agent.prefix = []
+        agent.start()
+        assert (agent.wait_final(first)["state"], project.run("send")) == ("success", "success")
+        assert project.seen == ["1", "2"]
+    finally:
+        agent.leave()
+
+
+def test_a_snapshot_restores_the_files_after_a_key_rotation_and_never_shows_them(tmp_path, start_agent):
+    old = start_agent("old", "--executors", "process")
+    project = Project(old, tmp_path)
+    project.apply(send=SENDS, held={"run": "echo $((40 + 2))-token >> held.txt"})
+    assert (project.run("send"), project.run("held") == "success") == ("success", False)
+    key, snapshot = old.data_dir / "secret.key", tmp_path / "snapshot"
+    first_keys = Keyring.open(key, create=False).ids
+
+    def is_resealed() -> bool:
+        snapshot.unlink(missing_ok=True)
+        project.must("cluster", "snapshot", "save", snapshot)
+        needed = prime("cluster", "snapshot", "inspect", snapshot, "-o", "json").json()["secret_keys"]
+        return set(needed).isdisjoint(first_keys)
+
+    for _ in range(2):
+        assert prime("cluster", "key", "rotate", key).code == 0
+    until(is_resealed, "the key of the files has a new key")
+    assert prime("cluster", "key", "rotate", key).code == 0
+    assert project.must("secret", "list", "-o", "json").json()["secrets"] == []
+    old.stop()
+    stored = (path for path in (snapshot, *old.data_dir.rglob("*")) if path.is_file())
+    assert not [path for path in stored if b"42-token" in path.read_bytes()]
+
+    restore = ("cluster", "snapshot", "restore", snapshot, "--data-dir", tmp_path / "new", "--secret-key", key)
+    assert prime(*restore, "--assume-stopped").code == 0
+    project.agent = start_agent("new", "--executors", "process")
+    assert (project.run("send"), project.seen) == ("success", ["1", "2"])
+    project.must("files", "get", "--held", "held")
+    assert (project.folder / "held.txt").read_text() == "42-token\n"
