@@ -61,7 +61,8 @@ class Project:
 
     def write(self, config: dict | None = None, **jobs: dict) -> None:
         jobs = {name: {"env": {"SEEN": str(self.log)}, **job} for name, job in jobs.items()}
-        write(self.folder, {"prime.yaml": json.dumps({"project": self.name, "config": config or {}, "jobs": jobs})})
+        project = {"name": self.name, "config": config or {}}
+        write(self.folder, {"prime.yaml": json.dumps({"project": project, "jobs": jobs})})
 
     def apply(self, config: dict | None = None, **jobs: dict) -> None:
         self.write(config, **jobs)
@@ -116,7 +117,7 @@ def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_mea
     assert (project.run("send"), project.seen) == ("success", ["1", "hook", "hook", "2"])
 
 
-def test_failed_timed_out_and_cancelled_attempts_save_their_changes(project):
+def test_failed_and_cancelled_attempts_save_their_changes(project):
     project.apply(send=SENDS | {"run": f"{SEND}; exit 1"})
     assert project.run("send") != "success"
     project.apply(send=SENDS | {"run": f"{SEND}; sleep 600"})
@@ -161,7 +162,7 @@ def count():
 """.replace("LOG", str(project.log))
     for keys, is_held in (("", True), ('keep=["."]', False), ('keep=["."]', False), ('keep=["."]', False)):
         write(
-            project.folder, {"jobs/counting.py": code.replace("KEYS", keys), "prime.yaml": f"project: {project.name}"}
+            project.folder, {"jobs/count_jobs.py": code.replace("KEYS", keys), "prime.yaml": f"project: {project.name}"}
         )
         project.must("job", "apply")
         assert (project.run("count") != "success") == is_held
@@ -222,7 +223,7 @@ def test_two_writers_need_a_pool_with_one_slot_and_resizing_it_loses_no_change(p
     assert "something else has saved sent.txt" in project.run("slow")
 
 
-def test_experiments_and_tests_never_touch_the_files_of_production(project):
+def test_an_experiment_neither_saves_files_nor_holds_its_job(project):
     project.apply(send=SENDS, other={"run": "true"})
     assert project.run("send") == "success"
     assert project.prime("job", "run", "send", "--config", "SCRIPT=true").code == 4

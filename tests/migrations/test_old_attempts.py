@@ -14,6 +14,15 @@ def test_only_a_stored_job_with_its_own_code_may_leave_processes():
     assert "background_processes" in allowed(SHELL) - allowed(SQL) - allowed(SHELL, lacking=())
 
 
+def test_a_stored_job_discards_its_files_and_is_listed_unless_it_calls_them_scratch():
+    def discards(keys, lacking=("level",)):
+        return bool(spelled_out(stored(keys, lacking=lacking)).discards_files)
+
+    scratch = SHELL | {"allow": ["new_files"]}
+    assert all(map(discards, (SHELL, scratch | {"files": ["data"]})))
+    assert not any((*map(discards, (SQL, scratch, SHELL | {"workdir": "shared"})), discards(SHELL, lacking=())))
+
+
 def test_only_a_stored_job_with_artifacts_gets_them_masked():
     keeps = SHELL | {"artifacts": ["*.csv"]}
     assert "masked_artifacts" in allowed(keeps) - allowed(SHELL) - allowed(keeps, lacking=())

@@ -22,7 +22,7 @@ from tests.migrations.jobs import SQL, parsed, stored
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 DAG = {"steps": {"load": {"task": "airflow", "config": {DAG_ROLE: "task load"}}}}
 SHELL_CHANGES = {"strict_shell", "starts_beside_files", "frees_variable_names"}
-OF_ANY_CODE = {"background_work_fails"}  # see test_old_attempts.py
+OF_ANY_CODE = {"background_work_fails", "left_files_hold"}  # see test_old_attempts.py
 
 
 def shell(script="true", **task):

@@ -38,7 +38,7 @@ def test_a_task_is_advised_only_what_its_executor_supports(tmp_path, monkeypatch
     [
         pytest.param({}, {"seen.txt", "input.csv", "new.db"}, id="in a pod"),
         pytest.param({"PRIME_ARTIFACTS": "*.txt\n*.db"}, {"seen.txt", "input.csv"}, id="artifacts hide no edit"),
-        pytest.param({"PRIME_EDITS_WATCHED": "true"}, {"new.db"}, id="the worker reports edits"),
+        pytest.param({"PRIME_EDITS_WATCHED": "true"}, set(), id="the worker reports them"),
         pytest.param({"PRIME_ALLOW": "edited_files,new_files"}, set(), id="allowed"),
     ],
 )

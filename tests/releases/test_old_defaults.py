@@ -114,6 +114,7 @@ CASES = {
     "artifact": Case(
         shell("echo $TOKEN > a.csv; echo kept", secrets=["TOKEN"], artifacts=["a.csv"], edition=2027), "kept"
     ),
+    "leaves": Case(shell("echo row >> out.csv; cat out.csv", edition=2027), "row"),
     "edits": Case(shell("echo 2 > in/data/a.csv; echo edited", files=["data"]), "edited"),
     "state": Case(shell("""echo '{"last": 1}' > out/outputs.json; echo moved""", state={"last": 0}), "moved"),
     "container": Case(

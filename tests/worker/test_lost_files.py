@@ -124,8 +124,8 @@ def test_only_a_change_of_the_content_is_an_edit(attempt):
 
 def test_an_artifact_pattern_hides_a_new_file_but_never_an_edit(attempt):
     check = attempt.start()
-    check.artifacts = {"data/seen.txt", "report.html"}
-    write(attempt.folder, dict.fromkeys(check.artifacts, "longer"))
+    check.exempt = {"data/seen.txt", "report.html"}
+    write(attempt.folder, dict.fromkeys(check.exempt, "longer"))
     assert reported(check) == ["data/seen.txt"]
 
 
@@ -170,13 +170,14 @@ def test_the_final_attempt_reports_what_earlier_steps_left_and_none_has_read(sha
     assert reported(check) == ["cursor.txt"]
 
 
-def test_a_python_task_reports_its_own_new_files_and_may_work_in_a_copy(tmp_path):
+def test_a_python_task_may_work_in_a_copy_and_is_not_blamed_for_what_its_packages_build(tmp_path):
     attempt = Attempt(tmp_path, shared=False)
     check = attempt.start(is_python=True)
     copy = shutil.copytree(attempt.folder, attempt.directory / ".prime-job/in")
-    write(copy, {"new.csv": "new", "../above.csv": "new"})
+    write(copy, {"new.csv": "new", "../above.csv": "new", "shop/_version.py": "built"})
+    check.installed = {"shop", "shop/_version.py"}
     (copy / "inbox/a.csv").unlink()
-    assert reported(check) == ["inbox/a.csv", "$JOB_DIR/above.csv"]
+    assert reported(check) == ["inbox/a.csv", "new.csv", "$JOB_DIR/above.csv"]
 
 
 def test_a_copy_without_hard_links_changes_no_file(tmp_path, monkeypatch):
@@ -222,6 +223,20 @@ def test_a_step_without_a_workdir_is_told_how_to_share_its_files(attempt):
     write(attempt.folder, {"report.txt": "new"})
     [warning] = check.result().warnings
     assert ("workdir: shared" in warning) == (attempt.workdir is None)
+
+
+@pytest.mark.parametrize(("discards", "new"), [(False, ["data/y", "site/a", "site/b"]), (True, [])])
+def test_a_job_is_held_for_everything_outside_keep_except_the_debris_of_a_failure(tmp_path, discards, new):
+    attempt = Attempt(tmp_path, shared=False)
+    check = attempt.start(keep=("data/x.db", "inbox"))
+    check.holds, check.can_keep, check.discards_new_files = True, True, discards
+    write(
+        attempt.folder, dict.fromkeys(["data/x.db", "data/x.db-wal", "data/y", "site/a", "site/b", "run.sh"], "longer")
+    )
+    shutil.rmtree(attempt.folder / "inbox")
+    left = check.result()
+    assert (sorted(left.new), list(left.edited), left.keep, left.warnings) == (new, ["run.sh"], check.job.keep, ())
+    assert left.roots == (["run.sh"] if discards else ["data/y", "run.sh", "site"])
 
 
 def test_a_file_name_cannot_add_a_log_line(attempt):

@@ -93,7 +93,7 @@ def test_a_job_keeps_its_held_changes_and_its_first_success_when_it_is_renamed(d
         driver.submit(task(), run_id=run_id)
         driver.go("bq2bq", reason, run_id)
     save(driver, NOTHING, BOTH)
-    terms = ScheduleTerms(Timetable("", "UTC", 0))
+    terms = ScheduleTerms(Timetable(""))
     assert driver.say(c.RenameJob(START_MS, "p", "j", "k", JOB, JobResources(), terms)).ok
     assert (driver.table.rows.held_files, [*driver.table.rows.first_successes]) == ({"p/k": "held"}, ["p/k"])
     driver.say(c.DeleteJob(START_MS, "p", "n", "k"))

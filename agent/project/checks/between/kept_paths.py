@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.jobspec.errors import Problem
-from agent.jobspec.instances import tasks_of
+from agent.jobspec.files.pools import of_step
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.keep import KEY, overlaps
 from agent.project.checks.between.job_set import Finding, JobSet
@@ -32,5 +32,8 @@ def shared_kept_paths(jobs: JobSet) -> Iterator[Finding]:
 
 def _take_turns(jobs: JobSet, *specs: JobSpec) -> bool:
     """Return whether all tasks of some jobs need the same pool's only slot."""
-    pools = {task.pool or spec.metadata.scheduler.pool for spec in specs for task in tasks_of(spec).values()}
+    pools = set()
+    for spec in specs:
+        scheduler = spec.metadata.scheduler
+        pools |= {of_step(scheduler, step).pool for step in spec.steps} if spec.steps else {scheduler.pool}
     return len(pools) == 1 and jobs.pools.get(pools.pop(), 2) <= 1
