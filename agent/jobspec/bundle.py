@@ -125,6 +125,7 @@ class Bundle:
         original_names: {file param: the name with which its file was uploaded}, where that is not the safe `name`.
             Only for display. Unset if there are none.
         discards_files: its run never holds changes, because it is an experiment or its job has old defaults.
+        files_ms: the modification time of the job's `files`. Unset = the start of each attempt.
         trims_env: the values of `env` and `secrets` lose their outer spaces, like those of `config`. Never stored.
         keeps_host_zone: the job's time zone does not set TZ. Never stored.
     """
@@ -151,6 +152,7 @@ class Bundle:
     batch: int | msgspec.UnsetType = msgspec.UNSET
     original_names: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     discards_files: bool | msgspec.UnsetType = msgspec.UNSET
+    files_ms: int | msgspec.UnsetType = msgspec.UNSET
     trims_env: bool | msgspec.UnsetType = msgspec.UNSET
     keeps_host_zone: bool | msgspec.UnsetType = msgspec.UNSET
 

@@ -79,6 +79,8 @@ REJECTING: Final = frozenset(
         Check.CHANGED_VALUE,
         Check.SECRET_IN_ARGS,
         Check.UNORDERED_STEPS,
+        Check.UNSENT_DOTENV,
+        Check.UNSENT_FILE,
         Check.EMPTY_WINDOW,
         Check.LOST_BRACES,
     }

@@ -2,10 +2,11 @@
 
     prime files 1\\n                              the mark
     one zlib stream of:
-        [[path, size, executable, sha256], ...]\\n   the listing as JSON, sorted by path
+        [[path, size, executable, sha256], ...]\\n   the listing as JSON: files by path, then empty folders
         the content of each file, in that order
 
-The format has only regular files. It cannot express links, devices, owners or times.
+An empty folder is listed as an empty file whose path ends with a slash, which 0.30.0 rejects. The format cannot express
+links, devices, owners or times.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Annotated, Final
 import msgspec
 
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
-from agent.jobspec.file_entries import place_of
+from agent.jobspec.file_entries import is_project, place_of
 from agent.jobspec.limits import ARCHIVE_BYTES_MAX, FILES_BYTES_MAX, FILES_MAX, RESERVED, leaves_folder, name_problem
 from agent.jobspec.requirements import requirements_in
 from agent.jobspec.yaml_document import shorten
@@ -32,6 +33,7 @@ LISTING_BYTES_MAX: Final = 8 * 1024 * 1024
 OWN_PREFIX: Final = ".prime-"  # of the scripts and programs that prime writes into `in/`
 LEAVE_OUT: Final = "list unneeded files in .primeignore"
 _LEVEL: Final = 6
+_EMPTY_DIGEST: Final = hashlib.sha256().hexdigest()
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
@@ -41,6 +43,11 @@ class Member(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     size: Annotated[int, msgspec.Meta(ge=0)]
     executable: bool
     digest: str
+
+    @classmethod
+    def folder(cls, path: str) -> Member:
+        """Return the row of an empty folder."""
+        return cls(f"{path}/", 0, executable=False, digest=_EMPTY_DIGEST)
 
 
 _decoder: Final = msgspec.json.Decoder(list[Member])
@@ -52,14 +59,16 @@ class Listing:
 
     Attributes:
         files: by path, in the order of the archive.
-        folders: the paths of all folders above them.
+        folders: the paths of all folders.
+        empty_folders: those that are listed for their own sake.
         size: the bytes of all files.
         tops: the names of the files and folders directly in `in/`.
-        common: the longest path that all files are at or below, "" if there is none.
+        common: the longest path that all files and empty folders are at or below, "" if there is none.
     """
 
     files: Mapping[str, Member]
     folders: frozenset[str]
+    empty_folders: frozenset[str]
     size: int
     tops: frozenset[str]
     common: str
@@ -71,13 +80,19 @@ class Listing:
         check_amounts(len(members), size)
         files: dict[str, Member] = {}
         folders: set[str] = set()
+        empty_folders: set[str] = set()
         for member in members:
             path = member.path
+            is_folder = path.endswith("/") and member == Member.folder(path[:-1])
+            path = path[:-1] if is_folder else path
             if leaves_folder(path) or not {"", "."}.isdisjoint(path.split("/")):
                 raise ArchiveError(f"expected a relative path without '..', '.' and '//', got {shorten(path)}")
             if message := name_problem(path):
                 raise ArchiveError(f"the file {shorten(path)} {message}")
-            if files.setdefault(path, member) is not member:
+            if is_folder:
+                empty_folders.add(path)
+                folders.add(path)
+            elif files.setdefault(path, member) is not member:
                 raise ArchiveError(f"the file {shorten(path)} appears twice")
             while (path := path.rpartition("/")[0]) and path not in folders:
                 folders.add(path)
@@ -85,13 +100,14 @@ class Listing:
                 raise ArchiveTooLarge(f"the entry contains more than {FILES_MAX} folders; {LEAVE_OUT}")
         if both := folders & files.keys():
             raise ArchiveError(f"{shorten(min(both))} is both a file and a folder")
-        tops = frozenset(path.partition("/")[0] for path in files)
+        paths = [member.path for member in members]
+        tops = frozenset(path.partition("/")[0] for path in paths)
         # all others are between these two
-        common = min(files, default="")
-        last = max(files, default="")
+        common = min(paths, default="").removesuffix("/")
+        last = max(paths, default="")
         while common and common != last and not (common in folders and last.startswith(f"{common}/")):
             common = common.rpartition("/")[0]
-        return cls(files, frozenset(folders), size, tops, common)
+        return cls(files, frozenset(folders), frozenset(empty_folders), size, tops, common)
 
     def collision(self, path: str) -> str | None:
         """Return the file or folder of the archive that leaves no room for another file at a path, or None."""
@@ -100,6 +116,17 @@ class Listing:
         while path and path not in self.files:
             path = path.rpartition("/")[0]
         return path or None
+
+    def replaced_by(self, assets: Iterable[str]) -> set[str]:
+        """Return the files and folders that leave no room for these assets. In the whole project, the assets win."""
+        replaced = set(filter(None, (self.collision(_normal(asset)) for asset in assets)))
+        if below := tuple(f"{path}/" for path in replaced & self.folders):
+            replaced.update(path for path in (*self.files, *self.folders) if path.startswith(below))
+        return replaced
+
+
+def _normal(asset: str) -> str:
+    return "/".join(part for part in asset.split("/") if part not in ("", "."))
 
 
 def check_amounts(count: int, size: int) -> None:
@@ -110,13 +137,16 @@ def check_amounts(count: int, size: int) -> None:
         raise ArchiveTooLarge(f"the files exceed {FILES_BYTES_MAX >> 20} MiB, the limit for a job; {LEAVE_OUT}")
 
 
-def pack(contents: Mapping[str, bytes], executable: Collection[str] = ()) -> tuple[bytes, Listing]:
+def pack(
+    contents: Mapping[str, bytes], executable: Collection[str] = (), empty_folders: Iterable[str] = ()
+) -> tuple[bytes, Listing]:
     """Return the archive of files, which are given by their paths below `in/`, and its listing. Raises ArchiveError."""
     paths = sorted(contents)
     members = [
         Member(path, len(contents[path]), path in executable, hashlib.sha256(contents[path]).hexdigest())
         for path in paths
     ]
+    members += map(Member.folder, sorted(empty_folders))
     listing = Listing.of(members)
     line = msgspec.json.encode(members)
     _check_listing_size(len(line))
@@ -244,7 +274,8 @@ def files_problems(listings: Mapping[str, Listing], assets: Collection[str]) -> 
         yield str(error)
         return
     for entry, listing in listings.items():
-        yield from (f"{entry}: {message}" for message in _entry_problems(place_of(entry), listing, assets))
+        rivals = () if is_project(entry) else assets
+        yield from (f"{entry}: {message}" for message in _entry_problems(place_of(entry), listing, rivals))
     for (entry, one), (other_entry, other) in combinations(listings.items(), 2):
         both = _both(one.files, other.files) or _both(one.folders, other.files) or _both(one.files, other.folders)
         if both:
@@ -257,7 +288,7 @@ def _both(one: Collection[str], other: Collection[str]) -> list[str]:
 
 
 def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> Iterator[str]:
-    if not listing.files:
+    if not listing.tops:
         yield "it contains no files, or all of them are excluded; see .primeignore"
     elif place and not f"{listing.common}/".startswith(f"{place}/"):
         yield f"expected only files at or below {shorten(place)} in its archive"
@@ -265,7 +296,7 @@ def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> It
         if name in (*RESERVED, LEFT_FILE, CALL_FILE, VALUES_FOLDER) or name.startswith(OWN_PREFIX):
             yield f"prime itself writes {shorten(f'in/{name}')}; rename the file, or {LEAVE_OUT}"
     for asset in sorted(assets):
-        if path := listing.collision("/".join(part for part in asset.split("/") if part not in ("", "."))):
+        if path := listing.collision(_normal(asset)):
             yield f"{shorten(f'in/{path}')} collides with the asset {shorten(asset)}; keep one, or rename it"
 
 
@@ -284,7 +315,12 @@ class FileChange:
 
 
 def changed_files(before: Iterable[Listing], after: Iterable[Listing]) -> list[FileChange]:
-    """Return the files that differ between two sets of archives, sorted by path."""
-    old, new = ({path: file for one in side for path, file in one.files.items()} for side in (before, after))
+    """Return the files and empty folders that differ between two sets of archives, sorted by path."""
+    old, new = ({row.path: row for listing in side for row in _rows(listing)} for side in (before, after))
     paths = sorted(path for path in old.keys() | new.keys() if old.get(path) != new.get(path))
     return [FileChange(path, old.get(path), new.get(path)) for path in paths]
+
+
+def _rows(listing: Listing) -> Iterator[Member]:
+    yield from listing.files.values()
+    yield from map(Member.folder, listing.empty_folders)

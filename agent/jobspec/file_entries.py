@@ -14,6 +14,8 @@ from agent.jobspec.yaml_document import shorten
 KEY: Final = "files"
 OF_JOB: Final = "./"
 WHOLE_PROJECT: Final = "."
+IMPLIED_PROJECT: Final = "(project)"
+"""The same files for a job that has no `files` key. Its author has not chosen them, so viewers cannot read any."""
 
 
 def normal_entry(text: str) -> str:
@@ -33,4 +35,9 @@ def normal_entry(text: str) -> str:
 
 def place_of(entry: str) -> str:
     """Return the path below `in/` at which an entry arrives. "" is `in/` itself."""
-    return "" if entry == WHOLE_PROJECT else entry.removeprefix(OF_JOB)
+    return "" if is_project(entry) else entry.removeprefix(OF_JOB)
+
+
+def is_project(entry: str) -> bool:
+    """Return whether an entry stands for the whole project."""
+    return entry in (WHOLE_PROJECT, IMPLIED_PROJECT)

@@ -21,6 +21,7 @@ class JobBlob(msgspec.Struct, frozen=True):
         project_retry: whether the file has no `behavior.retry`, so that the project's default applies. Jobs that prime
             0.1.0 has stored keep what they have.
         files: {entry of the job's `files`: hash of its archive}. Unset, and missing in the blob, if it has none.
+        files_ms: when an apply last changed any of these files. Unset if an earlier release stored them.
         by_pattern: the pattern by which the job depends on each job that it does not name. Unset if there is none.
         param_order: the params as the file has them, because the blob sorts all keys. Unset if that is the same.
     """
@@ -34,6 +35,7 @@ class JobBlob(msgspec.Struct, frozen=True):
     files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     by_pattern: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     param_order: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    files_ms: int | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def as_written(self) -> JobSpec:

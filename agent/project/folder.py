@@ -88,13 +88,15 @@ class FolderJob:
     file: JobOnDisk
     packer: Packer | None = field(default=None, repr=False, compare=False)  # that of its folder
     folder: Folder | None = field(default=None, repr=False, compare=False)  # None: its dbt models are not listed
+    has_implied_keys: bool = field(default=False, compare=False)  # see `implied_keys.py`
 
     @property
     def may_have_models(self) -> bool:
         """Whether it may ask for the models of dbt. It is not parsed for that."""
-        return self.folder is not None and self._mentions("MODELS")
+        return self.folder is not None and self.mentions("MODELS")
 
-    def _mentions(self, word: str) -> bool:
+    def mentions(self, word: str) -> bool:
+        """Return whether a word is in its file, or in one that it inherits from."""
         return word in self.file.text or any(word in text for _path, text in self.file.parents)
 
 
@@ -117,6 +119,7 @@ class Folder(Reader):
         imports_at_once: its jobs files are imported on all cores. They can get in each other's way and lose jobs, so
             this is not for commands that change a cluster, or for their plans.
         inherits_windows: false = its jobs lack what they take from the job in `after`.
+        runs_locally: nothing leaves this machine, so its jobs also get the ignored files that they read.
         listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
     """
 
@@ -133,10 +136,12 @@ class Folder(Reader):
     reads_assets: bool = True
     imports_at_once: bool = False
     inherits_windows: bool = True
+    runs_locally: bool = False
     dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
     dag_importing: Importing | None = field(default=None, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
+    _kept: dict[str, set[str]] | None = field(default=None, repr=False, compare=False)
     _inline: dict[str, InlineJob] | None = field(default=None, repr=False, compare=False)
     _modules: dict[str, None] = field(default_factory=dict)  # the Python files that were seen beside jobs
     packer: Packer = field(init=False, repr=False, compare=False)
@@ -382,6 +387,15 @@ class Folder(Reader):
     def job_files(self) -> list[JobOnDisk]:
         """Return all jobs of the project without their assets. It adds nothing to `problems`."""
         return [job.file for job in self._without_assets(inherits_windows=True).jobs()]
+
+    def kept_paths(self, namespace: str) -> Collection[str]:
+        """Return the entries of `keep` in all jobs of a namespace, as of the first call."""
+        if self._kept is None:
+            self._kept = {}
+            for job in self._without_assets(inherits_windows=False).jobs():
+                if job.mentions("keep") and (spec := job.file.parsed.draft) is not None:
+                    self._kept.setdefault(job.namespace, set()).update(spec.keep or ())
+        return self._kept.get(namespace, ())
 
     def _as_written(self, *, imports: bool = True) -> WrittenProject:
         """imports: also search the jobs files and DAG files."""

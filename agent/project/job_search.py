@@ -43,7 +43,10 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
             problems = _reading_problems(folder, job.file, parsed)
             if parsed.job is None or has_errors(problems):
                 raise SpecError(problems)
-            return job, parsed.job
+            from agent.project.implied_keys import with_implied_keys  # slow to import
+
+            job = with_implied_keys(folder, job)
+            return job, job.file.parsed.job or parsed.job
         if parsed.draft and parsed.draft.partitions and (member := split_member(name, [known])):
             if invalid := key_problem(member[1]):
                 raise NoSuchJob(invalid, ())

@@ -16,6 +16,7 @@ from agent.project.sent_files import Packed
 
 FILES: Final = "files"
 JOBS_MAX: Final = 10_000  # in one request
+IGNORED_MAX: Final = 20_000  # paths in one request
 APPLY_S: Final = 300.0  # for the response to such a request
 
 
@@ -71,6 +72,13 @@ def archives_of(job: FolderJob) -> dict[str, Packed]:
         problems = unpackable_requirements(job.packer, file.path, file.parsed)
         _refuse(file, problems or [Problem(*file.parsed.positions[FILES], FILES, message) for message in messages])
     return packed
+
+
+def ignored_paths(specs: Sequence[dict[str, Any]]) -> list[str]:
+    """Return the paths that the archives of some results of `job_body` lack only because Git ignores them."""
+    archives: dict[str, Packed] = {one.digest: one for spec in specs for one in spec.get(FILES, {}).values()}
+    paths = {path for archive in archives.values() for path in archive.ignored if path.isprintable()}
+    return sorted(paths)[:IGNORED_MAX]
 
 
 def _refuse(file: JobOnDisk, problems: Sequence[Problem]) -> NoReturn:

@@ -1,47 +1,74 @@
 """The entries of the job key `files`, read from disk and packed. Each is packed once, however many jobs name it.
 
 A link counts as what it points to, which must be in the project. `.primeignore` files work as `.gitignore` files do.
+The whole project also leaves out virtual environments and what Git ignores, unless a `!` pattern includes them.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
+import posixpath
 import re
 import stat
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
 from agent.jobspec.project_files import OPTIMUS_FILE
+from agent.project.ignore_patterns import IgnoreFile, verdict
 from agent.util.encoding import NotUtf8, utf8_text
-from prime._path_patterns import NAMED_CLASS
 
 if TYPE_CHECKING:
-    from pathspec import GitIgnoreSpec
-
     from agent.jobspec.file_archive import Listing
+    from agent.project.git_ignores import GitIgnores
     from agent.project.passwords import Finding
+    from agent.project.project_tree import ProjectTree
 
 IGNORE_FILE: Final = ".primeignore"
 NEVER_SENT: Final = frozenset({".git", ".env", ".venv", "__pycache__", ".prime", IGNORE_FILE})  # .prime: of `prime dev`
 LEFTOVER: Final = re.compile(r"\.DS_Store|Thumbs\.db|desktop\.ini|\.[_#].*|~\$.*|#.*#|.*~|\..*\.sw[a-p]", re.IGNORECASE)
 """The files that editors and desktops leave behind."""
-PATTERNS_MAX: Final = 10_000  # in one `.primeignore`: each is tried on every file (P12)
-STARS_MAX: Final = 6  # in one pattern, where `**` counts as one: each multiplies the time of a match
 EXECUTE_BITS: Final = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
 _OF_AGENTS: Final = ("identity.json", "log", "blobs", "attempts-state")  # of `store.data_dir`, which is slow to import
-# see `_exact`
-_FOLDER = "/\0d"
-_FILE = "/\0f"
-_EITHER = "/\0?"
-_PATTERN: Final = re.compile(r"(!?)((?:\\.|[^\\])*?)(/?) *")
+_OF_ENVIRONMENTS: Final = ("pyvenv.cfg", "conda-meta")  # at the top of a virtual environment
+_LARGEST_SHOWN: Final = 3
 
-_Rules = tuple[tuple[str, "GitIgnoreSpec"], ...]
-"""The `.primeignore` files that apply, nearest first. Each has the path of its folder, with a final slash."""
+_Rules = tuple[IgnoreFile, ...]
+"""The `.primeignore` files that apply, nearest first."""
+
+
+class Fate(Enum):
+    """Whether the upload of the whole project has a path, or why not."""
+
+    SENT = auto()
+    PARTLY_SENT = auto()  # a folder that Git ignores, but with tracked or included paths in it
+    IGNORED = auto()  # by Git
+    LISTED = auto()  # in a `.primeignore`
+    EXCLUDED = auto()  # by its name, or as a virtual environment
+
+
+class Exceptions(NamedTuple):
+    """How one job's upload of the whole project differs from the usual one.
+
+    Attributes:
+        added: ignored files that it gets anyway, with the folders above them.
+        folders: ignored folders that it gets without their content.
+        omitted: files that it does not get.
+    """
+
+    added: frozenset[str] = frozenset()
+    folders: frozenset[str] = frozenset()
+    omitted: frozenset[str] = frozenset()
+
+
+_USUAL: Final = Exceptions()
 
 
 class _Ignored(ArchiveError):
@@ -53,12 +80,14 @@ class Packed:
     """The archive of an entry, with its hash.
 
     suspects: in a whole folder, the possible passwords by file. They stop only the jobs that use these files.
+    ignored: in the whole project, the files and folders that it lacks only because Git ignores them.
     """
 
     digest: str
     data: bytes = field(repr=False)
     listing: Listing = field(repr=False)
     suspects: Mapping[str, Sequence[Finding]] = field(default_factory=dict, repr=False, compare=False)
+    ignored: Sequence[str] = field(default=(), repr=False, compare=False)
 
 
 class Packer:
@@ -67,14 +96,30 @@ class Packer:
     Attributes:
         project_file: the name of the project's file, for messages.
         password_exemptions: the possible passwords that it accepts.
+        exceptions: by the name of a job's file.
     """
 
     def __init__(self, root: Path, project_file: str = OPTIMUS_FILE) -> None:
         self.project_file = project_file
         self.password_exemptions: Collection[str] = ()
+        self.exceptions: dict[str, Exceptions] = {}
         self._root = root.resolve()
-        self._packed: dict[tuple[Path, str], Packed | str] = {}
+        self._packed: dict[tuple[Path, str, Exceptions], Packed | str] = {}
         self._rules: dict[str, _Rules] = {}
+        self._fates = {"": Fate.SENT}
+
+    @cached_property
+    def tree(self) -> ProjectTree:
+        """The project's folder, without what is never uploaded."""
+        from agent.project.project_tree import ProjectTree
+
+        return ProjectTree(self._root, lambda path: _has_excluded_name(path) or _is_environment(path))
+
+    @cached_property
+    def _git(self) -> GitIgnores:
+        from agent.project.git_ignores import GitIgnores
+
+        return GitIgnores(self._root)
 
     def pack(self, job: str, entries: Iterable[str]) -> tuple[dict[str, Packed], list[str]]:
         """Return the archives of a job by entry, and a message for each entry that has none.
@@ -86,23 +131,27 @@ class Packer:
         for entry in entries:
             result = self.pack_entry(job, entry)
             if isinstance(result, str):
-                messages.append(f"{entry}: {result}{self._other_start(job, entry)}")
+                messages.append(f"{entry}: {result}{self._advice(job, entry)}")
             else:
                 packed[entry] = result
         return packed, messages
 
     def pack_entry(self, job: str, entry: str) -> Packed | str:
         """Return the archive of an entry, or why it has none."""
-        start = self.start(job, entry)
-        if start not in self._packed:
+        key = *self.start(job, entry), self.exceptions.get(job, _USUAL) if self.is_project(job, entry) else _USUAL
+        if key not in self._packed:
             try:
-                self._packed[start] = self._pack(*start)
+                self._packed[key] = self._pack(*key)
             except ArchiveError as error:
-                self._packed[start] = str(error)
-        return self._packed[start]
+                self._packed[key] = str(error)
+        return self._packed[key]
+
+    def is_project(self, job: str, entry: str) -> bool:
+        """Return whether an entry is the whole project. So is `./` in a job at its top."""
+        return self.start(job, entry) == (self._root, "")
 
     def paths(self, job: str, entries: Iterable[str]) -> Iterator[Path]:
-        """Yield the paths whose change can change these entries: files, folders and `.primeignore` files.
+        """Yield the paths whose change can change these entries: files, folders and lists of ignored paths.
 
         Some of them may not exist. No content is read. The paths of an entry end at its first error.
         """
@@ -144,28 +193,74 @@ class Packer:
 
         return (self._root / job).parent.resolve() if entry.startswith(OF_JOB) else self._root, place_of(entry)
 
-    def _other_start(self, job: str, entry: str) -> str:
-        """Return a hint if an entry does not exist, but would with `./` added or removed."""
+    def _advice(self, job: str, entry: str) -> str:
+        """Return a hint if a job never listed an entry, or if the entry would exist with `./` added or removed."""
+        from agent.jobspec.file_entries import IMPLIED_PROJECT
+
+        if entry == IMPLIED_PROJECT:
+            return ". A job that uses the project's files gets all of them; to upload less, list its paths in `files`"
         other = entry.removeprefix("./") if entry.startswith("./") else f"./{entry}"
         exists = [os.path.lexists(Path(*self.start(job, one))) for one in (entry, other or ".")]
         return f"; did you mean {other!r}?" if exists == [False, True] else ""
 
-    def _pack(self, base: Path, place: str) -> Packed:
+    def fate(self, path: str, *, folder: bool) -> Fate:
+        """Return what becomes of a path, relative to the project, if the whole project is sent. Raises ArchiveError."""
+        if path not in self._fates:
+            self._fates[path] = self._judge(path, folder=folder)
+        return self._fates[path]
+
+    def _judge(self, path: str, *, folder: bool) -> Fate:
+        place = self._root / path
+        above = self.fate(posixpath.dirname(path), folder=True)
+        if _has_excluded_name(path):
+            return Fate.EXCLUDED
+        if above not in (Fate.SENT, Fate.PARTLY_SENT):
+            return above
+        rules = [rule for one in reversed(self._above(place, self._root)) for rule in self._rules_in(str(one))]
+        if (listed := verdict(rules, place.as_posix(), folder=folder)) is not None:
+            return Fate.LISTED if listed else Fate.SENT
+        if folder and _is_environment(str(place)):
+            return Fate.EXCLUDED
+        if above is Fate.SENT and not self._git.matches(place, folder=folder):
+            return self._fate_of_target(place, folder=folder)
+        if self._git.tracks(place):
+            return Fate.PARTLY_SENT if folder and not place.is_symlink() else Fate.SENT
+        is_entered = folder and any(rule.includes_below(place.as_posix()) for rule in rules)
+        return Fate.PARTLY_SENT if is_entered else Fate.IGNORED
+
+    def _fate_of_target(self, place: Path, *, folder: bool) -> Fate:
+        """Return the fate of a path that no pattern matches. A link must not bring along a file that Git ignores."""
+        if not os.path.islink(place):  # noqa: PTH114  never raises
+            return Fate.SENT
+        target = Path(os.path.realpath(place))
+        if not target.exists() or self._root not in target.parents:  # `pack` reports it
+            return Fate.SENT
+        is_ignored = self.fate(target.relative_to(self._root).as_posix(), folder=folder) is Fate.IGNORED
+        return Fate.IGNORED if is_ignored else Fate.SENT
+
+    def _pack(self, base: Path, place: str, exceptions: Exceptions) -> Packed:
         from agent.jobspec.file_archive import pack
 
-        files = [(path, status) for path, status in self._walk(base, place) if stat.S_ISREG(status.st_mode)]
-        contents = {}
-        executable = set()
         prefix = os.path.join(base, "")  # noqa: PTH118
-        for path, status in files:
-            name = path.removeprefix(prefix).replace(os.sep, "/")
-            contents[name] = self._read(path)
-            if status.st_mode & EXECUTE_BITS:
-                executable.add(name)
-        _refuse_captures(contents)
-        suspects = self._suspects(base, place, contents)
-        data, listing = pack(contents, executable)
-        return Packed(hashlib.sha256(data).hexdigest(), data, listing, suspects)
+        files: dict[str, os.stat_result] = {}
+        folders = set(exceptions.folders)
+        ignored: list[str] = []
+        try:
+            for path, status in self._walk(base, place, exceptions, ignored):
+                name = path.removeprefix(prefix).replace(os.sep, "/")
+                if stat.S_ISREG(status.st_mode):
+                    files[name] = status
+                elif path != str(base / place) or (place and not os.listdir(path)):  # noqa: PTH208
+                    folders.add(name)
+            contents = {name: self._read(prefix + name) for name in files}
+            _refuse_captures(contents)
+            suspects = self._suspects(base, place, contents)
+            executable = {name for name, status in files.items() if status.st_mode & EXECUTE_BITS}
+            data, listing = pack(contents, executable, folders.difference(map(posixpath.dirname, (*files, *folders))))
+        except ArchiveTooLarge as error:
+            raise ArchiveTooLarge(f"{error}{_largest(place, files)}") from error
+        suspects = {name: findings for name, findings in suspects.items() if name not in exceptions.added}
+        return Packed(hashlib.sha256(data).hexdigest(), data, listing, suspects, ignored)
 
     def _suspects(self, base: Path, place: str, contents: Mapping[str, bytes]) -> dict[str, list[Finding]]:
         """Return the possible passwords by file. Raises ArchiveError if one is in a listed file or a dbt profile."""
@@ -183,12 +278,18 @@ class Packer:
             raise ArchiveError(about_passwords(refused, self.project_file))
         return suspects
 
-    def _walk(self, base: Path, place: str) -> Iterator[tuple[str, os.stat_result]]:
-        """Yield the folders and files of an entry. Raises ArchiveError, at a limit before anything is read."""
+    def _walk(
+        self, base: Path, place: str, exceptions: Exceptions = _USUAL, ignored: list[str] | None = None
+    ) -> Iterator[tuple[str, os.stat_result]]:
+        """Yield the folders and files of an entry. Raises ArchiveError, at a limit before anything is read.
+
+        ignored: receives the paths that are left out because of Git.
+        """
         from agent.jobspec.file_archive import LEAVE_OUT, check_amounts
         from agent.jobspec.limits import FILES_MAX
 
         top = str(base / place)
+        is_project = top == str(self._root)
         pending = [(top, top, self._rules_above(base, place), tuple[tuple[int, int], ...]())]
         files = folders = size = 0
         while pending:
@@ -207,16 +308,31 @@ class Packer:
             if (folders := folders + 1) > FILES_MAX:
                 raise ArchiveTooLarge(f"the entry contains more than {FILES_MAX} folders; {LEAVE_OUT}")
             rules = (*self._rules_in(path), *rules)
-            pending += [(*child, rules, (*above, identity)) for child in self._children(path, direct, rules)]
+            for child, own in self._children(path, direct):
+                is_folder = os.path.isdir(own)  # noqa: PTH112  never raises
+                if is_project:
+                    is_sent = self._is_in_project(child, exceptions, ignored, folder=is_folder)
+                else:
+                    is_sent = not _is_left_out(child, rules, folder=is_folder)
+                if is_sent:
+                    pending.append((child, own, rules, (*above, identity)))
 
-    def _children(self, folder: str, direct: str, rules: _Rules) -> list[tuple[str, str]]:
+    def _is_in_project(self, path: str, exceptions: Exceptions, ignored: list[str] | None, *, folder: bool) -> bool:
+        name = path[len(str(self._root)) :].lstrip(os.sep).replace(os.sep, "/")
+        if name in exceptions.added or name in exceptions.omitted:
+            return name in exceptions.added
+        fate = self.fate(name, folder=folder)
+        if fate is Fate.IGNORED and ignored is not None:
+            ignored.append(name)
+        return fate in (Fate.SENT, Fate.PARTLY_SENT)
+
+    def _children(self, folder: str, direct: str) -> list[tuple[str, str]]:
         try:
             with os.scandir(direct) as found:
                 children = [(os.path.join(folder, one.name), one.path) for one in found]  # noqa: PTH118
-            kept = [(path, own) for path, own in children if not _is_left_out(path, rules, folder=os.path.isdir(own))]  # noqa: PTH112
         except OSError as error:
             raise self._unreadable(folder, error) from error
-        return sorted(kept, reverse=True)  # the same error comes first on every disk
+        return sorted(children, reverse=True)  # the same error comes first on every disk
 
     def _status(self, path: str, direct: str, base: Path, *, resolve: bool) -> tuple[os.stat_result, str]:
         """Return the status of a file or folder, and its path without links. resolve: `direct` may have some above."""
@@ -271,37 +387,14 @@ class Packer:
         """Return the rules of a folder's own `.primeignore`."""
         if folder not in self._rules:
             path = os.path.join(folder, IGNORE_FILE)  # noqa: PTH118
-            self._rules[folder] = ((path.removesuffix(IGNORE_FILE), self._parse(path)),) if os.path.isfile(path) else ()  # noqa: PTH113
+            self._rules[folder] = (self._parse(folder, path),) if os.path.isfile(path) else ()  # noqa: PTH113
         return self._rules[folder]
 
-    def _patterns(self, path: str) -> list[str]:
-        """Return the patterns of a `.primeignore`. Raises ArchiveError if matching them could take very long."""
-        lines = utf8_text(self._read(path), self._name(path)).splitlines()
-        patterns = [line for line in lines if line.strip() and not line.startswith("#")]
-        if len(patterns) > PATTERNS_MAX:
-            what = f"expected at most {PATTERNS_MAX} patterns, got {len(patterns)}"
-            raise ArchiveError(f"{self._name(path)}: {what}; list folders instead of their files")
-        for pattern in patterns:
-            if len(re.findall(r"\*+", pattern)) > STARS_MAX:
-                raise ArchiveError(f"{self._name(path)}: {pattern!r} has more than {STARS_MAX} wildcards; simplify it")
-            if NAMED_CLASS.search(pattern):
-                problem = f"{pattern!r} uses a class such as [:digit:], which is not supported"
-                raise ArchiveError(f"{self._name(path)}: {problem}; list the characters, as in [0-9]")
-        return patterns
-
-    def _parse(self, path: str) -> GitIgnoreSpec:
-        from pathspec import GitIgnoreSpec
-
+    def _parse(self, folder: str, path: str) -> IgnoreFile:
         try:
-            return GitIgnoreSpec.from_lines(map(_exact, self._patterns(path)))
+            return IgnoreFile(folder, utf8_text(self._read(path), self._name(path)), self._name(path))
         except NotUtf8 as error:
             raise ArchiveError(str(error)) from error
-        except ArchiveError:
-            raise
-        except (ValueError, re.error) as error:
-            raise ArchiveError(
-                f"{self._name(path)} has an invalid pattern; check its brackets and backslashes"
-            ) from error
 
     def _read(self, path: str) -> bytes:
         try:
@@ -327,18 +420,29 @@ def _refuse_captures(contents: Mapping[str, bytes]) -> None:
             raise ArchiveError(f"{name} {NEVER_SENT}")
 
 
-def _exact(line: str) -> str:
-    """Return a line of `.primeignore` as a pattern that matches a path only if a mark of its kind is appended.
+def _largest(place: str, files: Mapping[str, os.stat_result]) -> str:
+    """Return the end of a message, which names the largest files and folders at the top of an entry."""
+    from agent.jobspec.limits import FILES_MAX
 
-    git matches each pattern against a path alone, and never enters an ignored folder. pathspec also matches everything
-    below a match, so that `!lib` would bring back `lib/target` and `lib/a.log`. With the mark it cannot.
-    """
-    found = _PATTERN.fullmatch(line)
-    if found is None or not found[2] or line.startswith("#"):
-        return ""
-    negation, pattern, slash = found.groups()
-    pattern = f"{pattern}/*" if pattern.endswith("/**") else pattern if "/" in pattern else f"**/{pattern}"
-    return f"{negation}{pattern}{_FOLDER if slash else _EITHER}"
+    depth = place.count("/") + 2 if place else 1
+    is_count = len(files) > FILES_MAX
+    amounts = Counter[str]()
+    for name, status in files.items():
+        amounts["/".join(name.split("/")[:depth])] += 1 if is_count else status.st_size
+    largest = (
+        f"{name} ({amount} files)" if is_count else f"{name} ({amount / 2**20:.1f} MiB)"
+        for name, amount in amounts.most_common(_LARGEST_SHOWN)
+    )
+    return f". The largest paths found are {', '.join(largest)}" if files else ""
+
+
+def _is_environment(folder: str) -> bool:
+    return any(os.path.exists(os.path.join(folder, name)) for name in _OF_ENVIRONMENTS)  # noqa: PTH110, PTH118
+
+
+def _has_excluded_name(path: str) -> bool:
+    name = os.path.basename(path)  # noqa: PTH119
+    return name in NEVER_SENT or bool(LEFTOVER.fullmatch(name))
 
 
 def _is_data_dir(folder: str) -> bool:
@@ -348,11 +452,4 @@ def _is_data_dir(folder: str) -> bool:
 
 def _is_left_out(path: str, rules: _Rules, *, folder: bool) -> bool:
     """Return whether a file or folder is left out. The nearest `.primeignore` with a matching pattern decides."""
-    name = os.path.basename(path)  # noqa: PTH119
-    if name in NEVER_SENT or LEFTOVER.fullmatch(name):
-        return True
-    for above, spec in rules:
-        listed = spec.check_file(path.removeprefix(above) + (_FOLDER if folder else _FILE)).include
-        if listed is not None:
-            return listed
-    return False
+    return _has_excluded_name(path) or bool(verdict(rules, path, folder=folder))

@@ -15,6 +15,7 @@ SAFE_DEFAULTS: Final = 27  # every job follows the same rules, and logs are mask
 REWRITTEN_TICKS: Final = 27  # a run without a tick makes the readers of its window stale
 OLD_MARKS: Final = 27  # marking a build's old tick as successful does not count as a rebuild
 RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key
+WHOLE_PROJECTS: Final = 27  # archives with empty folders, and assets that replace a project's files
 IMPORTED_TIMES: Final = 27  # `ImportRun.reported_ms`
 KEPT_FILES: Final = 27  # `SaveFiles`
 VARIABLE_WRITERS: Final = 27  # `Secret.job`

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge, Problem
 from agent.jobspec.file_archive import Listing, Unpacker, check_packed_size
+from agent.jobspec.file_entries import is_project
 from agent.jobspec.limits import REQUEST_FILES_BYTES_MAX, REQUEST_FILES_MAX
 from agent.jobspec.yaml_document import shorten
+from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, JobFile
@@ -43,7 +45,7 @@ class FileArchives:
         to the content: a caller who may not read everything must have sent the archive to this agent before.
 
         Raises Refusal: "files_missing" with a problem for each that the client must send, "invalid_files",
-        "too_large".
+        "too_large", "feature_level".
         """
         sent = {digest: data for file in files for digest, data in file.archives.items()}
         named = {digest: f"{file.path}: files: {shorten(one)}" for file in files for one, digest in file.files.items()}
@@ -73,6 +75,9 @@ class FileArchives:
             problems = [Problem("", 0, 0, f"archives.{digest}", f"is missing: {named[digest]}") for digest in missing]
             text = f"this agent is missing {len(missing)} of the archives; repeat the request with them in `archives`"
             raise Refusal("files_missing", text, 409, problems=problems)
+        if store and self._context.replica.table.rows.level < levels.WHOLE_PROJECTS:
+            for what in _newer_content(files, listings):
+                self._context.replica.refuse_newer(levels.WHOLE_PROJECTS, what)
         return listings
 
     async def _receive(self, project: str, digest: str, sent: bytes | None, *, store: bool) -> Listing:
@@ -122,6 +127,16 @@ class FileArchives:
 
     def _remember(self, digest: str, listing: Listing) -> Listing:
         return self._listings.put(digest, listing, weight=1 + len(listing.files) + len(listing.folders))
+
+
+def _newer_content(files: Sequence[JobFile], listings: Mapping[str, Listing]) -> Iterator[str]:
+    """Yield what a 0.30.0 worker could not unpack."""
+    for file in files:
+        for entry, digest in file.files.items():
+            listing = listings[digest]
+            yield from (f"{file.path}: the empty folder {shorten(path)}" for path in sorted(listing.empty_folders))
+            replaced = listing.replaced_by(file.assets) if is_project(entry) else ()
+            yield from (f"{file.path}: an asset in place of {shorten(path)}" for path in sorted(replaced))
 
 
 def _listing_of(data: bytes) -> Listing:

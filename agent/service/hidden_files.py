@@ -1,7 +1,8 @@
 """The files of `files: [.]` whose content is hidden from viewers and operators.
 
 An apply searches only the files that a job uses for passwords (`agent/project/used_files.py`). So of a whole folder,
-these roles can read only code in which the same search finds nothing. A user can run any code, and so read any file.
+these roles can read only code in which the same search finds nothing, and of a project that the job never
+listed, nothing. A user can run any code, and so read any file.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import asyncio
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from agent.jobspec.file_entries import place_of
+from agent.jobspec.file_entries import IMPLIED_PROJECT, place_of
 from agent.project.passwords import find_passwords
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.auth.rights import Rights
@@ -31,7 +32,8 @@ async def hidden_files(archives: FileArchives, entries: Mapping[str, str], paths
         if place_of(entry) or not paths:
             continue
         present = (await archives.listing(digest)).files.keys() & paths
-        code = await archives.contents([digest], [path for path in present if path.endswith(_CODE)])
+        shown = [path for path in present if path.endswith(_CODE) and entry != IMPLIED_PROJECT]
+        code = await archives.contents([digest], shown)
         hidden |= present - await asyncio.to_thread(_without_passwords, code)
     return hidden
 

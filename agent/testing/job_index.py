@@ -16,6 +16,7 @@ from agent.jobspec.partitions import member_name, member_spec, split_member
 from agent.jobspec.timeline import FOLLOWED_MAX
 from agent.project.folder import Folder, FolderJob
 from agent.project.folder_graph import graph_of
+from agent.project.implied_keys import with_implied_keys
 from agent.project.job_bundles import bundle_of, resources_of_job
 from agent.project.layout import JOB_FILE
 from agent.runtable.indexes.job_graph import JobGraph
@@ -93,6 +94,7 @@ class JobIndex:
     def source(self, name: str) -> FolderJob:
         """Return the files of a job. Raises KeyError."""
         family = self.family_of(name)
+        self._by_name[family] = with_implied_keys(self.folder, self._by_name[family])
         return self._by_name[family]
 
     def of_folder(self, file: str) -> str:

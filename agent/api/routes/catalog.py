@@ -44,7 +44,17 @@ ROUTES: Final = Routes()
 def job_file(sent: s.JobSpecFile) -> JobFile:
     """Convert a submitted job file."""
     parents = [(parent.path, parent.yaml) for parent in sent.parents]
-    return JobFile(sent.path, sent.yaml, sent.assets, parents, sent.executable, sent.files, sent.archives, sent.matches)
+    return JobFile(
+        sent.path,
+        sent.yaml,
+        sent.assets,
+        parents,
+        sent.executable,
+        sent.files,
+        sent.archives,
+        sent.matches,
+        sent.ignored,
+    )
 
 
 @ROUTES.read("/api/v1/projects", "listProjects", Within.FILTERED)

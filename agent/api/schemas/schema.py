@@ -92,6 +92,8 @@ class JobSpecFile(Request, frozen=True):
       needed: the refusal `files_missing` names them.
     - `matches`: the jobs that the patterns in its dependencies can match. Default: the applied jobs of the project and
       those of the request.
+    - `ignored`: the files and folders that the project's archive lacks only because Git ignores them, for any job of
+      the request. A job that would lose one of them is rejected.
     """
 
     path: str
@@ -102,6 +104,7 @@ class JobSpecFile(Request, frozen=True):
     files: dict[str, Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$", max_length=64)]] = {}
     archives: dict[str, bytes] = {}
     matches: Annotated[list[str], msgspec.Meta(max_length=10_000)] = []
+    ignored: Annotated[list[str], msgspec.Meta(max_length=20_000)] = []
 
 
 class AppliedView(View, frozen=True):

@@ -311,6 +311,7 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
     from agent.jobspec.errors import has_errors
     from agent.jobspec.project_files import PRIME_FILE
     from agent.project.folder import Folder, load_folder, load_project
+    from agent.project.implied_keys import with_implied_keys
     from agent.project.layout import find_folder
 
     if file.suffix == ".py":
@@ -327,7 +328,7 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
     project = project or (folder.project.name if folder.project is not None else ADHOC)
     if root is not None:
         refuse_unapplied(client, project, load_folder(root), [job])
-    return job, project
+    return with_implied_keys(folder, job), project
 
 
 def _adhoc_timing(client: api.Client, project: str, job: FolderJob) -> Bundle:

@@ -40,12 +40,13 @@ def install(target: Path) -> None:
     """
     from agent.jobspec.errors import has_errors
     from agent.project.checks.offline_checks import folder_problems
+    from agent.project.implied_keys import with_implied_keys
     from agent.project.job_bundles import bundle_of
 
     if target.exists() and any(target.iterdir()):
         fail(f"{target} is not empty; choose a new folder", USAGE)
     folder = open_folder()
-    jobs = list(folder.jobs())
+    jobs = [with_implied_keys(folder, job) for job in folder.jobs()]
     problems = [*folder_problems(folder), *folder.dag_problems()]
     problems += (problem for job in jobs for problem in job.file.parsed.problems)
     if has_errors(problems):

@@ -73,6 +73,7 @@ def run_locally(command: Callable[..., None], options: Mapping[str, Any], state:
         fail(f"{spec.name} is partitioned", USAGE, hint="choose a key with --partition KEY")
     given = first_state(spec, {}, state)
     environment = environment_of(folder) or Environment(name="")
+    folder.runs_locally = True
     index = JobIndex(folder)
     running = checked(folder, lambda: _jobs_to_run(index, spec, options))
     applied = checked(folder, lambda: _jobs_to_apply(index, running))

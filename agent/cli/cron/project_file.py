@@ -42,6 +42,7 @@ def project_text(project: Project, jobs: Sequence[Job]) -> str:
         "",
         "x-cron: &cron",
         *_settings(first, None),
+        "  files: []  # never upload this folder, which can contain passwords",
         "  metadata:",
         "    scheduler:",
         f"      constraints: {{host: {_scalar(project.host)}, user: {_scalar(project.user)}}}",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from agent.cli.common import count, listed, show_applied
 from agent.cli.families import applied_families
@@ -15,7 +15,7 @@ from agent.cli.project.project_settings import Change, applied_settings, changes
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import Refused, suppress_refused
-from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, job_body, send_jobs
+from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, ignored_paths, job_body, send_jobs
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -97,8 +97,20 @@ def _post(
 ) -> api.JobsAppliedView:
     """Send the changed ones among some jobs of one namespace."""
     url: Final = ("projects", selection.folder.valid_project.name, "namespaces", jobs[0].namespace, "jobs")
-    specs = [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
+    specs = _specs(client, [job for job in jobs if job.file.path not in selection.unchanged])
     return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
+
+
+def _specs(client: api.Client, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
+    """Return jobs for a request, with the paths that Git ignores, so that the agent can refuse to drop one of them."""
+    specs = list(map(job_body, jobs))
+    if ignored := ignored_paths(specs):
+        if client.has_older_agent():
+            text = f"this agent is older than 0.31.0, and cannot check whether a job would lose {listed(ignored)}"
+            cure = "finish the upgrade first, or list each path in .primeignore"
+            raise Refused(HTTPStatus.CONFLICT, "feature_level", f"{text}, which Git ignores; {cure}")
+        specs[0]["ignored"] = ignored
+    return specs
 
 
 def _drop_settled_tables(client: api.Client, responses: Sequence[api.JobsAppliedView]) -> None:
@@ -153,7 +165,7 @@ def plan_jobs(
 ) -> list[api.PlannedJobView]:
     """Return what an apply would change about some jobs of one namespace, in a project with these settings."""
     url: Final = ("projects", project, "namespaces", jobs[0].namespace, "plan")
-    specs = list(map(job_body, jobs))
+    specs = _specs(client, jobs)
     return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **settings})["jobs"]
 
 

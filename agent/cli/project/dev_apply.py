@@ -18,14 +18,18 @@ from agent.cli.project.job_selection import Selection, import_with
 from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused
+from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project.checks.between.names import duplicate_names
 from agent.project.checks.offline_checks import folder_problems
+from agent.project.checks.unsent_files import unsent_file_problems
 from agent.project.environments import DEV, enter, read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_folder, load_project
+from agent.project.implied_keys import with_implied_keys
 from agent.project.layout import ENVIRONMENTS_FILE, project_files
 from agent.project.requests import project_body
+from agent.project.sent_files import IGNORE_FILE
 from agent.project.unused_variables import unused_variables
 from agent.project.watch import Watch, project_paths
 
@@ -84,6 +88,7 @@ class Applier:
         self._ignored: set[Problem] = set()
         self._of_dags: set[Problem] = set()
         self._entries: dict[object, tuple[str, ...]] = {}
+        self._self_contained: set[int] = set()
 
     @property
     def project(self) -> str:
@@ -203,7 +208,7 @@ class Applier:
         """
         known = len(folder.problems)
         import_with(self.client, folder)
-        jobs = {job.file.path: job for job in folder.jobs()}
+        jobs = self._with_implied_keys(folder, folder.jobs())
         errors = [problem for problem in folder.problems[known:] if problem.severity is Severity.ERROR]
         unreadable = {*errors} - self._imported(folder, watch)
         unused = unused_variables(folder, list(jobs.values()), folder.environment) if folder.environment else []
@@ -224,7 +229,12 @@ class Applier:
         for path in sorted(jobs, key=lambda path: path not in before or before[path].name != read[path].name):
             if read[path].name and owners.setdefault(read[path].name, path) != path:
                 self._refuse(folder, path, read[path], _taken(jobs[path], owners[read[path].name]))
-            elif before.get(path) != read[path]:
+            elif before.get(path) == read[path]:
+                continue
+            elif unsent := _unsent_files(folder, jobs[path]):
+                watch.add([folder.root / IGNORE_FILE])
+                self._refuse(folder, path, read[path], unsent)
+            else:
                 sent.append(jobs[path])
         self._find_renames(sent, owners)
         sent = [job for job in sent if read[job.file.path].name not in self.renamed.values()]
@@ -235,6 +245,19 @@ class Applier:
                 show_applied(response, folder)
         applied = [name for response in responses for name in response["jobs"] if name in changed]
         return sorted(applied), self._delete(folder, jobs, [*owners, *self.renamed])
+
+    def _with_implied_keys(self, folder: Folder, written: Iterable[FolderJob]) -> dict[str, FolderJob]:
+        """Return the jobs by path. One that needed no files is parsed again if it or the project's top has changed."""
+        jobs = {}
+        top = hash(tuple(folder.packer.tree.names()))
+        known, self._self_contained = self._self_contained, set()
+        for job in written:
+            file = job.file
+            state = hash((top, file.path, file.text, file.parents, *file.assets.items()))
+            jobs[file.path] = job if state in known else with_implied_keys(folder, job)
+            if state in known or (jobs[file.path].file is file and not entries_of(file)):
+                self._self_contained.add(state)
+        return jobs
 
     def _find_renames(self, sent: Sequence[FolderJob], names: Collection[str]) -> None:
         """Set `renamed`, and print what is new in it. names: of all jobs in the folder."""
@@ -352,6 +375,15 @@ def _problems_of(error: Refused, file: str) -> _Problems:
     if error.status in TEMPORARY and not error.problems:
         raise error
     return error.problems or [problem_view(Problem(file, 1, 1, "", str(error)))]
+
+
+def _unsent_files(folder: Folder, job: FolderJob) -> _Problems:
+    """Return the errors about paths that a job reads, but that its runs would lack. An agent cannot see them."""
+    parsed = job.file.parsed
+    if parsed.job is None:
+        return []
+    problems = review(parsed.job, unsent_file_problems(folder, job, parsed))
+    return [problem_view(problem) for problem in problems]
 
 
 def _taken(job: FolderJob, other: str) -> _Problems:

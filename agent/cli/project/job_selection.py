@@ -84,6 +84,19 @@ class Selection:
         }:
             fail(f"skipped {count(len(refused), 'rejected DAG')}; their applied jobs were not changed", RUN_FAILED)
 
+    def add_implied_keys(self) -> list[FolderJob]:
+        """Complete the jobs that may need it. Return those that are now sent differently, and so count as changed."""
+        from agent.project.implied_keys import with_implied_keys
+
+        written = self.jobs
+        self.jobs = [with_implied_keys(self.folder, job) if self._depends_on_disk(job) else job for job in written]
+        own_copy = {path for path, exceptions in self.folder.packer.exceptions.items() if any(exceptions)}
+        pairs = zip(written, self.jobs, strict=True)
+        edited = [job for old, job in pairs if job.file is not old.file or job.file.path in own_copy]
+        for job in edited:
+            self.unchanged.pop(job.file.path, None)
+        return edited
+
     @cached_property
     def disk_problems(self) -> dict[str, list[Problem]]:
         """The problems that only the project's folder shows, by the path of each job that can have some."""
@@ -171,7 +184,9 @@ def read_jobs(
         if folder.project is not None:
             _leave_out_others(selection, folder.project.name, own_namespaces(client, folder.project.name))
         if not force:
-            selection.unchanged = dict(_unchanged(client, selection, is_plan=is_plan))
+            selection.unchanged = dict(_unchanged(client, selection, selection.jobs, is_plan=is_plan))
+        if (edited := selection.add_implied_keys()) and not force:
+            selection.unchanged |= _unchanged(client, selection, edited, is_plan=is_plan)
     except ClientError:
         _refuse_errors(selection, where)  # they can be reported without an agent
         raise
@@ -202,11 +217,10 @@ def _leave_out_others(selection: Selection, project: str, own: Own) -> None:
 
 
 def _unchanged(
-    client: api.Client, selection: Selection, *, is_plan: bool
+    client: api.Client, selection: Selection, jobs: Sequence[FolderJob], *, is_plan: bool
 ) -> Iterator[tuple[str, api.UnchangedJobView]]:
     """Yield the path of each unchanged job, and what the agent reports about it."""
     folder = selection.folder
-    jobs = selection.jobs
     project = folder.valid_project.name
     settings = applied_settings(client, folder, consistent=not is_plan)
     if settings is None or changes_of(settings, folder, selection.own):

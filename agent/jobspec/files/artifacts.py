@@ -48,6 +48,11 @@ def read_artifacts(reader: Reader) -> dict[str, Any]:
     return {KEY: tuple(dict.fromkeys(patterns)), "inherits_artifacts": files == {"this.yaml"} or UNSET}
 
 
+def is_valid(pattern: str) -> bool:
+    """Return whether `artifacts` accepts a pattern."""
+    return _problem(pattern) is None
+
+
 def _problem(pattern: str) -> tuple[str, str] | None:
     """Return what is wrong with a pattern, and a hint."""
     if len(pattern) > CHARACTERS_MAX:

@@ -98,6 +98,7 @@ class Compiled:
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
         archives: {entry of `files` or of its `requirements`: hash of its archive}. They are unpacked, never rendered.
+        files_ms: the modification time of their files, None = now.
         omitted: {name: reason} for the job's environment variables that a fail or teardown hook runs without.
         beside_files: whether it is a shell script that starts in `in/`.
     """
@@ -115,6 +116,7 @@ class Compiled:
     script: bytes = field(default=b"", repr=False)
     programs: dict[str, bytes] = field(default_factory=dict, repr=False)
     archives: dict[str, str] = field(default_factory=dict)
+    files_ms: int | None = None
     omitted: dict[str, str] = field(default_factory=dict)
     beside_files: bool = False
 
@@ -456,6 +458,7 @@ class _Compiler:
             left_out={path: problem.message for path, problem in self.left_out.items()},
             executable=frozenset(self.bundle.executable) & files.keys(),
             archives=archives_for(spec, self.bundle.files or {}),
+            files_ms=self.bundle.files_ms or None,
             omitted=self.omitted,
             beside_files=starts_beside_files(self.bundle, spec),
             script=script_file(self.bundle.plugins[spec.name], given),

@@ -1,4 +1,4 @@
-"""The warning about variables that a script gets from a `.env` file in its checkout, which prime never uploads."""
+"""The error about variables that a script gets from a `.env` file in its checkout, which prime never uploads."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _LOADS_DOTENV: Final = re.compile(r"(?<![\w)\]])\.env\b|dotenv")
 
 
 def unsent_dotenv_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
-    """Return a warning for each `.env` file in or above the job's `files` with variables that its scripts lack."""
+    """Return a finding for each `.env` file in or above the job's `files` with variables that its scripts lack."""
     spec = parsed.job
     if spec is None or not spec.files:
         return []

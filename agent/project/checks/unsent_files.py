@@ -1,4 +1,4 @@
-"""The warning about the scripts and data that a job uses in the checkout, but that its `files` do not include.
+"""The errors about the scripts and data that a job uses in the checkout, but that its runs would lack.
 
 A script that opens a missing file fails, but one that loops over `data/*.csv` succeeds with no data.
 """
@@ -6,106 +6,82 @@ A script that opens a missing file fails, but one that loops over `data/*.csv` s
 from __future__ import annotations
 
 import glob
-import os
-import posixpath
-import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from itertools import islice
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.checks.mistakes.job_code import JobCode
-from agent.jobspec.environment import written_config
-from agent.jobspec.errors import Problem
-from agent.jobspec.file_entries import WHOLE_PROJECT
+from agent.jobspec.errors import ArchiveError, Problem
+from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.files.plugin import BUILTIN
-from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
 from agent.plugins import shipped
-from agent.project.checks.job_scripts import code_of
+from agent.project.checks.checkout import Checkout, may_name_a_path
 from agent.project.checks.script_paths.of_job import paths_used_by
 from agent.project.folder import Folder, FolderJob
+from agent.project.sent_files import IGNORE_FILE, Fate
 from agent.util.text import listed
 
-_ENTRIES_MAX: Final = 100  # beyond that, parsing is faster than comparing their names
-_COMPUTED_NAME: Final = re.compile(r"""[*?[\\`]|[^\s"'=]["']*(\$|\{\{)""")  # as in `*.csv` or `data_$DAY`
+_UNDECIDED: Final = (Fate.SENT, Fate.IGNORED)  # a path in `.primeignore` is left out on purpose
+_DATABASES: Final = (".db", ".sqlite", ".sqlite3", ".duckdb")  # opening one does not show whether it is written
+_IF_PRIVATE: Final = f"if it is private, list it in {IGNORE_FILE} and upload it with `prime files put`"
 
 
-def unsent_file_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
-    """Return a warning if a job's scripts use paths that exist in the project's folder, but that a run will lack."""
+def unsent_file_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
+    """Return the findings about paths that a job's scripts read, that exist in the checkout, and that a run lacks."""
     spec = parsed.job
-    if spec is None or WHOLE_PROJECT in (spec.files or ()):
-        return []
-    if not (spec.files or job.file.assets or _may_name_a_file(folder, spec)):
+    if spec is None or not may_name_a_path(folder, job, spec):
         return []
     packed, errors = folder.packer.pack(job.file.path, spec.files or ())
-    if errors or (code := code_of(folder, job, spec, packed)) is None:
+    if errors or (checkout := Checkout.of(folder, job, spec, packed)) is None:
         return []
-    uses = paths_used_by(code, [archive.data for archive in packed.values()])
-    if not (patterns := uses.inputs()):
-        return []
-    sent = {*job.file.assets, *(path for archive in packed.values() for path in archive.listing.files)}
-    checkout = _Checkout(folder, job, sent, uses.folders)
-    missing = {entry for pattern in patterns for entry in checkout.left_behind(pattern)}
-    if not missing:
-        return []
-    message = f"the job uses {listed(sorted(missing))}, but a run gets only the job's `files`"
-    hint = "add its inputs to `files` unless they hold secrets, or use absolute paths"
-    return [relocate(warning_of(Check.UNSENT_FILE, "files", message, hint), job.file.path, parsed.positions)]
+    try:
+        findings = _findings(folder, job, checkout)
+        problems = [warning_of(Check.UNSENT_FILE, KEY, message, hint) for message, hint in findings]
+    except ArchiveError as error:
+        problems = [Problem("", 1, 1, KEY, str(error))]
+    return [relocate(problem, job.file.path, parsed.positions) for problem in problems]
 
 
-def _may_name_a_file(folder: Folder, spec: JobSpec) -> bool:
-    """Return whether a job's own keys may name anything at the top of the project. This is faster than parsing."""
-    texts = [text for _path, instance in written_instances(spec) for text in written_config(spec, instance).values()]
-    text = "\n".join([*texts, *(param.default or "" for param in spec.params.values())]).lower()
-    with os.scandir(folder.root) as entries:
-        stems = [entry.name.lower().lstrip(".").partition(".")[0] for entry in islice(entries, _ENTRIES_MAX)]
-    return len(stems) == _ENTRIES_MAX or any(stem in text for stem in stems) or bool(_COMPUTED_NAME.search(text))
+def _findings(folder: Folder, job: FolderJob, checkout: Checkout) -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint for each way in which paths are missing."""
+    inputs, updated = checkout.uses.inputs(), checkout.uses.updated()
+    if not checkout.lacking([*inputs, *updated], _UNDECIDED):  # the search for `keep` reads all jobs
+        return
+    parsed = job.file.parsed
+    assert parsed.job is not None
+    entries = parsed.job.files or ()
+    has_no_files = KEY in parsed.positions and not entries
+    kept = () if has_no_files else (*(parsed.job.keep or ()), *folder.kept_paths(job.namespace))
+    ignored = checkout.lacking(inputs, [Fate.IGNORED], kept).keys()
+    state = {*checkout.lacking(updated, _UNDECIDED, kept), *(path for path in ignored if path.endswith(_DATABASES))}
+    if state:
+        names = ", ".join(sorted(state))
+        hint = (
+            f"to keep it between runs, set `keep: [{names}]` and upload the current version with `prime files put`; "
+            f"to start each run without it, list it in {IGNORE_FILE}"
+        )
+        yield f"the job keeps data in {listed(sorted(state))}, but a run would start without it", hint
+    missing = sorted(checkout.lacking(inputs, _UNDECIDED, kept).keys() - state)
+    is_project = KEY not in parsed.positions or any(folder.packer.is_project(job.file.path, one) for one in entries)
+    if missing and is_project and ignored >= set(missing):
+        hint = f"to upload it, add {_inclusions(folder, missing)} to {IGNORE_FILE}; {_IF_PRIVATE}"
+        yield f"the job uses {listed(missing)}, but a run does not get what Git ignores", hint
+    elif missing:
+        hint = f"add it to `files`, or use an absolute path; {_IF_PRIVATE}"
+        yield f"the job uses {listed(missing)}, but a run gets only the job's `files`", hint
+
+
+def _inclusions(folder: Folder, paths: Collection[str]) -> str:
+    """Return the lines of a `.primeignore` that include some paths, with everything in them."""
+    return listed([f"`!/{glob.escape(path)}{'/**' * folder.packer.tree.is_folder(path)}`" for path in paths])
 
 
 def names_other_files(spec: JobSpec, assets: Mapping[str, bytes]) -> bool:
-    """Return whether a job's config and assets use a relative path that is no asset. Its `files` are not read."""
+    """Return whether a job's config and assets read a relative path that is no asset. Its `files` are not read."""
     bundle = Bundle(job=spec, project="", namespace="", plugins={**BUILTIN, **shipped()})
-    return not set(paths_used_by(JobCode(bundle, assets, ()), ()).inputs()) <= assets.keys()
-
-
-class _Checkout:
-    """A project's folder, compared with the files that one job's runs get."""
-
-    def __init__(self, folder: Folder, job: FolderJob, sent: Collection[str], script_folders: Iterable[str]) -> None:
-        self._folder = folder
-        self._job = job.file.path
-        self._sent = _with_parents(sent)
-        self._starts = list(map(glob.escape, _with_parents(script_folders)))
-
-    def left_behind(self, pattern: str) -> set[str]:
-        """Return what `files` lacks for a pattern, which may be relative to a script or to any folder above one."""
-        missing: set[str] = set()
-        for start in self._starts:
-            matches = set(self._matches(posixpath.normpath(posixpath.join(start, pattern))))
-            if matches and matches <= self._sent:
-                return set()
-            missing |= matches - self._sent - {self._folder.project_file}
-        return {path for path in missing if self._folder.packer.has_files(self._job, path)}
-
-    def _matches(self, pattern: str) -> Iterator[str]:
-        """Yield the paths that match a pattern. A folder that is missing altogether stands for all its matches."""
-        for path in glob.iglob(pattern, root_dir=self._folder.root, recursive=True):  # noqa: PTH207  allows `a**`
-            if path != pattern and (folder := posixpath.dirname(path)) not in self._sent:
-                yield folder
-                return
-            yield path
-
-
-def _with_parents(paths: Iterable[str]) -> set[str]:
-    """Return relative paths with all folders above them. The top folder is ""."""
-    found = {""}
-    for path in paths:
-        above = path
-        while above not in found:
-            found.add(above)
-            above = posixpath.dirname(above)
-    return found
+    uses = paths_used_by(JobCode(bundle, assets, ()), ())
+    return not {*uses.inputs(), *uses.updated()} <= assets.keys()

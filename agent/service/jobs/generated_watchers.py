@@ -35,7 +35,7 @@ def watcher_blob(context: Context, blob: JobBlob) -> JobBlob | None:
     assert spec is not None
     if _is_held_back(context, blob.job):
         spec = replace(spec, behavior=replace(spec.behavior, starts_disabled=True))
-    return JobBlob(spec, blob.assets, blob.path, executable=blob.executable, files=blob.files)
+    return JobBlob(spec, blob.assets, blob.path, executable=blob.executable, files=blob.files, files_ms=blob.files_ms)
 
 
 def _is_held_back(context: Context, job: JobSpec) -> bool:

@@ -35,7 +35,7 @@ from agent.service.event_room import open_failure
 from agent.service.jobs import generated_watchers
 from agent.service.jobs.catalog import Catalog, check_name
 from agent.service.jobs.dag_datings import ending_datings
-from agent.service.jobs.file_checks import keep_unchanged
+from agent.service.jobs.file_checks import keep_unchanged, refuse_dropped_files
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, job_row, put_command, store_jobs
 from agent.service.jobs.job_validation import scope_of
@@ -114,13 +114,14 @@ class JobApplier:
             raise Refusal("invalid", f"unchanged: job {twice[0]!r} is also in `specs`; list it only once", 422)
         refuse_foreign_names(self._table, project, names, caller.rights, Role.USER)
         warnings = tuple(dict.fromkeys((*checked.warnings, *earlier)))
+        applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
+        await refuse_dropped_files(self._catalog.archives, files, checked.blobs, applied)
         if dry_run:
             return Accepted(context.replica.applied_index, warnings=warnings)
         await self.old_defaults.refuse_changes(project, () if accept_defaults else names)
         await self._catalog.ensure_project(project, caller)
         refuse_other_namespace(self._table, project, namespace, () if move else names)
-        applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
-        blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied)
+        blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied, context.now_ms())
         rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
         jobs = [blob.job for blob in blobs]
         choose_for_new_jobs(self._table, project, jobs)

@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.data_windows import DataDays, data_of
+from agent.jobspec.errors import as_forecast
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.instances import tasks_of
@@ -44,6 +45,7 @@ from agent.service.jobs.dependency_plans import (
     plan_dependencies,
     terms_in,
 )
+from agent.service.jobs.file_checks import dropped_files
 from agent.service.jobs.job_checker import (
     JOBS_AT_A_TIME,
     CheckedFile,
@@ -193,6 +195,7 @@ class JobPlans:
         models = ModelChanges(self._context, self._catalog, project, Reach.of(caller.rights))
         plans: list[PlannedJobView] = []
         jobs: list[JobSpec] = []
+        ignored = {path for file in files for path in file.ignored}
         parse = parser_of(self._catalog.table, project, files, caller)
         checker = JobChecker(self._context, self._catalog)
         check = checker.file_check(project, namespace, files, received, parse, settings)
@@ -217,6 +220,7 @@ class JobPlans:
                     effect = Effect.CHANGED if changes or edges or defaults else effect
                 next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
                 reloads = await reload_warnings(self._catalog, project, namespace, [blob], settings)
+                warnings = [*reloads, *map(as_forecast, await dropped_files(comparison, ignored, blob, old))]
                 plan = PlannedJobView(
                     blob.job.name,
                     effect,
@@ -226,7 +230,7 @@ class JobPlans:
                     draft,
                     dependencies=edges,
                     new_defaults=[change.text for change in defaults],
-                    preview=with_warnings(preview, reloads) if reloads else preview,
+                    preview=with_warnings(preview, warnings) if warnings else preview,
                 )
                 edit, commands = await code.of_planned(before, old, blob, namespace, settings)
                 if edit.difference is None:

@@ -15,6 +15,7 @@ from functools import cache
 import msgspec
 
 from agent.jobspec.bundle import timing_bundle
+from agent.jobspec.file_entries import IMPLIED_PROJECT
 from agent.jobspec.intervals import zone_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import WindowSpec
@@ -74,6 +75,8 @@ def _newer_values(blob: JobBlob, assets: Iterable[bytes], presets: Mapping[str, 
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"
     job = blob.job
+    if IMPLIED_PROJECT in (job.files or ()):
+        yield "the upload of the project without `files`"
     if converts_items(job):
         yield "an annotation that converts `item`"
     if (window := job.task.window) and window.preset and window.location:

@@ -55,11 +55,13 @@ class Workdir:
         folder: its parent holds the record, and no task can write there.
         owner: the user and group IDs of its tasks; None = the agent's own.
         any_user: containers use it, whose users are not known.
+        modified_ms: the time that deployed files get, None = now.
     """
 
     folder: Path
     owner: tuple[int, int] | None = None
     any_user: bool = False
+    modified_ms: int | None = None
 
     def deploy(self, archives: Mapping[str, str], read: ReadArchive) -> None:
         """Write a run's files, unless an earlier attempt has. Raises FileConflict, ArchiveError, OSError.
@@ -107,6 +109,9 @@ class Workdir:
                     unpacker.skip(member)
                 else:
                     self._write(member, old.get(member.path), unpacker.content(member))
+            for path in unpacker.listing.empty_folders:
+                with self._parent(f"{path}/", create=True):
+                    pass
         return new
 
     def _remove(self, member: Member) -> None:
@@ -129,6 +134,8 @@ class Workdir:
             with closing_fd(os.open(_PARTIAL, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder)) as file:
                 for piece in content:
                     write_all(file, piece)
+                if self.modified_ms is not None and self.modified_ms / 1000 < os.fstat(file).st_mtime:
+                    os.utime(file, ns=(self.modified_ms * 1_000_000,) * 2)
                 _date_after(file, name, folder)
                 self._hand_over(file, executable=member.executable)
             os.rename(_PARTIAL, name, src_dir_fd=folder, dst_dir_fd=folder)

@@ -23,6 +23,7 @@ from agent.project.checks.script_paths.settings import settings_read_by
 from agent.project.checks.script_paths.shell import add_shell_paths
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses
 
+SCRIPT_PLUGINS: Final = (SHELL.name, "python")
 _PRINTS_PARAM: Final = re.compile(r"\{\{-?\s*(?:shellQuote\s+)?\.params\.(\w+)\s*(?:\|\s*shellQuote\s*)?-?\}\}")
 _parsed = lru_cache(maxsize=128)(parsed_python)  # many jobs share their scripts
 
@@ -30,7 +31,7 @@ _parsed = lru_cache(maxsize=128)(parsed_python)  # many jobs share their scripts
 def paths_used_by(code: JobCode, archives: Sequence[bytes]) -> PathUses:
     """Return the paths in a job's shell and Python code. Containers are skipped, because an image has its own files."""
     uses = PathUses()
-    instances = [one for _place, one in written_instances(code.job) if one.name in (SHELL.name, "python")]
+    instances = [one for _place, one in written_instances(code.job) if one.name in SCRIPT_PLUGINS]
     for instance in instances:
         _add_instance(uses, code, instance, {})
     if archives and (settings := settings_read_by(uses, archives)):  # the first pass found the config files
@@ -40,6 +41,7 @@ def paths_used_by(code: JobCode, archives: Sequence[bytes]) -> PathUses:
 
 
 def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, settings: Mapping[str, str]) -> None:
+    uses.leaves_project = False  # each instance starts in its own folder
     variables = {name: _with_defaults(text, code.job) for name, text in env_of(code.job, instance).items()}
     environment = {**settings, **variables}
     config = {key: _with_defaults(text, code.job) for key, text in instance.config.items()}

@@ -26,6 +26,8 @@ _KEEPS_PATH: Final = frozenset(
 _BUILDS_PATH: Final = frozenset({"Path", "PurePath", "join", "joinpath", "dirname", "with_name", *_KEEPS_PATH})
 _LISTS: Final = frozenset({"listdir", "scandir", "walk", "iterdir"})
 _TAKES_PATHS: Final = frozenset({"open", "exists", "isdir", "isfile"})
+_TESTS: Final = frozenset({"exists", "isfile", "is_file"})
+_OPENS: Final = re.compile(r"open|(?:read|load)\w*")
 _WRITES_LAST: Final = re.compile(r"copy\w*|move|rename|replace|symlink|urlretrieve|download\w*")
 _WRITES: Final = re.compile(r"touch|symlink_to|basicConfig|(?:write|save|dump|to_|export)\w*|\w+(?:Handler|Writer)")
 _IGNORES_PATHS: Final = re.compile(
@@ -37,25 +39,34 @@ _IGNORES_PATHS: Final = re.compile(
 def add_python_paths(uses: PathUses, statements: Iterable[ast.stmt], environment: Mapping[str, str]) -> None:
     """Record the paths in the statements of all modules that a job runs."""
     code = _Code(statements, environment)
-    for scope, call in code.calls:
+    folders = [path for scope, call in code.calls if _name_of(call.func) == "chdir" for path in code.paths(scope, call)]
+    unpacks = any(_name_of(call.func) in ("extractall", "unpack_archive") for _scope, call in code.calls)
+    uses.leaves_project |= unpacks or not all(map(is_relative, folders))  # the order of the calls is not known
+    uses.add(folders, Use.ENTERS)
+    for scope, call in sorted(code.calls, key=lambda found: _writes_after_loading(found[1])):
         if (name := _name_of(call.func)) not in code.functions and name not in _BUILDS_PATH:
             _add_call(uses, code, scope, call)
 
 
+def _writes_after_loading(call: ast.Call) -> tuple[bool, int]:
+    """Return a guess of when a call runs. A script tests for its state first, wherever it defines that function."""
+    return _name_of(call.func) not in _TESTS, call.lineno
+
+
 def _add_call(uses: PathUses, code: _Code, scope: str, call: ast.Call) -> None:
     name = _name_of(call.func)
-    if _IGNORES_PATHS.fullmatch(name):
+    if name in ("remove", "unlink"):
+        uses.replace(code.paths(scope, call), is_removal=True)
+    if _IGNORES_PATHS.fullmatch(name) or name == "chdir":
         return
     owner = code.owner(scope, call)
     arguments = [code.values(scope, node) for node in (*call.args, *(keyword.value for keyword in call.keywords))]
     paths = [path for values in (owner, *arguments) for path in values]
-    if name in ("extractall", "unpack_archive"):
-        uses.leaves_project = True
-    elif _runs_a_shell(call):
+    if _runs_a_shell(call):
+        was_away = uses.leaves_project
         for command in arguments[0]:
             add_shell_paths(uses, command, {})
-    elif name == "chdir":
-        uses.leaves_project |= not all(map(is_relative, paths))
+        uses.leaves_project = was_away
     elif name in ("glob", "iglob", "rglob"):
         root = [code.values(scope, keyword.value) for keyword in call.keywords if keyword.arg == "root_dir"]
         uses.add(_joined([*filter(None, [owner, *root]), *[("**",)] * (name == "rglob"), *arguments[:1]], "/"))
@@ -68,8 +79,14 @@ def _add_call(uses: PathUses, code: _Code, scope: str, call: ast.Call) -> None:
         uses.add((path for values in arguments[-1:] for path in values), Use.WRITES)
     elif _WRITES.fullmatch(name) or any(re.fullmatch(r"[wax][bt+]*", mode) for mode in paths):
         uses.add(paths, Use.WRITES)
+        if any(re.fullmatch(r"a[bt+]*", mode) for mode in paths):
+            uses.need_earlier(paths)
+        else:
+            uses.replace(paths)
     else:
         uses.add(path for path in paths if name in _TAKES_PATHS or looks_like_path(path))
+        if name in _TESTS or _OPENS.fullmatch(name):
+            uses.need_earlier(paths)
 
 
 def _runs_a_shell(call: ast.Call) -> bool:
@@ -128,6 +145,10 @@ class _Code:
         if not isinstance(call.func, ast.Attribute) or _name_of(call.func.value) in ("os", "path", "glob", "pathlib"):
             return ()
         return self.values(scope, call.func.value)
+
+    def paths(self, scope: str, call: ast.Call) -> _Values:
+        """Return the values of a call's object and positional arguments."""
+        return (*self.owner(scope, call), *(value for node in call.args for value in self.values(scope, node)))
 
     def values(self, scope: str, node: ast.expr) -> _Values:
         """Return the texts and paths that an expression can have. A `Path` starts with `./`, to look like one."""

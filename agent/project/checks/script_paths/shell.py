@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import dropwhile
 from typing import Final
 
 from agent.jobspec.shell.parser import parse
-from agent.jobspec.shell.syntax import Command, Node, Substitution, Word, children
+from agent.jobspec.shell.syntax import Command, Node, Subshell, Substitution, Word, children
 from agent.project.checks.script_paths.uses import UNKNOWN, PathUses, Use, is_relative, looks_like_path
 
 _OWN_FOLDER: Final = re.compile(r"\$\{(?:0|BASH_SOURCE[^%}]*)%/\*\}|\$\{?PWD\b\}?|\$\{?JOB_DIR\}?/in\b")
@@ -19,40 +19,92 @@ _WORD_MAX: Final = 1024
 
 _PRINTS_OWN_FOLDER: Final = frozenset({"dirname", "cd", "pwd", "realpath", "readlink"})
 _BEFORE_PROGRAM: Final = frozenset({"exec", "time", "export", "local", "readonly", "declare", "env"})
-_IGNORES_PATHS: Final = frozenset({"echo", "printf", "rm", "git", "case"})
+_IGNORES_PATHS: Final = frozenset({"echo", "printf", "git", "case"})
 _WRITES_ALL: Final = frozenset({"touch", "tee"})
 _WRITES_LAST: Final = frozenset({"cp", "mv", "ln", "rsync", "scp"})
 _LISTS: Final = frozenset({"find", "ls"})
 _TAKES_PATHS: Final = frozenset({"cat", "[", "[[", "test"})
+_OPENS_FILES: Final = (
+    frozenset({"grep", "head", "tail", "wc", "sort", "comm", "diff", "cmp", "jq", ".", "source"}) | _TAKES_PATHS
+)
+_ARCHIVES: Final = (".zip", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".zst")
 _UNPACKS: Final = re.compile(r"unzip |git (?:clone|init) |tar (?:-?\w*x|--extract)")
 
 
 def add_shell_paths(uses: PathUses, script: str, environment: Mapping[str, str]) -> dict[str, str]:
     """Record the paths in a script, and return its variables."""
-    variables = dict(environment)
-    for command in _commands(parse(script).body):
+    reader = _Script(uses, dict(environment))
+    reader.add(parse(script).body)
+    return reader.variables
+
+
+class _Script:
+    """Follows a script's commands in the order in which they run."""
+
+    def __init__(self, uses: PathUses, variables: dict[str, str]) -> None:
+        self.variables = variables
+        self._uses = uses
+        self._has_unpacked = False
+        self._was_away: list[bool] = []  # before each change of the folder
+
+    def add(self, node: Node) -> None:
+        if isinstance(node, Subshell):
+            self._add_subshell(node.body)
+        elif isinstance(node, Command):
+            for substitution in node.substitutions:
+                if not _prints_own_folder(substitution):
+                    self._add_subshell(substitution.body)
+            self._add_command(node)
+        else:
+            for child in children(node):
+                self.add(child)
+
+    def _add_subshell(self, body: Node) -> None:
+        was_away = self._uses.leaves_project
+        self.add(body)
+        self._uses.leaves_project = was_away or self._has_unpacked
+
+    def _add_command(self, command: Command) -> None:
+        uses = self._uses
+        words = [_value(word, self.variables) for word in (*command.assignments, *command.words)]
         for redirection in command.redirections:
-            if redirection.reads_file or redirection.writes_file:
-                uses.add([_value(redirection.target, variables)], Use.READS if redirection.reads_file else Use.WRITES)
-        words = [_value(word, variables) for word in (*command.assignments, *command.words)]
+            target = [_value(redirection.target, self.variables)]
+            if redirection.reads_file:
+                uses.add(target)
+                uses.need_earlier(target)
+            elif redirection.writes_file:
+                _add_output(uses, target, appends=redirection.operator.endswith(">>"))
         while words and (words[0] in _BEFORE_PROGRAM or "=" in words[0]):
             if assignment := _ASSIGNMENT.fullmatch(words.pop(0)):
-                variables[assignment[1]] = assignment[2]
-        if words := _without_output_options(uses, words):
-            _add_command(uses, words[0], words[1:])
-    return variables
+                self.variables[assignment[1]] = assignment[2]
+        if not (words := _without_output_options(uses, words)):
+            return
+        if _UNPACKS.match(" ".join(words)):
+            uses.add(word for word in words[1:] if word.endswith(_ARCHIVES))
+            uses.leaves_project = self._has_unpacked = True
+        elif words[0] in ("cd", "pushd", "popd"):
+            self._change_folder(words[0], words[1:])
+        else:
+            _add_program(uses, words[0], words[1:])
+
+    def _change_folder(self, program: str, arguments: Sequence[str]) -> None:
+        uses = self._uses
+        if program == "popd" or "-" in arguments:
+            uses.leaves_project = (self._was_away.pop() if self._was_away else True) or self._has_unpacked
+            return
+        folders = [word for word in arguments if not word.startswith("-")]
+        self._was_away.append(uses.leaves_project)
+        uses.add(folders)
+        uses.add(folders, Use.ENTERS)
+        uses.leaves_project |= not (folders and all(map(is_relative, folders)))
 
 
-def _commands(node: Node) -> Iterator[Command]:
-    """Yield the commands in the order in which they run, except for those that only find the script's folder."""
-    if not isinstance(node, Command):
-        for child in children(node):
-            yield from _commands(child)
-        return
-    for substitution in node.substitutions:
-        if not _prints_own_folder(substitution):
-            yield from _commands(substitution.body)
-    yield node
+def _add_output(uses: PathUses, paths: Sequence[str], *, appends: bool = False) -> None:
+    uses.add(paths, Use.WRITES)
+    if appends:
+        uses.need_earlier(paths)
+    else:
+        uses.replace(paths)
 
 
 def _prints_own_folder(substitution: Substitution) -> bool:
@@ -83,29 +135,28 @@ def _without_output_options(uses: PathUses, words: Sequence[str]) -> list[str]:
     others = []
     for word in split:
         if _OUTPUT_OPTION.fullmatch(word):
-            uses.add([next(split, "")], Use.WRITES)
+            _add_output(uses, [next(split, "")])
         else:
             others.append(word)
     return others
 
 
-def _add_command(uses: PathUses, program: str, arguments: Sequence[str]) -> None:
+def _add_program(uses: PathUses, program: str, arguments: Sequence[str]) -> None:
     operands = [word for word in arguments if not word.startswith("-")]
-    if _UNPACKS.match(" ".join([program, *arguments])):
-        uses.leaves_project = True
-    elif program in ("cd", "pushd"):
-        uses.leaves_project |= not all(map(is_relative, operands))
-        uses.add(operands)
+    if program in _OPENS_FILES:
+        uses.need_earlier(operands)
+    if program == "rm":
+        uses.replace(operands, is_removal=True)
     elif program in (".", "source"):
         uses.add(operands)
         uses.add(operands[:1], Use.SOURCES)
     elif program == "mkdir":
         uses.add(operands, Use.MAKES_FOLDER)
     elif program in _WRITES_ALL:
-        uses.add(operands, Use.WRITES)
+        _add_output(uses, operands, appends=program == "touch" or "-a" in arguments)
     elif program in _WRITES_LAST:
         uses.add(operands[:-1])
-        uses.add(operands[-1:], Use.WRITES)
+        _add_output(uses, operands[-1:])
     elif program in _LISTS:
         uses.add(path if looks_like_path(path) else f"{path}/*" for path in operands[:1])
     elif program not in _IGNORES_PATHS:

@@ -10,8 +10,10 @@ from enum import Enum, auto
 from fnmatch import fnmatchcase
 from typing import Final
 
+from agent.project.project_tree import WILDCARD
+
 UNKNOWN: Final = "\0"  # in a path: a part that is computed at run time
-_WILDCARD: Final = re.compile(r"[*?[]")
+_COMPUTED: Final = re.compile(f"{UNKNOWN}+")
 _LETTER: Final = re.compile(r"\w")
 _CLIMBING: Final = re.compile(r"^(\.\.(/|$))+")
 
@@ -22,6 +24,7 @@ class Use(Enum):
     READS = auto()  # or passes it to anything that is not known to write it
     SOURCES = auto()  # as well as reading it
     WRITES = auto()  # the path, or anything below it
+    ENTERS = auto()  # makes it the working directory
     MAKES_FOLDER = auto()
 
 
@@ -31,23 +34,47 @@ class PathUses:
 
     Attributes:
         folders: those that contain the scripts.
-        leaves_project: a script changes to another folder, or unpacks files whose names it does not mention.
+        leaves_project: a script has changed to another folder, or unpacked files whose names it does not mention. From
+            then on, a relative path says nothing about the project.
+        earlier: the paths whose earlier content, or absence, matters to the script that names them first.
     """
 
     patterns: dict[Use, set[str]] = field(default_factory=lambda: {use: set() for use in Use})
     folders: set[str] = field(default_factory=set)
     leaves_project: bool = False
+    earlier: set[str] = field(default_factory=set)
+    _replaced: set[str] = field(default_factory=set)
 
     def add(self, paths: Iterable[str], use: Use = Use.READS) -> None:
         """Record the paths that are known to be relative."""
-        self.patterns[use].update(filter(None, map(_pattern, filter(is_relative, paths))))
+        if not self.leaves_project or use is Use.WRITES:
+            self.patterns[use].update(_patterns(paths))
+
+    def need_earlier(self, paths: Iterable[str]) -> None:
+        """Record that a script opens, tests or appends to some files, which it may have replaced before."""
+        if not self.leaves_project:
+            self.earlier |= _patterns(paths) - self._replaced
+
+    def replace(self, paths: Iterable[str], *, is_removal: bool = False) -> None:
+        """Record that a script discards the content of some files. One that removes a file only tests it for that."""
+        patterns = _patterns(paths)
+        self._replaced |= patterns
+        if is_removal:
+            self.earlier -= patterns
 
     def inputs(self) -> list[str]:
         """Return the paths that must exist before the scripts start."""
-        if self.leaves_project:
-            return []
         made, written = _Tree(self.patterns[Use.MAKES_FOLDER]), _Tree(self.patterns[Use.WRITES])
         return [path for path in self.patterns[Use.READS] if not made.contains(path) and not written.overlaps(path)]
+
+    def updated(self) -> set[str]:
+        """Return the paths that the scripts write, and whose earlier content they read."""
+        return self.earlier & self.patterns[Use.READS] & self.patterns[Use.WRITES]
+
+    def only_written(self) -> list[str]:
+        """Return the paths that the scripts write, and never read."""
+        read = _Tree(self.patterns[Use.READS] - self.patterns[Use.ENTERS])
+        return sorted(path for path in self.patterns[Use.WRITES] if not read.overlaps(path))
 
 
 class _Tree:
@@ -60,7 +87,7 @@ class _Tree:
         for pattern in patterns:
             node = self
             for name in pattern.split("/"):
-                if _WILDCARD.search(name):
+                if WILDCARD.search(name):
                     node.wildcards.add(name)
                 node = node.children.setdefault(name, _Tree())
             node.ends_pattern = True
@@ -84,7 +111,7 @@ class _Tree:
         return bool(nodes)
 
     def matching(self, name: str) -> list[_Tree]:
-        if _WILDCARD.search(name):
+        if WILDCARD.search(name):
             names = [one for one in self.children if fnmatchcase(one, name) or fnmatchcase(name, one)]
         else:  # it is never used as a pattern, because compiling one is slow
             names = [name, *(one for one in self.wildcards if fnmatchcase(name, one))]
@@ -101,6 +128,10 @@ def looks_like_path(text: str) -> bool:
     return "/" in text or "." in text
 
 
+def _patterns(paths: Iterable[str]) -> set[str]:
+    return set(filter(None, map(_pattern, filter(is_relative, paths))))
+
+
 def _pattern(path: str) -> str:
-    pattern = _CLIMBING.sub("", posixpath.normpath(path.replace(UNKNOWN, "*")))
+    pattern = _CLIMBING.sub("", posixpath.normpath(_COMPUTED.sub("*", path)))
     return pattern if _LETTER.search(pattern) and "\n" not in pattern else ""

@@ -67,7 +67,7 @@ def preview_of(namespace: str, file: JobFile, checked: CheckedFile) -> bytes:
     assets = {LISTING: file.assets[LISTING]} if LISTING in file.assets else {}
     if checked.parsed.job is not None and checked.parsed.job.partitions:
         assets = dict(file.assets)
-    spec_only = replace(file, assets=assets, files={}, archives={})
+    spec_only = replace(file, assets=assets, files={}, archives={}, ignored=())
     warnings = [as_forecast(problem) for problem in checked.problems]
     return msgspec.msgpack.encode(Preview(namespace, spec_only, checked.resources, warnings))
 
