@@ -57,6 +57,7 @@ class JobOnDisk:
         parents: (path, text) of the `this.yaml` files above it, nearest first.
         executable: the assets with an execute bit.
         names: returns the names of the jobs in its project.
+        modules: the entries of `files` that prime has chosen for its functions, if its author has listed none.
     """
 
     path: str
@@ -65,6 +66,7 @@ class JobOnDisk:
     parents: _Parents
     executable: frozenset[str] = frozenset()
     names: Callable[[], Collection[str]] = field(default=tuple, repr=False, compare=False)
+    modules: tuple[str, ...] = ()
 
     @cached_property
     def parsed(self) -> ParsedJob:
@@ -72,6 +74,13 @@ class JobOnDisk:
         from agent.jobspec.files.job import parse_job
 
         return parse_job(self.text, self.path, self.parents, self.names)
+
+    @property
+    def lists_files(self) -> bool:
+        """Whether an author has set its `files`, if only to an empty list."""
+        spec = self.parsed.draft
+        has_only_modules = spec is not None and spec.files and set(spec.files) == set(self.modules)
+        return "files" in self.parsed.positions and not has_only_modules
 
     @property
     def matches(self) -> tuple[str, ...]:
@@ -495,7 +504,12 @@ class Folder(Reader):
         self, defined: Iterable[jobs_files.Defined], parents: _Parents
     ) -> list[tuple[JobOnDisk, jobs_files.Defined]]:
         """Return jobs that keywords define, each with its file, and let other jobs inherit their windows."""
-        jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in defined]
+        jobs = []
+        for job in defined:
+            modules = () if job.lists_files else job.files
+            jobs.append(
+                (JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names, modules=modules), job)
+            )
         self.followers.add(jobs)
         return jobs
 

@@ -67,12 +67,17 @@ def _with_key(job: FolderJob, key: str, values: list[str]) -> FolderJob:
 
 def _needs_project(folder: Folder, job: FolderJob, spec: JobSpec, checkout: Checkout) -> bool:
     """Return whether a job without `files` reads a path that the whole project would bring."""
-    if KEY in job.file.parsed.positions or is_allowed(spec, Check.UNSENT_FILE):
+    if job.file.lists_files or is_allowed(spec, Check.UNSENT_FILE):
         return False
     first_versions = (path for path in checkout.uses.updated() if covers(spec.keep or (), path))
-    if checkout.lacking([*checkout.uses.inputs(), *first_versions], [Fate.SENT]):
-        return True
-    return bool(_local_copies(folder, job, checkout))
+    lacking = checkout.lacking([*checkout.uses.inputs(), *first_versions], [Fate.SENT])
+    return bool(lacking or _local_copies(folder, job, checkout)) and _covers_modules(folder, job)
+
+
+def _covers_modules(folder: Folder, job: FolderJob) -> bool:
+    """Return whether the whole project has all modules of a job's functions. Git may ignore a generated one."""
+    archives = folder.packer.pack(job.file.path, job.file.modules)[0].values()
+    return all(folder.packer.fate(path, folder=False) is Fate.SENT for one in archives for path in one.listing.files)
 
 
 def _local_copies(folder: Folder, job: FolderJob, checkout: Checkout) -> set[str]:

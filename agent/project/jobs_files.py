@@ -54,6 +54,7 @@ class Defined:
         modules: those of its functions.
         found: the data files and folders that the import of these modules has read.
         has_run: whether its tasks may read their window.
+        lists_files: False if prime has chosen all its `files`, for its functions.
     """
 
     path: str
@@ -66,6 +67,7 @@ class Defined:
     files: tuple[str, ...] = ()
     found: tuple[str, ...] = ()
     has_run: bool = True
+    lists_files: bool = True
 
     @property
     def is_python(self) -> bool:
@@ -470,7 +472,7 @@ def _with_local_packages(
         configs = [task.config for task in merged.steps or (merged.task,)]
     if packages.requirements not in map(_installed, configs):
         return job
-    sent = [entry for entry in entries(job) if not entry.startswith(".")]
+    sent = [entry for entry in entries(job) if entry == "." or not entry.startswith(".")]
     missing = [path for path in packages.local if not any(map(Path(path, MANIFEST).is_relative_to, sent))]
     partly_inherited = {str(above) for entry in sent if entry not in job.files for above in Path(entry).parents}
     missing = [path for path in missing if path not in partly_inherited]  # adding these would be an overlap
@@ -504,9 +506,10 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
             config["REQUIREMENTS"] = packages.requirements
         assets |= packages.texts if packages.are_assets else {}
         needed = [*needed, *(() if packages.are_assets else packages.texts)]
+    lists_files = "files" in spec
     own = spec.get("files", [])
     own = [*map(str, own)] if isinstance(own, list) else [str(own)]
-    covering = [entry for entry in own if not entry.startswith(".")]
+    covering = [entry for entry in own if entry == "." or not entry.startswith(".")]
     files = [*own, *(path for path in needed if not any(map(Path(path).is_relative_to, covering)))]
     if files:
         spec["files"] = files
@@ -522,4 +525,5 @@ def _defined(file: str, job: dict[str, Any], packages: Packages) -> Defined:
         files=tuple(files),
         found=tuple(job["found"]),
         has_run=job["has_run"],
+        lists_files=lists_files,
     )

@@ -99,6 +99,21 @@ def functions(project: Project) -> Project:
     return project
 
 
+def test_a_script_gets_its_checkout_with_the_ignored_files_that_it_reads(project: Project) -> None:
+    script = (
+        "cat data/*.csv a.txt > $OUT/read; [ data/a.csv -nt lib.sh ] || [ data/a.csv -ot lib.sh ] || ls -F > $OUT/ls"
+    )
+    project.add(shell_job("load", f"{script}; date >> logs/load.log") | {"jobs/load/assets/a.txt": "of the job"})
+    project.add({".gitignore": "*.csv\n*.key\nlogs/\n", "data/a.csv": "1\n", "a.key": "", "logs/load.log": "old"})
+    project.add({"a.txt": "of the project", "lib.sh": ""})
+    (project.root / "outbox").mkdir()
+    done = project.run("load")
+    assert (done.code, "warning" in done.err + done.out) == (0, False), done.err
+    assert project.written()["read"] == "1\nof the job"
+    assert project.written()["ls"].split() == ["a.txt", "data/", "jobs/", "lib.sh", "logs/", "optimus.yaml", "outbox/"]
+    assert [path.name for path in (project.root / ".prime").rglob("load.log")] == ["load.log"]
+
+
 def test_a_job_with_steps_runs_without_a_cluster_and_leaves_nothing(functions: Project, tmp_path: Path) -> None:
     functions.add({"jobs/broken/job.yaml": "version: 3\nname: broken\n", "jobs/broken_jobs.py": UNIMPORTABLE})
     done = functions.run("total", "--param", "factor=21")

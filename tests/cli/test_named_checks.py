@@ -48,6 +48,6 @@ def test_a_serious_check_rejects_a_job_until_it_is_allowed(ask, folder, keys, ch
 
 def test_plan_and_apply_report_a_script_that_is_not_sent(ask, folder):
     (folder / "export.py").write_text("print(1)\n")
-    path = write_job(folder, task={"name": "shell", "config": {"SCRIPT": "python3 export.py"}})
+    path = write_job(folder, task={"name": "shell", "config": {"SCRIPT": "python3 export.py"}}, files=[])
     for command in ("plan", "apply"):
         assert "[allow: unsent_file]" in ask("job", command, path).err

@@ -81,7 +81,7 @@ DOUBTFUL = {
         "cannot parse", {"load": {"cron": "@daily", "start": "2099-01-01", "partitions": ["eu"], "task": UNPARSED}}
     ),
     "a plugin's input": Case("main.py", {"load": {"task": {"name": "python"}}}),
-    "an unsent file": Case("unsent_file", {"load": {"run": "sh load.sh"}}, {"load.sh": "true\n"}),
+    "an unsent file": Case("unsent_file", {"load": {"run": "sh load.sh", "files": []}}, {"load.sh": "true\n"}),
     "an unsent .env": Case(
         "unsent_dotenv", {"load": {"run": ". ./.env; load $URL", "files": ["a.txt"]}}, {"a.txt": "", ".env": "URL=a\n"}
     ),

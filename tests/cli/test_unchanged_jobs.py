@@ -361,14 +361,14 @@ async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch
 @pytest.mark.parametrize(
     "files",
     [
-        {"m/load/job.yaml": SHELL_JOB.format("ls data")},
-        {"m/load/job.yaml": SHELL_JOB.format("./load.sh"), "m/load/assets/load.sh": "ls data"},
+        {"m/load/job.yaml": SHELL_JOB.format("ls data") + "files: []"},
+        {"m/load/job.yaml": SHELL_JOB.format("./load.sh") + "files: []", "m/load/assets/load.sh": "ls data"},
         {"m/load/job.yaml": SHELL_JOB.format("./load.sh") + "files: [load.sh]", "load.sh": "ls data"},
     ],
     ids=["script", "asset", "files"],
 )
 @in_loop
-async def test_an_unchanged_job_is_warned_about_data_that_was_added_to_its_project(
+async def test_an_unchanged_job_is_rejected_for_data_that_was_added_to_its_project(
     files: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with shop(tmp_path, monkeypatch) as made:
@@ -377,3 +377,50 @@ async def test_an_unchanged_job_is_warned_about_data_that_was_added_to_its_proje
         write(made.root, {"data/a.csv": "1\n"})
         after, stored = await made.apply()
         assert (["unsent_file" in done.err for done in (before, after)], stored) == ([False, True], set())
+
+
+@in_loop
+async def test_an_unchanged_job_gets_the_project_once_that_has_its_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with shop(tmp_path, monkeypatch) as made:
+        write(made.root, {"m/load/job.yaml": SHELL_JOB.format("ls data >> load.log")})
+        assert [(await made.apply())[1] for _ in range(2)] == [{"load"}, set()]
+        write(made.root, {"data/a.csv": "1\n"})
+        assert "(project)" in (await made.ask("job", "plan")).out
+        assert [(await made.apply())[1] for _ in range(2)] == [{"load"}, set()]
+
+
+@pytest.mark.parametrize(("line", "is_kept"), [("key.json", False), ("!key.json", True)])
+@in_loop
+async def test_an_applied_file_is_not_dropped_merely_because_git_ignores_it(
+    line: str, is_kept: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with shop(tmp_path, monkeypatch) as made:
+        write(made.root, {"m/load/job.yaml": SHELL_JOB.format("make") + "files: [.]", "key.json": "{}"})
+        await made.apply()
+        write(made.root, {".gitignore": "key.json\n.idea/\n", ".idea/workspace.xml": ""})
+        plan = await made.ask("job", "plan")
+        refused, stored = await made.apply()
+        assert (["key.json" in done.err and ".idea" not in done.err for done in (plan, refused)], stored) == (
+            [True, True],
+            set(),
+        )
+        write(made.root, {".primeignore": line})
+        assert (await made.apply())[1] == {"load"}
+        assert ("key.json" in json.dumps(await made.agent.ok("GET", f"{P}/jobs/load/code"))) == is_kept
+
+
+@in_loop
+async def test_files_keep_their_time_until_one_of_them_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with shop(tmp_path, monkeypatch) as made:
+        times = []
+        for path, old, new in (
+            ("m/side/job.yaml", "big", "big"),
+            ("m/side/job.yaml", "few", "many"),
+            ("lib/a.py", "1", "2"),
+        ):
+            await made.edit(path, old, new)
+            await made.apply("--force")
+            times.append((await made.agent.service.catalog.job_blob(made.table.rows.jobs["p"]["side"])).files_ms)
+        assert times[0] == times[1] < times[2]

@@ -117,11 +117,13 @@ INVALID = {
     "other content": handmade(["a", 1, False, SHA_OF_X], content=b"y"),
     "less content": handmade(["a", 2, False, SHA_OF_X], content=b"x"),
     "more content": handmade(["a", 1, False, SHA_OF_X], content=b"x" + bytes(2 * PIECE_BYTES)),
+    "a folder with content": handmade(["a/", 1, False, SHA_OF_X], content=b"x"),
+    "file and empty folder": handmade("a", "a/"),
     "twice": handmade("a", "b", "a"),
     "file and folder": handmade("a", "a/b"),
     **{
         repr(path[:9]): handmade(path)
-        for path in ("../a", "a/../b", "/a", "a//b", "./a", "a/", "", "a\0", "a\n", "x" * 256)
+        for path in ("../a", "a/../b", "/a", "a//b", "./a", "a//", "../", "/", "", "a\0", "a\n", "x" * 256)
     },
 }
 
@@ -131,6 +133,30 @@ def test_an_archive_that_pack_cannot_have_made_is_refused(name: str) -> None:
     with pytest.raises(ArchiveError) as refused:
         Unpacker.of(INVALID[name]).check()
     assert refused.type is ArchiveError
+
+
+def test_an_empty_folder_is_part_of_an_entry_and_of_its_changes() -> None:
+    listing = Unpacker.of(pack({}, (), ["lib/out", "lib/out-old/a"])[0]).check()
+    assert (listing.files, listing.folders) == ({}, {"lib", "lib/out", "lib/out-old", "lib/out-old/a"})
+    assert list(files_problems({"lib": listing}, ())) == []
+    assert list(files_problems({"lib/out": listing}, ())) != []
+    changes = changed_files([listing], [pack({}, (), ["lib/out"])[1]])
+    assert [(change.kind, change.path) for change in changes] == [("removed", "lib/out-old/a/")]
+
+
+def test_the_implied_project_stands_for_all_other_entries() -> None:
+    text = "{version: 3, name: a, owner: me, run: date, files: [jobs/jobs.py]}"
+    job = parse_job(text, "job.yaml", [("job.yaml", "files: ['(project)']")]).job
+    assert job is not None
+    assert job.files == ("(project)",)
+
+
+def test_assets_replace_the_files_of_the_whole_project() -> None:
+    listing = pack(dict.fromkeys(["a", "b", "c/d/e", "cd", "f/g"], b""))[1]
+    assets = ["./a", "b/x", "c", "f/h"]
+    assert listing.replaced_by(assets) == {"a", "b", "c", "c/d", "c/d/e"}
+    assert listing.replaced_by(["z"]) == set()
+    assert [len(list(files_problems({entry: listing}, assets))) for entry in (".", "(project)", "./")] == [0, 0, 3]
 
 
 def test_limits_are_checked_before_any_content_is_unpacked() -> None:

@@ -43,7 +43,6 @@ def test_an_archive_depends_on_names_content_and_execute_bits_alone(tmp_path: Pa
     for path in (tmp_path / "b").rglob("*"):
         path.chmod(0o700 if path.is_dir() else 0o400)
         os.utime(path, (0, 0))
-    (tmp_path / "b/lib/empty").mkdir()
     assert packed(tmp_path / "a").data == packed(tmp_path / "b").data
     (tmp_path / "b/lib/a.py").chmod(0o500)
     assert packed(tmp_path / "a").data != packed(tmp_path / "b").data

@@ -1,4 +1,4 @@
-"""A script that depends on a `.env` file, which is never uploaded, gets a warning without the file's values."""
+"""A script that depends on a `.env` file, which is never uploaded, is rejected without the file's values."""
 
 from __future__ import annotations
 

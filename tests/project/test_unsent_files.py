@@ -1,4 +1,4 @@
-"""A job that uses a script or data from its checkout gets a warning if its `files` do not include it."""
+"""A job that uses a script or data from its checkout is rejected if its runs would lack them."""
 
 from __future__ import annotations
 
@@ -17,24 +17,25 @@ RUN = "python3 scripts/export.py --full"
 @pytest.mark.parametrize(
     ("job", "is_warned"),
     [
-        pytest.param({"run": RUN}, True, id="no files"),
+        pytest.param({"run": RUN}, False, id="it gets the project"),
+        pytest.param({"run": RUN, "files": []}, True, id="no files"),
         pytest.param({"run": RUN, "files": ["notes.txt"]}, True, id="other files"),
-        pytest.param({"run": "date && ZONE=eu ./scripts/export.py"}, True, id="as a command"),
-        pytest.param({"steps": {"export": {"run": RUN}}}, True, id="in a step"),
+        pytest.param({"run": "date && ZONE=eu ./scripts/export.py", "files": []}, True, id="as a command"),
+        pytest.param({"steps": {"export": {"run": RUN}}, "files": []}, True, id="in a step"),
         pytest.param({"run": RUN, "files": ["scripts"]}, False, id="sent"),
         pytest.param({"run": RUN, "files": ["."]}, False, id="the whole project"),
-        pytest.param({"run": f"cd /srv/shop && {RUN}"}, False, id="in another folder"),
-        pytest.param({"run": f"git clone /srv/shop . && {RUN}"}, False, id="cloned"),
-        pytest.param({"run": "echo scripts/export.py"}, False, id="only mentioned"),
+        pytest.param({"run": f"cd /srv/shop && {RUN}", "files": []}, False, id="in another folder"),
+        pytest.param({"run": f"git clone /srv/shop . && {RUN}", "files": []}, False, id="cloned"),
+        pytest.param({"run": "echo scripts/export.py", "files": []}, False, id="only mentioned"),
         pytest.param({"run": "python3 generated.py"}, False, id="not in the checkout"),
-        pytest.param({"run": RUN, "allow": ["unsent_file"]}, False, id="allowed"),
+        pytest.param({"run": RUN, "files": [], "allow": ["unsent_file"]}, False, id="allowed"),
     ],
 )
 def test_a_script_that_is_not_sent_is_reported(tmp_path, job, is_warned):
     project = f"project: shop\njobs:\n  export: {json.dumps(job)}\n"
     write(tmp_path, {"prime.yaml": project, "scripts/export.py": "print(1)\n", "notes.txt": "x"})
     problems = validate(load_folder(tmp_path)).problems
-    assert [(problem.check, problem.severity) for problem in problems] == [("unsent_file", "warning")] * is_warned
+    assert [(problem.check, problem.severity) for problem in problems] == [("unsent_file", "error")] * is_warned
 
 
 PROJECT = {
@@ -50,11 +51,12 @@ class Loader:
     def load(self):
         return os.listdir(self.folder)
 """
+SAVES = 'def save():\n    frame.to_csv("ids.txt")\n'
 INBOX = {"params": {"inbox": {"default": "data"}}}
 
 
 def unsent(folder, keys, script=""):
-    """Return the paths that the warning names, for a job that runs etl/load.py unless `keys` say otherwise."""
+    """Return the paths that the errors name, for a job that runs etl/load.py unless `keys` say otherwise."""
     job = ({} if "task" in keys else {"run": "python3 etl/load.py"}) | {"files": ["etl/load.py"]} | keys
     project = f"project: shop\njobs:\n  load: {json.dumps(job)}\n"
     write(folder, {"prime.yaml": project, "etl/load.py": script, **PROJECT})
@@ -62,9 +64,9 @@ def unsent(folder, keys, script=""):
 
 
 def named_in(problems):
-    assert all(problem.severity == "warning" for problem in problems), problems
+    assert all(problem.severity == "warning" or problem.check == "unsent_file" for problem in problems), problems
     messages = [problem.message for problem in problems if problem.check == "unsent_file"]
-    return "".join(message.removeprefix("the job uses ").partition(", but")[0] for message in messages)
+    return "".join(message.removeprefix("the job ").removeprefix("uses ").partition(", but")[0] for message in messages)
 
 
 @pytest.mark.parametrize(
@@ -113,6 +115,11 @@ def named_in(problems):
         ('OUT = Path("out")\nif not OUT.exists():\n    OUT.mkdir()\n(OUT / "old.csv").write_text("")', ""),
         ('def keep(path):\n    frame.to_csv(path)\nkeep("report.csv")', ""),
         ('logging.basicConfig(filename="ids.txt")', ""),
+        ('seen = open("ids.txt").read()\nopen("ids.txt", "w").write(seen)', "keeps data in ids.txt"),
+        (SAVES + 'if os.path.exists("ids.txt"):\n    load("ids.txt")\nsave()', "keeps data in ids.txt"),
+        (SAVES + 'save()\npd.read_csv("ids.txt")', ""),
+        (SAVES + 'if os.path.exists("ids.txt"):\n    os.remove("ids.txt")\nsave()', ""),
+        ('os.chdir("data")\nopen("a.csv")', "data/a.csv"),
         ('a = b + "/x"\nb = a + a\nos.listdir(a)', ""),
     ],
 )
@@ -137,6 +144,17 @@ def test_the_inputs_of_a_python_script_are_reported(tmp_path, script, missing):
         ("echo could not find data/a.csv # or ids.txt", ""),
         ("cat <<END\nids.txt\nEND\ndate", ""),
         ("dbt test", ""),
+        ("grep -q 7 ids.txt || echo 7 >> ids.txt", "keeps data in ids.txt"),
+        ("echo 7 >> ids.txt\nload ids.txt", "keeps data in ids.txt"),
+        ("sort -u ids.txt > sorted\nmv sorted ids.txt", "keeps data in ids.txt"),
+        ("echo 7 >> ids.txt", ""),
+        (": > ids.txt\necho 7 >> ids.txt\ncat ids.txt", ""),
+        ("if [ -f ids.txt ]; then rm ids.txt; fi\necho 7 >> ids.txt\ncat ids.txt", ""),
+        ("cd etl\ncat settings.json", "etl/settings.json"),
+        ("cat app.ini\ncd /srv\ncat ids.txt", "app.ini"),
+        ("(cd /srv; cat ids.txt)\ncat app.ini", "app.ini"),
+        ("pushd /srv\ncat ids.txt\npopd\ncat app.ini", "app.ini"),
+        ("cd\ncat ids.txt", ""),
         ("find /srv/data -type f", ""),
         ("find . -name '*.csv' -delete", ""),
         ('ls "$HOME/data" "$JOB_DIR/out"', ""),
@@ -201,7 +219,9 @@ def test_a_folder_that_a_sourced_file_names_is_reported(tmp_path, config, missin
 
 def test_a_function_is_judged_by_its_own_code(tmp_path):
     jobs = f"import glob\nimport prime\n\n@prime.job\ndef load():\n    {GLOB}\n\n@prime.job\ndef other():\n    pass\n"
-    write(tmp_path, {"prime.yaml": "project: shop\n", "jobs/jobs.py": jobs, **PROJECT})
+    write(
+        tmp_path, {"prime.yaml": "project: shop\n", "this.yaml": "files: [app.ini]\n", "jobs/jobs.py": jobs, **PROJECT}
+    )
     assert named_in(validate(load_folder(tmp_path)).problems) == "data"
 
 

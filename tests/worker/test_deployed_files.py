@@ -45,6 +45,12 @@ def test_concurrent_attempts_all_find_the_complete_files(folder: Path) -> None:
     assert [path for path in FIRST if os.access(folder / path, os.X_OK)] == ["run.sh"]
 
 
+def test_files_get_the_time_of_their_apply_and_empty_folders_exist(folder: Path) -> None:
+    archive, _listing = pack({"run.sh": b""}, (), ["out/new"])
+    Workdir(folder, modified_ms=86_400_000).deploy({".": name_of(archive)}, lambda _digest: [archive])
+    assert ((folder / "run.sh").stat().st_mtime, (folder / "out/new").is_dir()) == (86_400, True)
+
+
 def test_later_attempts_keep_what_steps_changed(folder: Path) -> None:
     deploy(folder, FIRST)
     (folder / "data/rows.csv").write_text("new rows")

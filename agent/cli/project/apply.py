@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from agent.cli.common import count, listed, show_applied
 from agent.cli.families import applied_families
 from agent.cli.project.environment import refuse_other, show_unexpanded
+from agent.cli.project.older_agent import refuse_newer_files
 from agent.cli.project.positions import names_by_position
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
@@ -104,11 +105,8 @@ def _post(
 def _specs(client: api.Client, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
     """Return jobs for a request, with the paths that Git ignores, so that the agent can refuse to drop one of them."""
     specs = list(map(job_body, jobs))
+    refuse_newer_files(client, specs)
     if ignored := ignored_paths(specs):
-        if client.has_older_agent():
-            text = f"this agent is older than 0.31.0, and cannot check whether a job would lose {listed(ignored)}"
-            cure = "finish the upgrade first, or list each path in .primeignore"
-            raise Refused(HTTPStatus.CONFLICT, "feature_level", f"{text}, which Git ignores; {cure}")
         specs[0]["ignored"] = ignored
     return specs
 

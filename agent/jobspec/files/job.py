@@ -18,7 +18,7 @@ from msgspec import UNSET, UnsetType
 from agent import __version__
 from agent.jobspec.check_names import RETIRED, Check
 from agent.jobspec.errors import Position, Problem, Severity
-from agent.jobspec.file_entries import normal_entry
+from agent.jobspec.file_entries import IMPLIED_PROJECT, normal_entry
 from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.artifacts import read_artifacts
@@ -308,6 +308,8 @@ def _required_release(reader: Reader) -> str:
 
 def _files(reader: Reader) -> tuple[str, ...]:
     texts = reader.strings("files")
+    if IMPLIED_PROJECT in texts:  # it contains the modules that a function's job has as well
+        return (IMPLIED_PROJECT,)
     if len(texts) > ENTRIES_MAX:
         reader.problem("files", f"found {len(texts)} entries, but the limit is {ENTRIES_MAX}; list folders instead")
         return ()

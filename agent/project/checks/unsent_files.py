@@ -54,7 +54,7 @@ def _findings(folder: Folder, job: FolderJob, checkout: Checkout) -> Iterator[tu
     parsed = job.file.parsed
     assert parsed.job is not None
     entries = parsed.job.files or ()
-    has_no_files = KEY in parsed.positions and not entries
+    has_no_files = job.file.lists_files and not entries
     kept = () if has_no_files else (*(parsed.job.keep or ()), *folder.kept_paths(job.namespace))
     ignored = checkout.lacking(inputs, [Fate.IGNORED], kept).keys()
     state = {*checkout.lacking(updated, _UNDECIDED, kept), *(path for path in ignored if path.endswith(_DATABASES))}
@@ -66,7 +66,7 @@ def _findings(folder: Folder, job: FolderJob, checkout: Checkout) -> Iterator[tu
         )
         yield f"the job keeps data in {listed(sorted(state))}, but a run would start without it", hint
     missing = sorted(checkout.lacking(inputs, _UNDECIDED, kept).keys() - state)
-    is_project = KEY not in parsed.positions or any(folder.packer.is_project(job.file.path, one) for one in entries)
+    is_project = not job.file.lists_files or any(folder.packer.is_project(job.file.path, one) for one in entries)
     if missing and is_project and ignored >= set(missing):
         hint = f"to upload it, add {_inclusions(folder, missing)} to {IGNORE_FILE}; {_IF_PRIVATE}"
         yield f"the job uses {listed(missing)}, but a run does not get what Git ignores", hint

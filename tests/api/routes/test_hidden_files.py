@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.jobspec.file_archive import pack
+from agent.jobspec.file_entries import IMPLIED_PROJECT
 from tests.api.backfilling import daily, days
 from tests.api.harness import in_loop
 from tests.api.repairing import warehouse
@@ -18,7 +19,7 @@ LOAD = "/api/v1/projects/p/jobs/load"
 DBT = "name: dbt\nplugintype: task\nimage: none\nentrypoint: run\nexecutor: mock\n"
 
 
-def request(version: int, plugin: str = "container") -> dict[str, Any]:
+def request(version: int, plugin: str = "container", entry: str = ".") -> dict[str, Any]:
     """Return a job whose files have a version. Only dbt jobs have changed lines in their plans."""
     files = {
         ".env.production": f"TOKEN=sesame{version}",
@@ -26,8 +27,8 @@ def request(version: int, plugin: str = "container") -> dict[str, Any]:
         "model.sql": f"select 'shown{version}'",
     }
     archive = pack({name: text.encode() for name, text in files.items()}, set())[0]
-    spec = daily("load", files=["."], task={"name": plugin})
-    return {"specs": [{"path": "load/job.yaml", "yaml": json.dumps(spec), **sent({".": archive})}]}
+    spec = daily("load", files=[entry], task={"name": plugin})
+    return {"specs": [{"path": "load/job.yaml", "yaml": json.dumps(spec), **sent({entry: archive})}]}
 
 
 @in_loop
@@ -55,3 +56,16 @@ async def test_only_users_read_settings_and_code_with_passwords(tmp_path: Path) 
             texts = [json.dumps(diff) for diff in diffs]
             assert ["shown2" in text for text in texts] == [True] * 4
             assert ["sesame2" in text for text in texts] == [not is_hidden] * 4
+
+
+@in_loop
+async def test_only_users_read_the_files_that_a_job_got_without_listing_them(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        agent = house.agent
+        for version in (1, 2):
+            await agent.ok("POST", f"{NAMESPACE}/jobs", request(version, entry=IMPLIED_PROJECT))
+            await house.repair(**days(version, version, jobs=["load"]))
+        for role in ("viewer", "operator", "user"):
+            token = bearer((await agent.ok("POST", TOKENS, {"name": role, "grants": [f"{role}@p/n"]}))["token"])
+            for path in (f"{LOAD}/code?file=model.sql", f"{LOAD}/code-diff?code=1"):
+                assert ("shown2" in json.dumps(await agent.ok("GET", path, headers=token))) == (role == "user")

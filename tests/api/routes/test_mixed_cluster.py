@@ -12,6 +12,7 @@ from agent.jobspec.requirements import entry_for
 from agent.runtable import levels
 from agent.service.jobs import newer_keys
 from tests.api.harness import in_loop, job_yaml, prime
+from tests.project import trees
 from tests.releases.keys import job_keys
 
 JOBS = "/api/v1/projects/p/namespaces/n/jobs"
@@ -45,6 +46,23 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         assert named in refusal["detail"]
         agent.replica.table.rows.level = levels.NEWEST
         await agent.ok("POST", JOBS, sent)
+
+
+@pytest.mark.parametrize(
+    ("entry", "folders", "assets"), [(".", ["out"], {}), ("(project)", [], {}), (".", [], {"a.txt": ""})]
+)
+@in_loop
+async def test_files_that_the_previous_release_cannot_unpack_wait_for_the_last_upgrade(
+    tmp_path: Path, entry: str, folders: list[str], assets: dict[str, str]
+) -> None:
+    files = trees.sent({entry: pack({"a.txt": b""}, (), folders)[0]})
+    spec = {"path": "new/job.yaml", "yaml": job_yaml("new", f"files: ['{entry}']\n"), "assets": assets, **files}
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.PREVIOUS
+        await agent.apply()
+        assert await agent.refused("POST", JOBS, {"specs": [spec]}) == REFUSED
+        agent.replica.table.rows.level = levels.NEWEST
+        await agent.ok("POST", JOBS, {"specs": [spec]})
 
 
 @pytest.mark.parametrize(("zone", "status"), [("Asia/Tokyo", 409), ("UTC", 200)])
