@@ -988,6 +988,7 @@ class JobSpecFile(TypedDict):
     files: NotRequired[Mapping[str, str]]
     archives: NotRequired[Mapping[str, str]]
     matches: NotRequired[Sequence[str]]
+    ignored: NotRequired[Sequence[str]]
 
 JobState: TypeAlias = Literal["approval", "cancelled", "disabled", "failed", "late", "none", "queued", "running", "skipped", "stale", "success", "upstream_failed", "waiting"]
 

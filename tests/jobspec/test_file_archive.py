@@ -145,7 +145,7 @@ def test_an_empty_folder_is_part_of_an_entry_and_of_its_changes() -> None:
 
 
 def test_the_implied_project_stands_for_all_other_entries() -> None:
-    text = "{version: 3, name: a, owner: me, run: date, files: [jobs/jobs.py]}"
+    text = f"{JOB}files: [jobs/jobs.py]\n"
     job = parse_job(text, "job.yaml", [("job.yaml", "files: ['(project)']")]).job
     assert job is not None
     assert job.files == ("(project)",)
