@@ -160,6 +160,8 @@ def copy_files(packer: Packer, job: str, packed: Mapping[str, Packed], folder: P
     folder.mkdir(exist_ok=True)
     for entry, archive in packed.items():
         base = packer.start(job, entry)[0]
+        for name in archive.listing.empty_folders:
+            (folder / name).mkdir(parents=True, exist_ok=True)
         for name in archive.listing.files:
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(base / name, folder / name)

@@ -36,8 +36,14 @@ class GitIgnores:
         self._tracked: dict[str, set[str]] = {}
 
     def matches(self, path: Path, *, folder: bool) -> bool:
-        """Return whether a pattern ignores a path itself."""
-        return bool(verdict(self._scope(path.parent).files, path.as_posix(), folder=folder))
+        """Return whether a pattern ignores a path itself, or all that a folder can contain."""
+        if verdict(self._scope(path.parent).files, path.as_posix(), folder=folder):
+            return True
+        return folder and self._ignores_itself(path)
+
+    def _ignores_itself(self, folder: Path) -> bool:
+        """Return whether a folder has a `.gitignore` of just `*`, as the caches of many tools do."""
+        return self._root in folder.parents and any(file.lists_all for file in self._read(folder / GITIGNORE, folder))
 
     def tracks(self, path: Path) -> bool:
         """Return whether Git tracks a file, or anything in a folder. No pattern applies to such a file."""

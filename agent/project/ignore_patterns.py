@@ -20,7 +20,7 @@ _PATTERN: Final = re.compile(r"(!?)((?:\\.|[^\\])*?)(/?) *")
 
 
 class IgnoreFile:
-    """The patterns of one file."""
+    """The patterns of one file. lists_all: its only pattern is `*`."""
 
     def __init__(self, folder: str, text: str, name: str, *, skips_invalid: bool = False) -> None:
         """Raise ArchiveError if a pattern is invalid, or if matching could take very long.
@@ -31,19 +31,20 @@ class IgnoreFile:
             name: what messages call it.
             skips_invalid: an invalid pattern matches nothing, as in Git.
         """
-        from pathspec import GitIgnoreSpec, Pattern
+        from pathspec import GitIgnoreSpec
 
         lines = [line for line in text.splitlines() if line.strip() and not line.startswith("#")]
         _check_effort(lines, name)
-        patterns: list[Pattern] = []
+        valid: list[GitIgnoreSpec] = []
         for line in lines:
             try:
-                patterns += GitIgnoreSpec.from_lines([_exact(line)]).patterns
+                valid.append(GitIgnoreSpec.from_lines([_exact(line)]))
             except (ValueError, re.error) as error:
                 if not skips_invalid:
                     raise ArchiveError(f"{name} has an invalid pattern; check its brackets and backslashes") from error
+        self.lists_all = lines == ["*"]
         self._prefix = f"{folder.rstrip('/')}/"
-        self._spec = GitIgnoreSpec(patterns)
+        self._spec = GitIgnoreSpec([pattern for spec in valid for pattern in spec.patterns])
         self._included = [line[1:].strip().strip("/").split("/") for line in lines if line.startswith("!")]
 
     def lists(self, path: str, *, folder: bool) -> bool | None:

@@ -216,7 +216,7 @@ class Packer:
             return Fate.EXCLUDED
         if above not in (Fate.SENT, Fate.PARTLY_SENT):
             return above
-        rules = [rule for one in reversed(self._above(place, self._root)) for rule in self._rules_in(str(one))]
+        rules = self._rules_from_top(posixpath.dirname(path))
         if (listed := verdict(rules, place.as_posix(), folder=folder)) is not None:
             return Fate.LISTED if listed else Fate.SENT
         if folder and _is_environment(str(place)):
@@ -227,6 +227,11 @@ class Packer:
             return Fate.PARTLY_SENT if folder and not place.is_symlink() else Fate.SENT
         is_entered = folder and any(rule.includes_below(place.as_posix()) for rule in rules)
         return Fate.PARTLY_SENT if is_entered else Fate.IGNORED
+
+    def _rules_from_top(self, folder: str) -> _Rules:
+        """Return the rules that apply in a folder, which is relative to the project."""
+        own = self._rules_in(f"{self._root}/{folder}".removesuffix("/"))
+        return (*own, *self._rules_from_top(posixpath.dirname(folder))) if folder else own
 
     def _fate_of_target(self, place: Path, *, folder: bool) -> Fate:
         """Return the fate of a path that no pattern matches. A link must not bring along a file that Git ignores."""

@@ -43,6 +43,10 @@ class Case(NamedTuple):
 
 
 FAULTY = {
+    "an unsent file": Case("unsent_file", {"load": {"run": "sh load.sh", "files": []}}, {"load.sh": "true\n"}),
+    "an unsent .env": Case(
+        "unsent_dotenv", {"load": {"run": ". ./.env; load $URL", "files": ["a.txt"]}}, {"a.txt": "", ".env": "URL=a\n"}
+    ),
     "parsing": Case("retry", {"load": RUN | {"behavior": {"retry": {"count": "many"}}}}),
     "names in a spec": Case("unknown hook", {"load": RUN | {"hooks": [{"run": "true", "after": ["nothing"]}]}}),
     "rendering": Case("nothing", {"load": {"run": "load {{ .nothing }}"}}),
@@ -81,10 +85,6 @@ DOUBTFUL = {
         "cannot parse", {"load": {"cron": "@daily", "start": "2099-01-01", "partitions": ["eu"], "task": UNPARSED}}
     ),
     "a plugin's input": Case("main.py", {"load": {"task": {"name": "python"}}}),
-    "an unsent file": Case("unsent_file", {"load": {"run": "sh load.sh", "files": []}}, {"load.sh": "true\n"}),
-    "an unsent .env": Case(
-        "unsent_dotenv", {"load": {"run": ". ./.env; load $URL", "files": ["a.txt"]}}, {"a.txt": "", ".env": "URL=a\n"}
-    ),
     "a follower of a manual job": Case("no schedule", {"load": RUN, "total": NO_WINDOW | {"after": "load"}}),
     "a long chain": Case("beyond the limit", {"job0": DAILY} | CHAIN),
     "an early reader": Case(

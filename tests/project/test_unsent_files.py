@@ -184,6 +184,7 @@ def test_the_inputs_of_a_shell_script_are_reported(tmp_path, script, missing):
         pytest.param("", INBOX | {"run": "ls {{ shellQuote .params.inbox }}"}, "data", id="in a param"),
         pytest.param("", INBOX | {"run": "ls $INBOX", "env": {"INBOX": "{{ .params.inbox }}"}}, "data", id="passed on"),
         pytest.param("", INBOX | {"run": "ls /srv/{{ .params.inbox }}"}, "", id="part of a path"),
+        pytest.param("zip.extractall()", {"run": "python3 etl/load.py\ncat data/a.csv"}, "", id="unpacked by a script"),
         pytest.param(GLOB, {"run": "echo done"}, "", id="not run"),
     ],
 )

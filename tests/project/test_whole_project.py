@@ -131,7 +131,7 @@ def test_a_link_does_not_upload_an_ignored_file(tmp_path: Path) -> None:
 
 
 def test_empty_folders_are_uploaded(tmp_path: Path) -> None:
-    write(tmp_path, {".gitignore": "*.log", "logs/a.log": "", "lib/a.py": ""})
+    write(tmp_path, {".gitignore": "*.log", "logs/a.log": "", "lib/a.py": "", "cache/.gitignore": "*"})
     (tmp_path / "lib/out/new").mkdir(parents=True)
     assert uploaded(tmp_path) == {"logs/", "lib/a.py", "lib/out/new/"}
     assert uploaded(tmp_path, "lib/out/new") == {"lib/out/new/"}
@@ -227,6 +227,7 @@ def test_nobody_is_asked_about_logs_and_unused_paths(tmp_path: Path) -> None:
         ({"run": "mkdir work\ncd work\ndate >> load.log"}, {"**/load.log"}),
         ({"run": "date >> load.log\ngrep -c . load.log"}, set()),
         ({"run": "date >> /var/log/load.log"}, set()),
+        ({"run": "cd /srv/shop\ndate >> load.log"}, set()),
         ({"artifacts": []}, set()),
         ({"allow": ["new_files"]}, set()),
         ({"keep": ["load.log"]}, set()),

@@ -304,7 +304,6 @@ def sources_a_dotenv_file(rng: Random) -> Habit:
         shell=f'if [ -f "$HERE/.env" ]; then . "$HERE/.env"; fi\n{habit.shell}',
         python=f'os.environ.update(line.split("=") for line in read("$HERE/.env").split())\n{habit.python}',
         files={".env": "ZONE=live\n"},
-        may_warn=True,
     )
     ported = replace(habit, env={"ZONE": "live"}, is_harmless=True)
     return rng.choice([ported, replace(habit, remedies={"`env`|secret": ported})])

@@ -40,9 +40,10 @@ def add_python_paths(uses: PathUses, statements: Iterable[ast.stmt], environment
     """Record the paths in the statements of all modules that a job runs."""
     code = _Code(statements, environment)
     folders = [path for scope, call in code.calls if _name_of(call.func) == "chdir" for path in code.paths(scope, call)]
-    unpacks = any(_name_of(call.func) in ("extractall", "unpack_archive") for _scope, call in code.calls)
-    uses.leaves_project |= unpacks or not all(map(is_relative, folders))  # the order of the calls is not known
+    uses.leaves_project |= not all(map(is_relative, folders))  # the order of the calls is not known
     uses.add(folders, Use.ENTERS)
+    if any(_name_of(call.func) in ("extractall", "unpack_archive") for _scope, call in code.calls):
+        uses.unpack()
     for scope, call in sorted(code.calls, key=lambda found: _writes_after_loading(found[1])):
         if (name := _name_of(call.func)) not in code.functions and name not in _BUILDS_PATH:
             _add_call(uses, code, scope, call)

@@ -27,7 +27,6 @@ _TAKES_PATHS: Final = frozenset({"cat", "[", "[[", "test"})
 _OPENS_FILES: Final = (
     frozenset({"grep", "head", "tail", "wc", "sort", "comm", "diff", "cmp", "jq", ".", "source"}) | _TAKES_PATHS
 )
-_ARCHIVES: Final = (".zip", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".zst")
 _UNPACKS: Final = re.compile(r"unzip |git (?:clone|init) |tar (?:-?\w*x|--extract)")
 
 
@@ -44,7 +43,6 @@ class _Script:
     def __init__(self, uses: PathUses, variables: dict[str, str]) -> None:
         self.variables = variables
         self._uses = uses
-        self._has_unpacked = False
         self._was_away: list[bool] = []  # before each change of the folder
 
     def add(self, node: Node) -> None:
@@ -62,7 +60,7 @@ class _Script:
     def _add_subshell(self, body: Node) -> None:
         was_away = self._uses.leaves_project
         self.add(body)
-        self._uses.leaves_project = was_away or self._has_unpacked
+        self._uses.leaves_project = was_away
 
     def _add_command(self, command: Command) -> None:
         uses = self._uses
@@ -80,8 +78,8 @@ class _Script:
         if not (words := _without_output_options(uses, words)):
             return
         if _UNPACKS.match(" ".join(words)):
-            uses.add(word for word in words[1:] if word.endswith(_ARCHIVES))
-            uses.leaves_project = self._has_unpacked = True
+            uses.add(words[1:])
+            uses.unpack()
         elif words[0] in ("cd", "pushd", "popd"):
             self._change_folder(words[0], words[1:])
         else:
@@ -90,7 +88,7 @@ class _Script:
     def _change_folder(self, program: str, arguments: Sequence[str]) -> None:
         uses = self._uses
         if program == "popd" or "-" in arguments:
-            uses.leaves_project = (self._was_away.pop() if self._was_away else True) or self._has_unpacked
+            uses.leaves_project = self._was_away.pop() if self._was_away else True
             return
         folders = [word for word in arguments if not word.startswith("-")]
         self._was_away.append(uses.leaves_project)

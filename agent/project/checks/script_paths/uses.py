@@ -14,6 +14,7 @@ from agent.project.project_tree import WILDCARD
 
 UNKNOWN: Final = "\0"  # in a path: a part that is computed at run time
 _COMPUTED: Final = re.compile(f"{UNKNOWN}+")
+_NOT_UNPACKED: Final = (".py", ".sh", ".bash", ".zip", ".tar", ".tgz", ".tar.gz")
 _LETTER: Final = re.compile(r"\w")
 _CLIMBING: Final = re.compile(r"^(\.\.(/|$))+")
 
@@ -34,21 +35,28 @@ class PathUses:
 
     Attributes:
         folders: those that contain the scripts.
-        leaves_project: a script has changed to another folder, or unpacked files whose names it does not mention. From
-            then on, a relative path says nothing about the project.
+        leaves_project: a script has changed to another folder, where a relative path says nothing about the project.
+        has_unpacked: a script has created files whose names it does not mention, so any path may be one of them.
         earlier: the paths whose earlier content, or absence, matters to the script that names them first.
     """
 
     patterns: dict[Use, set[str]] = field(default_factory=lambda: {use: set() for use in Use})
     folders: set[str] = field(default_factory=set)
     leaves_project: bool = False
+    has_unpacked: bool = False
     earlier: set[str] = field(default_factory=set)
     _replaced: set[str] = field(default_factory=set)
 
     def add(self, paths: Iterable[str], use: Use = Use.READS) -> None:
         """Record the paths that are known to be relative."""
-        if not self.leaves_project or use is Use.WRITES:
+        if not (self.leaves_project or (self.has_unpacked and use is Use.READS)):
             self.patterns[use].update(_patterns(paths))
+
+    def unpack(self) -> None:
+        """Record that a script unpacks files. Its caller may read them, so only scripts and archives remain inputs."""
+        if not (self.leaves_project or self.has_unpacked):
+            self.has_unpacked = True
+            self.patterns[Use.READS] = {path for path in self.patterns[Use.READS] if path.endswith(_NOT_UNPACKED)}
 
     def need_earlier(self, paths: Iterable[str]) -> None:
         """Record that a script opens, tests or appends to some files, which it may have replaced before."""
