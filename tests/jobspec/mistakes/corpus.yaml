@@ -1,6 +1,7 @@
 # Jobs that the named checks accept and reject.
 #
 # job: its keys, or `run` alone for a shell script. files: the project's other files, which it deploys.
+# unlisted: the project's files that it does not deploy.
 # errors, warnings: the checks that reject it, and those that warn. "unnamed" is an error that `allow` cannot silence.
 
 # not_expanded
@@ -410,6 +411,11 @@ concurrent steps before a last one:
   job:
     workdir: shared
     steps: {fetch: *step, load: *step, send: {task: shell, after: [fetch, load], config: {SCRIPT: "true"}}}
+
+# unsent_file and unsent_dotenv
+data that is left out: {run: "cat data/*.csv", files: {a.txt: ""}, unlisted: {data/a.csv: ""}, errors: [unsent_file]}
+a variable of a dotenv file:
+  {run: '. ./.env; load "$ZONE"', files: {a.txt: ""}, unlisted: {.env: ZONE=eu}, errors: [unsent_dotenv]}
 
 # wrong_folder
 relative outputs: {run: "echo '{}' > out/outputs.json", errors: [wrong_folder]}

@@ -37,6 +37,7 @@ def problems_of(root, case, **keys):
             "plugins/optimus-plugin-own.yaml": PLUGIN,
             "jobs/job/job.yaml": json.dumps(job),
             **files,
+            **case.get("unlisted", {}),
             **assets,
         },
     )

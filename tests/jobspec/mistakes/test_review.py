@@ -17,7 +17,7 @@ from tests.jobspec.specs import job
 
 JOB = "version: 3\nname: job\nowner: me\ntask: {name: shell, config: {SCRIPT: 'true'}}\n"
 SERIOUS = warning_of(Check.COMPARISON, "task", "a risk", "avoid it")
-MILD = replace(SERIOUS, check=Check.UNSENT_FILE)
+MILD = replace(SERIOUS, check=Check.MISSING_REPOSITORY)
 
 
 def test_a_serious_check_rejects_a_job_except_when_a_run_is_requested():
@@ -44,7 +44,7 @@ def test_no_check_rejects_a_dag_or_tells_it_to_write_allow():
 
 def test_allow_silences_only_the_checks_that_it_names():
     found = review(job(f"{JOB}allow: [comparison]"), [SERIOUS, MILD])
-    assert [problem.check for problem in found] == [Check.UNSENT_FILE]
+    assert [problem.check for problem in found] == [Check.MISSING_REPOSITORY]
 
 
 @pytest.mark.parametrize("name", sorted(RETIRED))
