@@ -97,7 +97,7 @@ class FolderJob:
     file: JobOnDisk
     packer: Packer | None = field(default=None, repr=False, compare=False)  # that of its folder
     folder: Folder | None = field(default=None, repr=False, compare=False)  # None: its dbt models are not listed
-    has_implied_keys: bool = field(default=False, compare=False)  # see `implied_keys.py`
+    has_implied_keys: bool = field(default=False, compare=False)  # see `checks/implied_keys.py`
 
     @property
     def may_have_models(self) -> bool:

@@ -43,7 +43,7 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
             problems = _reading_problems(folder, job.file, parsed)
             if parsed.job is None or has_errors(problems):
                 raise SpecError(problems)
-            from agent.project.implied_keys import with_implied_keys  # slow to import
+            from agent.project.checks.implied_keys import with_implied_keys  # slow to import
 
             job = with_implied_keys(folder, job)
             return job, job.file.parsed.job or parsed.job

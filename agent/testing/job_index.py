@@ -14,9 +14,9 @@ from agent.jobspec.instances import item_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.partitions import member_name, member_spec, split_member
 from agent.jobspec.timeline import FOLLOWED_MAX
+from agent.project.checks.implied_keys import with_implied_keys
 from agent.project.folder import Folder, FolderJob
 from agent.project.folder_graph import graph_of
-from agent.project.implied_keys import with_implied_keys
 from agent.project.job_bundles import bundle_of, resources_of_job
 from agent.project.layout import JOB_FILE
 from agent.runtable.indexes.job_graph import JobGraph

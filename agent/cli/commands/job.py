@@ -310,8 +310,8 @@ def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[FolderJ
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
     from agent.jobspec.project_files import PRIME_FILE
+    from agent.project.checks.implied_keys import with_implied_keys
     from agent.project.folder import Folder, load_folder, load_project
-    from agent.project.implied_keys import with_implied_keys
     from agent.project.layout import find_folder
 
     if file.suffix == ".py":

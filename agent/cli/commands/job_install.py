@@ -39,8 +39,8 @@ def install(target: Path) -> None:
     Tasks find them there if the image sets PRIME_BUILT to FOLDER. `prime init --image` writes such a Dockerfile.
     """
     from agent.jobspec.errors import has_errors
+    from agent.project.checks.implied_keys import with_implied_keys
     from agent.project.checks.offline_checks import folder_problems
-    from agent.project.implied_keys import with_implied_keys
     from agent.project.job_bundles import bundle_of
 
     if target.exists() and any(target.iterdir()):

@@ -22,11 +22,11 @@ from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project.checks.between.names import duplicate_names
+from agent.project.checks.implied_keys import with_implied_keys
 from agent.project.checks.offline_checks import folder_problems
 from agent.project.checks.unsent_files import unsent_file_problems
 from agent.project.environments import DEV, enter, read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_folder, load_project
-from agent.project.implied_keys import with_implied_keys
 from agent.project.layout import ENVIRONMENTS_FILE, project_files
 from agent.project.requests import project_body
 from agent.project.sent_files import IGNORE_FILE

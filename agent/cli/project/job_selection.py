@@ -86,7 +86,7 @@ class Selection:
 
     def add_implied_keys(self) -> list[FolderJob]:
         """Complete the jobs that may need it. Return those that are now sent differently, and so count as changed."""
-        from agent.project.implied_keys import with_implied_keys
+        from agent.project.checks.implied_keys import with_implied_keys
 
         written = self.jobs
         self.jobs = [with_implied_keys(self.folder, job) if self._depends_on_disk(job) else job for job in written]

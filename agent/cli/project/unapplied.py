@@ -62,7 +62,7 @@ def note_difference(client: api.Client, project: str, name: str) -> None:
     job = _job_called(folder, name) if folder and folder.project and folder.project.name == project else None
     if folder is None or job is None:
         return
-    from agent.project.implied_keys import with_implied_keys
+    from agent.project.checks.implied_keys import with_implied_keys
 
     job = with_implied_keys(folder, job)
     file = folder.shown(job.file.path)

@@ -6,12 +6,12 @@ from typing import NamedTuple
 
 from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem
+from agent.project.checks.implied_keys import with_implied_keys
 from agent.project.checks.python_syntax import syntax_problems
 from agent.project.checks.task_inputs import input_warnings
 from agent.project.checks.unsent_dotenv import unsent_dotenv_warnings
 from agent.project.checks.unsent_files import unsent_file_problems
 from agent.project.folder import Folder, FolderJob
-from agent.project.implied_keys import with_implied_keys
 from agent.project.job_bundles import packing_problems, with_models
 
 
