@@ -74,6 +74,11 @@ def test_a_script_inherits_the_key_unless_it_clears_it():
     assert (parsed({}, KEEP).job.keep, bool(parsed({"keep": []}, KEEP).job.keep)) == (("prices.db",), False)
 
 
+def test_an_empty_list_of_files_is_stored_because_it_also_declines_kept_files():
+    job = parsed({"files": []}, {"files": ["lib"]}).job
+    assert (job.files, parsed({}).job.files == (), parse_job(dump_job(job), "job.yaml").job) == ((), False, job)
+
+
 def test_an_entry_covers_what_is_below_it_and_the_journals_of_a_database():
     assert all(covers(["a/b"], path) for path in ("a/b", "a/b/c/d", *journals_of("a/b")))
     assert not any(covers(["a/b"], path) for path in ("a", "a/bc", "a/b-old", "c/a/b"))

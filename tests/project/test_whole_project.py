@@ -201,13 +201,13 @@ def test_a_job_that_reads_an_ignored_path_is_rejected_until_primeignore_decides(
     assert problems(tmp_path) == []
 
 
-def test_a_path_that_any_job_of_the_namespace_keeps_is_not_missing(tmp_path: Path) -> None:
+def test_a_kept_path_cannot_start_empty_unnoticed_while_the_checkout_has_its_data(tmp_path: Path) -> None:
     query = "sqlite3 prices.db .tables"
     project(tmp_path, IGNORED, collect={"run": query, "keep": ["prices.db"]}, load={"run": query})
+    assert {(problem.check, "`keep:" in problem.hint) for problem in problems(tmp_path)} == {("unsent_file", False)}
+    write(tmp_path, {".primeignore": "prices.db"})
     assert problems(tmp_path) == []
     assert sent(tmp_path, runs_locally=True)[1] == set()
-    project(tmp_path, {}, collect={"run": query, "keep": ["prices.db"]}, load={"run": query, "files": []})
-    assert [problem.check for problem in problems(tmp_path)] == ["unsent_file"]
 
 
 def test_nobody_is_asked_about_logs_and_unused_paths(tmp_path: Path) -> None:

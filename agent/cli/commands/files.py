@@ -162,6 +162,8 @@ def get_files(store: _Store, path: str, folder: Path, held: str, *, force: bool)
             fail(formatting.cell(f"cannot write to {folder}: {error}"), CANNOT_WRITE)
     summary = f"saved {written[0]}" if len(written) == 1 else f"saved {count(len(written), 'file')} in {folder}"
     formatting.output({"files": written}, formatting.cell(summary))
+    if (project := common.folder_here()) is not None and folder.resolve() == project.root.resolve():
+        formatting.note("note: list the copy in .primeignore, or the next apply may upload it as a project file")
 
 
 def _extract(archive: IO[bytes], folder: Path, *, force: bool) -> list[str]:

@@ -242,7 +242,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         dependencies=tuple(dependencies),
         metadata=_metadata(reader.child("metadata")),
         params=read_params(reader, _timezone(schedule, task)),
-        files=_files(reader) or UNSET,
+        files=_files(reader) if reader.has("files") and not reader.is_blank("files") else UNSET,
         **read_environment(reader, freed),
         **read_artifacts(reader),
         volumes=read_volumes(reader) or UNSET,

@@ -18,6 +18,7 @@ from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.keep import covers
 from agent.plugins import shipped
 from agent.project.checks.checkout import Checkout, may_name_a_path
 from agent.project.checks.script_paths.of_job import paths_used_by
@@ -49,23 +50,25 @@ def unsent_file_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> l
 def _findings(folder: Folder, job: FolderJob, checkout: Checkout) -> Iterator[tuple[str, str]]:
     """Yield a message and a hint for each way in which paths are missing."""
     inputs, updated = checkout.uses.inputs(), checkout.uses.updated()
-    if not checkout.lacking([*inputs, *updated], _UNDECIDED):  # the search for `keep` reads all jobs
+    if not (lacking := checkout.lacking([*inputs, *updated], _UNDECIDED)):  # the search for `keep` reads all jobs
         return
     parsed = job.file.parsed
     assert parsed.job is not None
     entries = parsed.job.files or ()
-    has_no_files = job.file.lists_files and not entries
-    kept = () if has_no_files else (*(parsed.job.keep or ()), *folder.kept_paths(job.namespace))
-    ignored = checkout.lacking(inputs, [Fate.IGNORED], kept).keys()
-    state = {*checkout.lacking(updated, _UNDECIDED, kept), *(path for path in ignored if path.endswith(_DATABASES))}
+    keep = {*(parsed.job.keep or ()), *folder.kept_paths(job.namespace)}
+    kept = {path for path, files in lacking.items() if all(covers(keep, file) for file in files)}
+    if kept:  # only its owner knows whether this copy or the kept one is current
+        hint = f"to continue from it, upload it with `prime files put`; either way, then list it in {IGNORE_FILE}"
+        yield f"a run gets the kept version of {listed(sorted(kept))}, if any, and not the one in this folder", hint
+    ignored = checkout.lacking(inputs, [Fate.IGNORED]).keys()
+    state = {*checkout.lacking(updated, _UNDECIDED), *(path for path in ignored if path.endswith(_DATABASES))} - kept
     if state:
-        names = ", ".join(sorted(state))
         hint = (
-            f"to keep it between runs, set `keep: [{names}]` and upload the current version with `prime files put`; "
-            f"to start each run without it, list it in {IGNORE_FILE}"
+            f"to keep it between runs, set `keep: [{', '.join(sorted(state))}]` and upload the current version with "
+            f"`prime files put`; either way, list it in {IGNORE_FILE}"
         )
         yield f"the job keeps data in {listed(sorted(state))}, but a run would start without it", hint
-    missing = sorted(checkout.lacking(inputs, _UNDECIDED, kept).keys() - state)
+    missing = sorted(checkout.lacking(inputs, _UNDECIDED).keys() - state - kept)
     is_project = not job.file.lists_files or any(folder.packer.is_project(job.file.path, one) for one in entries)
     if missing and is_project and ignored >= set(missing):
         hint = f"to upload it, add {_inclusions(folder, missing)} to {IGNORE_FILE}; {_IF_PRIVATE}"
