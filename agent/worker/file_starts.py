@@ -139,7 +139,7 @@ def _released(kept: Files, held: Held, job: JobSpec) -> Files:
     keep = job.keep or ()
     artifacts = PathPatterns.of(pattern for task in tasks_of(job).values() for pattern in patterns_of(job, task))
     new = [path for path in (*held.new, *held.unsaved) if not covers(keep, path) and not artifacts.matches(path)]
-    new = [] if is_allowed(job, Check.NEW_FILES) else [*new, *held.elsewhere]
+    new = [] if is_allowed(job, Check.NEW_FILES) or job.workdir else [*new, *held.elsewhere]
     edited = [] if is_allowed(job, Check.EDITED_FILES) else [path for path in held.edited if not covers(keep, path)]
     if new or edited:
         raise ValueError(messages.undecided(job.name, held, [*new, *edited], held.cure))

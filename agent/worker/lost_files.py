@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 
 from agent.file_store.manifest import Files
+from agent.jobspec.artifacts import patterns_of
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.checks.keep_checks import why_unable_to_keep
@@ -42,6 +43,7 @@ from agent.worker.results.logged_warnings import DELETED_WITH_WORKDIR
 from agent.worker.workdir_listing import WorkdirListing, entries_beside
 from prime import _left_files as words
 from prime._contract import ALLOW, COPY_FOLDER, EDITS_WATCHED, VALUES_FOLDER
+from prime._path_patterns import PathPatterns
 
 # The names that prime itself uses in each folder
 _IN_INPUTS: Final = frozenset({VALUES_FOLDER}).__contains__
@@ -51,6 +53,7 @@ _IN_ATTEMPT: Final = re.compile(rf"{_IN_EVERY_ATTEMPT}|\.env|\.secret|\.unhandle
 _IN_HOME: Final = re.compile(rf"{_IN_EVERY_ATTEMPT}|\..*").fullmatch  # the directory may be its user's HOME
 _OF_BUILDS: Final = re.compile(r"(^|/)([^/]+\.egg-info|build/(lib|lib\.[^/]*|bdist\.[^/]*))/")  # setuptools' copies
 _UNKNOWN_STATE: Final = FileState(size=-1, written_ns=0, read_ns=0)  # every file differs from it
+_NO_ARTIFACTS: Final = PathPatterns.of(())
 _NOT_SHARED: Final = f"{words.DELETED_WITH_ATTEMPT}, because steps share files only with `workdir: shared`"
 
 
@@ -122,6 +125,7 @@ class FileCheck:
         has_env_files: prime has written `.env` and `.secret` to `in/`.
         holds: whatever it leaves without permission is held with its job.
         can_keep: the job could list this attempt's files in `keep`.
+        artifacts: the patterns that apply to its `in/`.
         deployed, inputs: the job's `files` in `in/`, and all that prime has written there besides `kept`.
         kept: the namespace's files that were laid over its working directory.
         is_finished: as in `Leftovers`.
@@ -141,6 +145,7 @@ class FileCheck:
     has_env_files: bool = False
     holds: bool = False
     can_keep: bool = False
+    artifacts: PathPatterns = _NO_ARTIFACTS
     deployed: Mapping[str, Member] = field(default_factory=dict)
     inputs: Listing = field(default_factory=dict)
     kept: Files = field(default_factory=dict)
@@ -258,6 +263,7 @@ class FileCheck:
         after = base.folder.listing() if before else base.folder.foreign_entries()
         edited = {path: change for path, change in _edits(base, after).items() if self._is_lost(path)}
         new = [path for path in each_new_file(before, after) if self._is_lost(path) and path not in self.exempt]
+        new = [path for path in new if not self.artifacts.matches(path)]  # one that is too large has its own warning
         download = words.ARTIFACTS if self.is_local and not self.workdir else words.ARTIFACTS_IN_OUT
         could_share = len(self.job.steps or ()) > 1 and not self.workdir
         fate = _NOT_SHARED if could_share else words.DELETED_WITH_ATTEMPT
@@ -332,6 +338,7 @@ def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str
         return None
     is_python = plugin.origin == "python"
     is_hook = instance.plan.kind is not InstanceKind.TASK
+    patterns = patterns_of(bundle.job, spec) if executor == "process" else ()
     starts_in_inputs = is_python or starts_beside_files(bundle, spec)
     return FileCheck(
         bundle.job,
@@ -344,6 +351,7 @@ def check_for(bundle: Bundle, instance: Instance, directory: Path, executor: str
         has_env_files=bool(bundle.discards_files) or not starts_in_inputs,
         holds=not (is_hook or bundle.discards_files or bundle.job.feeds),
         can_keep=executor == "process" and starts_in_inputs and not why_unable_to_keep(bundle),
+        artifacts=PathPatterns.of(patterns) if patterns else _NO_ARTIFACTS,
     )
 
 

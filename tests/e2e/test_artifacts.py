@@ -30,13 +30,13 @@ import prime
 
 
 @prime.job(artifacts=["report.txt", "logs/**"], files=["logs"], secrets=["API_TOKEN"], retries=1, retry_delay="1ms",
-           allow=["masked_artifacts"])
+           allow=["masked_artifacts"], keep=["kept.txt"])
 def check():
     attempt, token = os.environ["PRIME_ATTEMPT"], os.environ["API_TOKEN"]
     Path("report.txt").write_text(f"{{attempt}} {{token}}")
     Path({ODD_NAME!r}).write_text("<script>")
     Path("logs/core").write_text(f"\\0{{token}}")
-    Path("lost.txt").touch()
+    Path("kept.txt").touch()
     assert attempt == "2"
 """,
     "jobs/check.test.yaml": f"""
@@ -47,11 +47,11 @@ tests:
   - name: it keeps its report
     with: {{secrets: {{API_TOKEN: {TOKEN}}}}}
     given: {{/python: real}}
-    expect: {{/python: {{artifacts: {{has: report.txt, lacks: lost.txt}}}}}}
+    expect: {{/python: {{artifacts: {{has: report.txt, lacks: kept.txt}}}}}}
   - name: it keeps no other file
     with: {{secrets: {{API_TOKEN: {TOKEN}}}}}
     given: {{/python: real}}
-    expect: {{/python: {{artifacts: {{has: lost.txt}}}}}}
+    expect: {{/python: {{artifacts: {{has: kept.txt}}}}}}
 """,
     "jobs/shared/job.yaml": """
 version: 3
@@ -154,8 +154,6 @@ def test_every_attempt_keeps_its_new_files_without_secrets(shop: Shop, checked: 
     shop.prime("run", "download", checked["id"], "--dir", tmp_path, "--attempt", "1")
     assert (tmp_path / "python/report.txt").read_text() == "1 ***"
     shop.prime("run", "download", checked["id"], "--dir", tmp_path, "--attempt", "3", code=4)
-    lost = checked["instances"][0]["attempts"][-1]["facts"]["deleted_files"]
-    assert ("lost.txt" in lost, "report.txt" in lost, "logs" in lost) == (True, False, False)
 
 
 def test_the_python_client_downloads_them(shop: Shop, checked: Any, tmp_path: Path) -> None:

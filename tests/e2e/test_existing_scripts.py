@@ -161,8 +161,10 @@ def test_an_edit_does_not_hide_the_error_of_a_failed_task(project: Project) -> N
     files = {"jobs/exits/job.yaml": job, "jobs/exits/assets/main.py": script, "jobs/edit_jobs.py": EDITING_FUNCTIONS}
     project.apply({"jobs/this.yaml": "owner: tests\n", **files})
     runs = [project.run("job", "run", name) for name in ("exits", "raises", "returns")]
-    found = [(run["state"], "data/rows.csv" in run["instances"][0]["attempts"][-1]["message"]) for run in runs]
-    assert found == [("failed", False), ("failed", False), ("failed", True)]
+    attempts = [run["instances"][0]["attempts"][-1] for run in runs]
+    assert all("data/rows.csv" in attempt["message"] for attempt in attempts)
+    assert [attempt["reason"] for attempt in attempts] == ["exit_code", "exit_code", "executor_error"]
+    assert attempts[0]["exit_code"] == 3
 
 
 def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
@@ -174,8 +176,8 @@ def test_a_symlink_keeps_a_deployed_file_between_runs(project: Project) -> None:
     assert kept.read_text() == "seen\nseen\n"
 
 
-def test_a_script_without_a_workdir_is_warned_once_in_its_log(project: Project) -> None:
-    job = "version: 3\nname: note\ntask: {name: shell, config: {SCRIPT: echo 1 | tee seen.txt}}\n"
+def test_a_hook_that_leaves_a_file_is_warned_once_in_its_log(project: Project) -> None:
+    job = "version: 3\nname: note\nrun: 'true'\nhooks: [{hooktype: post, run: echo 1 | tee seen.txt}]\n"
     project.apply({"jobs/this.yaml": "owner: tests\n", "jobs/note/job.yaml": job})
     followed = project.prime("job", "run", "note", "--follow")
     assert ("seen.txt" in followed.err, followed.out.count("seen.txt")) == (False, 1)
@@ -358,7 +360,7 @@ def test_starting_over_repeats_successful_steps_only_on_request(project: Project
 
 
 def test_a_repair_reruns_the_step_that_names_an_edited_script_beside_it(project: Project) -> None:
-    seen = failed_day(project, 'workdir: ""')
+    seen = failed_day(project, 'workdir: ""\nallow: [new_files]')
     project.apply({"split.sh": "touch part-acme\n"})
     project.prime("repair", "nightly", "--stale", "--yes", "--wait")
     assert seen.read_text().count("split") == 2

@@ -96,7 +96,12 @@ def project(shared_agent, tmp_path) -> Project:
 
 @pytest.mark.parametrize(
     ("cure", "counts"),
-    [({"keep": ["sent.txt"]}, "123"), ({"allow": ["new_files"]}, "111"), ({"artifacts": ["*.txt"]}, "111")],
+    [
+        ({"keep": ["sent.txt"]}, "123"),
+        ({"allow": ["new_files"]}, "111"),
+        ({"artifacts": ["*.txt"]}, "111"),
+        ({"workdir": "shared"}, "111"),
+    ],
 )
 def test_a_left_file_holds_its_job_until_the_applied_job_says_what_it_is(project, cure, counts):
     job = {"run": SEND, "retries": 2, "retry_delay": "0s"}
