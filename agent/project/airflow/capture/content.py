@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from agent.migrations import old_captures
 from agent.project.airflow.capture.events import CapturedConsumer, CapturedHistory
 from agent.project.airflow.capture.frame import Damaged, unframed
 from agent.project.airflow.capture.script import OF_THE_DATABASE, sentence_of
@@ -100,14 +101,13 @@ class Capture(msgspec.Struct, frozen=True, kw_only=True):
 
 def read_capture(data: bytes) -> Capture:
     """Return the capture in a file. Raises Damaged."""
-    text = unframed(data)
+    number, text = unframed(data)
     try:
         content = json.loads(text)
+        if number in old_captures.FORMATS:
+            old_captures.upgrade(content)
         for dag in content.get("dags", {}).values():  # one line for each result keeps the file small
             dag["results"] = [line.split() for line in dag.get("results", ())]
-            last = dag.get("last_success") or {}  # all that format 1 has
-            if due := last.get("run_after") or last.get("data_interval_end"):
-                dag["results"] = [["success", due, due, due]]
         return msgspec.convert(content, Capture)
     except ValueError, TypeError, AttributeError, RecursionError, msgspec.ValidationError:
         raise Damaged("is not the output of the `prime capture` script; capture again") from None

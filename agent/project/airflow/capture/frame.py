@@ -7,6 +7,7 @@ import re
 from typing import Final
 
 from agent.errors import PrimeError
+from agent.migrations import old_captures
 from agent.project.airflow.capture.script import FORMAT
 from agent.project.capture_marks import MARK, is_capture
 from agent.util.encoding import NOT_UTF8, NotUtf8, utf8_text
@@ -19,8 +20,8 @@ class Damaged(PrimeError):
     """A file has no capture that can be read. The message follows the file's name, and quotes none of its content."""
 
 
-def unframed(data: bytes) -> str:
-    """Return the JSON in the marked lines of a file. Raises Damaged."""
+def unframed(data: bytes) -> tuple[int, str]:
+    """Return the format and the JSON in the marked lines of a file. Raises Damaged."""
     if len(data) > BYTES_MAX:
         raise Damaged(f"is larger than {BYTES_MAX // 2**20} MiB; remove the lines without `{MARK.strip()}`")
     if not is_capture(data):
@@ -34,7 +35,8 @@ def unframed(data: bytes) -> str:
     if len(starts) > 1:
         raise Damaged(f"contains {len(starts)} captures; {_AGAIN}, and replace the file instead of appending to it")
     first, *lines = lines[starts[0] :]
-    if first not in ("format 1", f"format {FORMAT}"):
+    number = int(first.removeprefix("format "))
+    if number not in (FORMAT, *old_captures.FORMATS):
         raise Damaged(f"uses {first}, but this prime reads format {FORMAT}; {_AGAIN} with this version's script")
     end = next((at for at, line in enumerate(lines) if re.match(r"end [0-9a-f]{64}", line)), None)
     if end is None:
@@ -43,7 +45,7 @@ def unframed(data: bytes) -> str:
     if not lines[end].startswith(f"end {hashlib.sha256(text.encode()).hexdigest()}"):
         causes = "An editor, a terminal or a log that masks passwords may have changed it"
         raise Damaged(f"does not match its checksum. {causes}; {_AGAIN}, without a terminal (-t)")
-    return text
+    return number, text
 
 
 def _marked_lines(data: bytes) -> list[str]:
