@@ -486,6 +486,26 @@ def test_conditional_steps_leave_correct_data_p13(seed):
     assert not outcome.check, outcome
 
 
+def test_a_report_that_has_timed_out_on_a_deleted_load_gets_a_command_for_that_load():
+    outcome = played(GapStory("three days", "weekly", (Event(29, "delete", hours=30),)))
+    assert not outcome.check, outcome
+
+
+def test_a_later_success_of_a_job_without_a_window_frees_its_reports_without_a_mark():
+    actions = (Action(60, "fail", "build", hours=20, how="new"), Action(107, "run_by_hand", "load", 0))
+    outcome = played(Story((LOAD, BUILD, REPORT), actions, nights=2, alerts=True, files="job.yaml"))
+    assert not outcome.check, outcome
+    assert "prime run mark" not in str(outcome.transcript)
+
+
+def test_a_missed_tick_is_reported_although_a_lookback_happens_to_run_it():
+    load, build = replace(LOAD, lookback=1, compares=True), replace(BUILD, at=2, after=True)
+    jobs = (load, build, replace(REPORT, on_stale="run"))
+    outcome = played(Story(jobs, (Action(74.039, "outage", hours=27),), alerts=True))
+    assert not outcome.check, outcome
+    assert "report missed" in str(outcome.transcript)
+
+
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_story_fails_without_each_mend_and_passes_with_it(name):
     check, story = OF_MUTANTS[name]

@@ -40,7 +40,7 @@ class Alert:
         blockers: the missing days that have held up its command since then.
         stale_builds: the same for the rebuilds in open `stale` alerts.
         fixed_at: since when it has had no days.
-        may_pass: it is news even if prime then fixes its days without help, as after a failure.
+        may_pass: it is news even if prime then fixes its days without help, as after a failure or a missed tick.
     """
 
     first: Message
@@ -211,7 +211,8 @@ class AlertOracle:
             raise Broken(NO_NEWS, f"alert {message} counts too many jobs")
         alert = Alert(message, message, set(days), set().union(*days.values()))
         is_postponed = alert.is_stale and any(self._days.work_ahead(day) & self._days.promised for day in alert.days)
-        alert.may_pass = is_postponed or any(map(self._days.has_failed, alert.days))
+        is_incident = any(self._days.has_failed(day) or self._days.is_missed(day) for day in alert.days)
+        alert.may_pass = is_postponed or is_incident
         return alert
 
     def _is_known(self, root: str, message: Message) -> bool:

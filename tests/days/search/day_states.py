@@ -66,6 +66,7 @@ class DayStates:
         missing_at_command: the days that were missing when the user ran the last command.
         closed: the days that were missing until they were dismissed, superseded or pruned.
         changes: by day and root job, when something changed that the day has not read yet.
+        missed: the days whose tick was due during an outage that lasted until the job's next tick.
         promised: the days that a confirmed plan has yet to run.
         forgotten: the days that were correct or closed when prime forgot their results.
         disturbed_at: the time of the last command, deployment or scheduled tick.
@@ -80,6 +81,7 @@ class DayStates:
         self.missing_at_command: set[Day] = set()
         self.closed: set[Day] = set()
         self.changes: dict[Day, dict[str, float]] = {}
+        self.missed: set[Day] = set()
         self.promised: set[Day] = set()
         self.forgotten: set[Day] = set()
         self.disturbed_at = 0.0
@@ -157,6 +159,10 @@ class DayStates:
         """Return whether a day is missing because of its own run."""
         return self.missing.get(day, ABSENT) != ABSENT
 
+    def is_missed(self, day: Day) -> bool:
+        """Return whether a day's schedule has passed it by, and nothing has planned or started it since."""
+        return day in self.missed and day not in self.promised and not self[day].read_at
+
     def is_half_written(self, day: Day) -> bool:
         """Return whether some items of a day's last run have succeeded, and the others have failed."""
         state = self[day]
@@ -201,6 +207,9 @@ class DayStates:
         self.disturbed_at = self.now
         if name not in self._pruned:
             self.missing |= {day: ABSENT for day in self._days(name, tick) if not self[day].read_at}
+            days = self._days(name, tick)
+            if self.jobs[name].tick_of(days[-1].number + 1) <= self.down_until:
+                self.missed.update(days)
 
     def started(self, name: str, tick: float, role: str) -> None:
         """A task, step or item starts."""

@@ -10,6 +10,7 @@ from agent.days.spec_facts import SpecFacts
 from agent.jobspec.bundle import preset_of
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import PastKind, past_kind
+from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.timeline import WindowRule
 from agent.jobspec.window_lengths import has_length, is_incremental, with_window_rules
 from agent.migrations.old_dags import is_frequent
@@ -22,7 +23,7 @@ from agent.util.pacing import in_slices
 
 _WROTE_OR_UNDER_WAY: Final = WROTE | UNDER_WAY
 _UNSUCCESSFUL_AFTER_TASK: Final = WROTE - {TickState.SUCCESS}
-_HELD_UP: Final = frozenset({TickState.BLOCKED, TickState.UPSTREAM_FAILED})
+_HELD_UP: Final = frozenset({TickState.BLOCKED, TickState.UPSTREAM_FAILED, TickState.FOLLOWED_FAILED})
 
 
 class Needs(NamedTuple):
@@ -34,6 +35,8 @@ class Needs(NamedTuple):
         takes_only_followed_value: it has no window, and its only input is the value of the job that it runs after.
         checks_rows: its doubtful ticks are shown.
         window: its current window.
+        has_days: that window has a length.
+        read_by_tick: the names of the jobs whose values it takes tick by tick.
     """
 
     kind: PastKind = PastKind.PRESUMED_BY_WINDOW
@@ -41,6 +44,8 @@ class Needs(NamedTuple):
     takes_only_followed_value: bool = False
     checks_rows: bool = True
     window: WindowRule | None = None
+    has_days: bool = False
+    read_by_tick: frozenset[str] = frozenset()
 
 
 class JobNeeds:
@@ -112,4 +117,6 @@ def _needs(_project: str, job: JobSpec, presets: Presets) -> Needs:
         takes_only_followed_value=job.inputs == (followed_job,) and not has_window,
         checks_rows=job.behavior.check_rows is not False,
         window=WindowRule(with_rules.version, preset_window or job.task.window or WindowSpec()),
+        has_days=has_window,
+        read_by_tick=frozenset(jobs_read_by_tick(job)),
     )

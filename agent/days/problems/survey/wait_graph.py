@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import filterfalse
 from typing import Final, NamedTuple
 
 from agent.days.problems.census.waits import ended_without_success, strict_gates
@@ -15,6 +14,7 @@ from agent.days.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 from agent.lineage import job_links
 from agent.lineage.job_keys import path_in, path_of
 from agent.lineage.partitions import fans_in
+from agent.runtable.rows.gate_rows import WhenDisabled
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import ON_PURPOSE, TickState
 from agent.runtable.runs import past
@@ -89,7 +89,7 @@ class WaitGraph(WaitNodes):
             return self._edges_behind_catch_up(ticks)
         if ticks.state is TickState.FOLLOWED_FAILED:  # with `schedule.after`: the followed tick has failed
             awaited, faulty = self.of_waits(self.finder.records.followed(ticks), run=None)
-            return Edges(awaited, tuple(filterfalse(self._is_made_up, faulty)))
+            return Edges(awaited, tuple(number for number in faulty if not self._is_made_up(ticks, number)))
         if ticks.state is TickState.BLOCKED:  # a backfill or repair could not start them
             blockers = self._inferred_blockers(ticks)
             return Edges(awaited=blockers, faulty=blockers)
@@ -97,8 +97,8 @@ class WaitGraph(WaitNodes):
         if ticks.state is TickState.UPSTREAM_FAILED and node.ending is not None:
             awaited, _faulty = self.of_waits(self._ended_for(ticks, node.ending), run=None)
             needed = (number for number in awaited if not self._is_omitted_by(ticks, number))
-            blocking = (number for number in needed if _still_blocks(self.nodes[number]))
-            faulty = tuple(filterfalse(self._is_made_up, blocking))
+            blocking = (number for number in needed if _still_blocks(self.nodes[number], node.ending))
+            faulty = tuple(number for number in blocking if not self._is_made_up(ticks, number))
             if not faulty and not node.ending.has_cause:  # the run has expired, and may have awaited earlier ticks
                 faulty = self._inferred_blockers(ticks)
             return Edges(_unique(awaited + faulty), faulty)
@@ -110,20 +110,23 @@ class WaitGraph(WaitNodes):
         is_dismissed = self.finder.records.is_dismissed(ticks.path, ticks.last_ms)
         return is_dismissed and fans_in(self.finder.table, reader.key, ticks.key)
 
-    def _is_made_up(self, number: int) -> bool:
-        """Return whether a later success of a written build stands for a node, and nothing above it is at fault.
+    def _is_made_up(self, reader: Ticks, number: int) -> bool:
+        """Return whether a later success of a build stands for a node, and nothing above it is at fault.
 
         The rebuild of 4 March fails, and that of 5 March succeeds. The report of 4 March then needs only its own run.
         """
         node = self.nodes[number]
-        if not self._is_rebuilt(node.ticks):
+        if not self._is_rebuilt(reader, node.ticks):
             return False
         self.awaited(number)
         return not node.has_faulty_input
 
-    def _is_rebuilt(self, ticks: Ticks) -> bool:
-        """Return whether some ticks belong to a written build that has succeeded since."""
-        is_build = job_links.is_written_build(self.finder.table, ticks.key)
+    def _is_rebuilt(self, reader: Ticks, ticks: Ticks) -> bool:
+        """Return whether some ticks belong to a job that is a build for their reader, and has succeeded since."""
+        needs = self.finder.needs(reader.path)
+        takes_whole = needs.has_days and ticks.job_name not in needs.read_by_tick
+        counts_as_build = job_links.may_be_build if takes_whole else job_links.is_written_build
+        is_build = counts_as_build(self.finder.table, ticks.key)
         return is_build and self.finder.records.is_superseded(ticks.path, ticks.last_ms)
 
     def _edges_behind_catch_up(self, ticks: Ticks) -> Edges:
@@ -217,10 +220,12 @@ class WaitGraph(WaitNodes):
             yield from self.finder.records.unsuccessful(upstream, first_ms, last_ms)
 
 
-def _still_blocks(node: Node) -> bool:
-    """Return whether awaited ticks are open, or have ended without a success and were not left out on purpose."""
+def _still_blocks(node: Node, reader: Ending) -> bool:
+    """Return whether awaited ticks are open, or have ended without a success and their reader cannot do without."""
     if node.why_open is not None:
         return True
+    if node.ticks.state is TickState.DISABLED and reader.shut_by is not None:
+        return reader.shut_by.plan.disabled is not WhenDisabled.MET
     return ended_without_success(node.ticks) and node.ticks.state not in ON_PURPOSE
 
 
