@@ -99,6 +99,7 @@ class Housekeeper:
 
     fetch: fetches a root with all that it references, or raises BlobError. None: the agent is ephemeral, and its blobs
     and history are a cache.
+    oldest_unread_ms: returns the time from which runs must not expire, because a consumer has yet to read a batch.
     """
 
     def __init__(
@@ -110,7 +111,9 @@ class Housekeeper:
         keep: Keep,
         fetch: Fetch | None,
         rules: RemovalRules = NO_ARCHIVE,
+        oldest_unread_ms: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
+        self._oldest_unread_ms = oldest_unread_ms
         self._replica = replica
         self._worker = worker
         self._blobs = blobs
@@ -147,6 +150,7 @@ class Housekeeper:
             mirrored = None
         else:
             await _despite_failure(self._thin_out_events(now_ms, mirrored))
+            keep = replace(keep, history_ms=await self._history_keep_ms(now_ms))
         history_max = max(keep.history_bytes, UNMIRRORED_MAX_BYTES)
         prune = partial(
             self._replica.history.prune,
@@ -165,6 +169,14 @@ class Housekeeper:
                 more, blobs = await self._sweep_blobs(now_ms, prune, self._fetch)
         await asyncio.to_thread(release_freed_memory)
         log.info("swept", extra={"logs": logs or 0, "history": pruned + more, "blobs": blobs})
+
+    async def _history_keep_ms(self, now_ms: int) -> int:
+        """Return how long runs are kept. The history can lose only its oldest runs, so an unread batch extends that."""
+        unread_ms = await self._oldest_unread_ms() if self._oldest_unread_ms else None
+        if unread_ms is None or now_ms - unread_ms < self._keep.history_ms:
+            return self._keep.history_ms
+        log.warning("runs are kept beyond history-keep, because a batch is unread; see `prime problems`")
+        return now_ms - unread_ms + 1
 
     async def _thin_out_events(self, now_ms: int, mirrored: tuple[int, int] | None) -> None:
         """Make room in a nearly full history by deleting successful runs that watchers started, before any others.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import islice
 from typing import Final
 
 from agent.errors import Refusal
@@ -15,7 +16,7 @@ from agent.lineage.job_keys import job_of, path_of, record_of, schedule_of
 from agent.lineage.readers import upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import RUN_SUCCESSFUL
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import Span, TickState
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_data import has_newer_data, is_stale
@@ -75,6 +76,34 @@ class ValueReaders:
                 if found is None or any(map(self._has_yet_to_read, found)):
                     unread.append(held)
         return unread
+
+    async def oldest_unread_ms(self) -> int | None:
+        """Return the oldest tick of a job with state that a consumer has failed to read, or None.
+
+        A small batch is stored with its run, so the history must keep that run.
+        """
+        table = self._catalog.table
+        unread = []
+        with_state = [job_of(path) for path, schedule in table.rows.schedules.items() if schedule.terms.has_state]
+        async for key in in_slices(with_state):
+            for reader in job_links.downstreams(table, key):
+                record = record_of(table, reader)
+                for after_ms, through_ms, state in record.states.within():
+                    if state not in _DONE and state is not TickState.NONE:
+                        spans = record.dismissed.within(after_ms, through_ms)
+                        for span in (one for one in spans if one.state is TickState.NONE):
+                            unread += await self._first_unread(key, span)
+        return min(unread, default=None)
+
+    async def _first_unread(self, key: JobKey, span: Span) -> list[int]:
+        """Return the first successful tick of a job whose batch is unread, among those that a reader's span covers."""
+        table = self._catalog.table
+        for after_ms, through_ms, state in record_of(table, key).states.within(span.after_ms, span.through_ms):
+            ticks = timeline_of(table, *key).within(after_ms, through_ms) if state is TickState.SUCCESS else ()
+            async for tick_ms in in_slices(islice(ticks, TICKS_MAX)):
+                if any(map(self._has_yet_to_read, await self._known_readers((*key, tick_ms)) or ())):
+                    return [tick_ms]
+        return []
 
     def _has_yet_to_read(self, reader: _Tick) -> bool:
         """Return whether a consumer's tick is still needed: it has neither succeeded nor been closed."""

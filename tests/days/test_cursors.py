@@ -13,6 +13,8 @@ from agent.jobspec.files.job import dump_job
 from agent.project.folder import JobOnDisk
 from agent.project.followers import Followers, WrittenProject
 from agent.service.submit.manual_state import ManualState, Saving
+from agent.service.value_readers import ValueReaders
+from agent.util.timestamps import moment
 from tests.days.data import loaded
 from tests.days.incidents import fail, mend
 from tests.days.late_incidents import next_evening, next_tick
@@ -210,3 +212,26 @@ def test_a_case_fails_without_each_rule(monkeypatch, patch, incident):
     monkeypatch.setattr(*patch)
     with pytest.raises(AssertionError, match="is lost"):
         CursorProject(CURSOR_SHAPES["batches"]).play(partial(story, incident))
+
+
+@pytest.mark.parametrize("remedy", ["repair", "dismissal"])
+def test_the_batch_of_a_failed_consumer_is_unread_until_it_is_repaired_or_dismissed(remedy):
+    async def live(project):
+        unread_ms = ValueReaders(project.cluster.front.service.catalog).oldest_unread_ms
+        await project.apply()
+        await project.backfill()
+        await next_evening(project)
+        assert await unread_ms() is None
+        tick = next_tick(project)
+        await follower_fails(project)
+        await next_evening(project)
+        await next_evening(project)
+        assert hours(moment(await unread_ms()).isoformat()) == tick
+        mend(project)
+        if remedy == "repair":
+            await project.repair()
+        else:
+            await project.api("dismissTicks", {"project": PROJECT, "jobs": ["clean"], "reason": "lost"})
+        assert await unread_ms() is None
+
+    CursorProject(CURSOR_SHAPES["batches"]).play(live)

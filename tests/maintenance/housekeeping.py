@@ -14,6 +14,15 @@ async def nobody_has_it(_kind: str, digest: str) -> None:
 
 
 def housekeeper(
-    agent: Prime, keep: Keep = FOREVER, fetch: Fetch | None = nobody_has_it, rules: RemovalRules = NO_ARCHIVE
+    agent: Prime,
+    keep: Keep = FOREVER,
+    fetch: Fetch | None = nobody_has_it,
+    rules: RemovalRules = NO_ARCHIVE,
+    unread_ms: int | None = None,
 ) -> Housekeeper:
-    return Housekeeper(agent.replica, agent.worker, agent.service.context.blobs, agent.logs, keep, fetch, rules)
+    async def oldest_unread_ms() -> int | None:
+        return unread_ms
+
+    return Housekeeper(
+        agent.replica, agent.worker, agent.service.context.blobs, agent.logs, keep, fetch, rules, oldest_unread_ms
+    )
