@@ -19,22 +19,30 @@ class ReplacedFiles:
         self._watcher, self._now_s = watcher, now_s
         self.pending = dict(pending)
         self._listed_s = 0.0
+        self._keys: dict[str, str] = {}  # of the replaced versions whose successors have no run yet, by path
 
     def compare(self, loaded: Mapping[str, tuple[bytes, File]], new: Iterable[File], began_s: float) -> None:
-        """Report the versions that a listing has replaced, until their runs have ended.
+        """Report the versions that a listing has replaced, until their runs have ended and the next ones exist.
+
+        A run that has ended can be retried. From then on, the agent rejects that by itself.
 
         Args:
             loaded: by path, the versions of the previous listing that have a run.
             new: the files of this listing that have none.
             began_s: when this listing began.
         """
+        keys = {}
         for file in new:
+            if file.path in self._keys:
+                keys[file.path] = self._keys[file.path]
             if file.path in loaded:
                 version, old = loaded[file.path]
+                keys[file.path] = old.event_key(version)
                 # A file's own time can be earlier than the listing that still had the old version, as after `put -p`.
-                self.pending[old.event_key(version)] = max(file.unchanged_since_s, self._listed_s)
-        self._listed_s = began_s
-        self.pending = {key: at_s for key, at_s in self.pending.items() if self._report(key, at_s)}
+                self.pending[keys[file.path]] = max(file.unchanged_since_s, self._listed_s)
+        self._listed_s, self._keys = began_s, keys
+        unsettled = set(keys.values())
+        self.pending = {key: at_s for key, at_s in self.pending.items() if self._report(key, at_s) or key in unsettled}
 
     def _report(self, key: str, at_s: float) -> bool:
         """Tell the agent when an event's file was replaced, and return whether its run has yet to end."""

@@ -257,6 +257,24 @@ async def test_a_run_fails_if_its_remote_file_was_replaced_before_it_ended(tmp_p
         assert [one["run"] for one in problems["failed_events"]] == [run_id] * fails
 
 
+@pytest.mark.parametrize(("action", "body"), [("retry", {}), ("retry", {"latest": True}), ("clear", {})])
+@in_loop
+async def test_the_run_of_a_replaced_remote_file_is_rerun_only_on_request(tmp_path, action, body):
+    async with prime(tmp_path) as agent:
+        await apply_files(agent, pattern="s3://drop/*.csv")
+        loop = await Loop.begin(agent)
+        runs = []
+        for size, name in enumerate("aab"):
+            event = {"path": f"s3://drop/{name}.csv", "size": size, "modified": "2026-03-01T00:00:00Z"}
+            runs.append((await loop.event(f"{name}{size}", event))["run"])
+            await finish(agent, runs[-1])
+        replaced, current, _other = (f"/api/v1/runs/{run_id}/{action}" for run_id in runs)
+        body = body | {"only_failed": False}
+        assert await agent.refused("POST", replaced, body) == (409, "older_file")
+        await agent.ok("POST", current, body)
+        await agent.ok("POST", replaced, body | {"older": True})
+
+
 @in_loop
 async def test_a_changed_variable_restarts_the_watcher_and_an_invalid_one_fails_it(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:

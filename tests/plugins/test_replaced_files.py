@@ -22,7 +22,7 @@ def test_a_replaced_version_is_reported_with_the_time_of_the_change(age_s: float
     inbox.now_s += 30
     inbox.put(PATH, "b", age_s)
     assert (inbox.check(0), inbox.check()) == ([PATH], [])
-    assert [report["s_ago"] for report in inbox.shelf.replaced] == [reported_s]
+    assert [report["s_ago"] for report in inbox.shelf.replaced] == [reported_s, reported_s + 1]
 
 
 def test_the_report_is_repeated_until_the_run_has_ended_even_after_a_restart() -> None:
@@ -36,6 +36,17 @@ def test_the_report_is_repeated_until_the_run_has_ended_even_after_a_restart() -
     inbox.check(5)
     first, second = inbox.shelf.replaced
     assert second == first | {"s_ago": 10}
+
+
+def test_an_ended_run_is_reported_until_the_next_version_has_settled_because_it_can_be_retried() -> None:
+    inbox = Inbox(settle_s=60)
+    inbox.put(PATH)
+    assert (inbox.check(), inbox.check(60)) == ([], [PATH])
+    inbox.put(PATH, "b")
+    assert (inbox.check(5), inbox.check(5), inbox.check(60), inbox.check(5)) == ([], [], [PATH], [])
+    reports = len(inbox.shelf.replaced)
+    inbox.check(5)
+    assert len(inbox.shelf.replaced) == reports >= 3
 
 
 def test_a_delivery_that_takes_the_name_of_an_archived_file_replaces_nothing() -> None:

@@ -51,7 +51,7 @@ class RunPlanAnswer(s.View, frozen=True):
     - `ends`: unfinished instances that would end without running, with their final states.
     - `later_runs`: runs of later ticks that would run again too, because they depend on their past.
     - `dependents`: jobs whose runs wait for this run now.
-    - `needs_older`: a later tick has run, so a retry repeats a task only with `older`.
+    - `needs_older`: a later tick or file has a run, so a retry or clear repeats a task only with `older`.
     """
 
     refused: str | None
@@ -74,7 +74,7 @@ async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
         if sent.action == "retry":
             return await actions.retry(run_id, who, only_failed=sent.only_failed, older=True)
         if sent.action == "clear":
-            return await actions.clear(run_id, who, instances=sent.instances, downstream=sent.downstream)
+            return await actions.clear(run_id, who, instances=sent.instances, downstream=sent.downstream, older=True)
         if sent.action == "cancel":
             return await actions.cancel(run_id, who, teardown=sent.teardown)
         return await actions.mark(run_id, sent.instance, sent.state, who.stating("a plan"))
@@ -89,5 +89,5 @@ async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
         ends=dict(plan.ends),
         later_runs=list(plan.later),
         dependents=list(plan.dependents),
-        needs_older=sent.action == "retry" and not plan.refused and await plans.needs_older(run_id),
+        needs_older=await plans.needs_older(run_id, plan),
     )

@@ -129,7 +129,8 @@ class RetryBody(Request, frozen=True):
       missing downstream ticks, and without `only_failed` the successful ones too.
     - `latest`: create a new run for the same time, with the job, plugins and variables that are applied now. It takes
       the place of this run, and the ticks that this run has held up follow.
-    - `older`: repeat a task although a later tick has run, whose data it may overwrite.
+    - `older`: repeat a task although a later tick has run, whose data it may overwrite, or although its remote
+      file has been replaced.
     - `params`, `config`: with `latest`, values to change, as in `JobRunBody`. The others are those of this run.
     """
 
@@ -166,9 +167,11 @@ class ClearBody(Request, frozen=True):
     - `only_failed`: of these instances, only those that failed, were cancelled, or did not start because of that.
     - `latest`: only for one ended run. A new run takes its place, with the job that is applied now. It repeats these
       instances, those after them and those that have not succeeded, and keeps the results of the others.
+    - `older`: as in `RetryBody`.
     """
 
     instances: list[str] = []
+    older: bool = False
     latest: bool = False
     downstream: bool = False
     assume_stopped: bool = False

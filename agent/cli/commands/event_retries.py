@@ -10,7 +10,7 @@ from agent.cli.terminal import formatting
 from agent.client.errors import Refused
 
 READ_S = 60.0  # listing thousands of failed events can take a while
-_HANDLED = frozenset({"run_not_final", "run_replaced", "nothing_to_retry"})  # such as an event that was just retried
+_HANDLED = frozenset({"run_not_final", "run_replaced", "nothing_to_retry", "older_file"})  # they need no retry
 
 
 def retry_events(client: api.Client, job: str, body: api.RetryBody) -> None:

@@ -76,6 +76,9 @@ LAST: Final[dict[str, dict[str, str]]] = {
 }
 ALWAYS_OTHER: Final = frozenset({"pid", "container_id", "env.EXECUTION_TIME"})  # different in any two runs
 TIME_FIELDS: Final = ("window.", "env.DSTART", "env.DEND", "env.START_DATE", "env.END_DATE", "env.SCHEDULE")
+older_option = click.option(
+    "--older", is_flag=True, help="Rerun even if a later run has succeeded. May overwrite newer data."
+)
 
 
 @click.group(cls=LazyGroup, epilog=IDS, otherwise=("job run", "run show"))
@@ -452,7 +455,7 @@ def _cancel_with_children(client: api.Client, run_id: str, body: api.CancelBody)
 @click.option("--latest", is_flag=True, help="Replace the run with a new one, using the currently applied job.")
 @click.option("--config", multiple=True, help="With --latest: override a task config value.", metavar="NAME=VALUE")
 @click.option("--param", multiple=True, help="With --latest: change a parameter.", metavar="NAME=VALUE")
-@click.option("--older", is_flag=True, help="Retry even if a later run has succeeded. May overwrite newer data.")
+@older_option
 @click.option("--events", is_flag=True, help="With a job name: retry all its failed events, oldest first.")
 @reason_option
 @assume_stopped_option
@@ -477,13 +480,13 @@ def retry(
     """
     body: api.RetryBody = {"only_failed": not everything, "assume_stopped": assume_stopped}
     body = with_reason(body, reason)
+    if older:
+        body["older"] = True
     if events:
         if downstream or config or param:
             fail("--events cannot be combined with --downstream, --config or --param", USAGE)
         _retry_events(client, run_id, body, latest=latest)
         return
-    if older:
-        body["older"] = True
     if downstream:
         body["downstream"] = True
     if latest:
@@ -540,6 +543,7 @@ def _repeat(
 @click.option(
     "--latest", is_flag=True, help="Start a new run with the currently applied job. Includes downstream instances."
 )
+@older_option
 @reason_option
 @assume_stopped_option
 @format_option
@@ -557,6 +561,7 @@ def clear(
     downstream: bool,  # noqa: FBT001
     only_failed: bool,  # noqa: FBT001
     latest: bool,  # noqa: FBT001
+    older: bool,  # noqa: FBT001
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
 ) -> None:
@@ -581,6 +586,8 @@ def clear(
         "assume_stopped": assume_stopped,
     }
     body = with_reason(body, reason)
+    if older:
+        body["older"] = True
     if run_id is not None:
         pipelines.only_runs(run_id, "clear")
         if latest:

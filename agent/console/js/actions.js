@@ -20,7 +20,7 @@ const WORDS = { retry: "Retry", clear: "Clear", cancel: "Cancel", mark: "Mark" }
 const DONE = { retry: "Retrying", clear: "Rerunning", cancel: "Cancelling", mark: "Marked" };
 const ACTIONS = /** @type {Action[]} */ (Object.keys(WORDS));
 const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "unknown"]);
-const OLDER = "A later run has written its data, so this retry needs your confirmation.";
+const OLDER = "A later run has newer data, so this rerun needs your confirmation.";
 const AT_ONCE = 4; // requests for the plans of several runs
 export const NAMED = 5; // items in a sentence, and failed ones with their reasons
 
@@ -196,6 +196,8 @@ function open(action, run, result) {
     if (action === "mark") return [!result && results("success"), reasonField(run.finished_at !== null)];
     if (action === "cancel") return null;
     spec = await specOf(run);
+    const asksOlder =
+      (await planOf(run, action)).needs_older && olderChoice("Rerun although a later run has newer data");
     if (action === "clear")
       return [
         instanceChoice(run),
@@ -205,11 +207,9 @@ function open(action, run, result) {
             ["applied", "Use the current job definition", "A new run replaces this one and keeps the other results"],
             ["own", "Use the run's original definition", "Ignores the changes"],
           ]),
+        asksOlder,
       ];
-    return [
-      differs(spec) && specChoice("The job has changed since this run", [run]),
-      (await planOf(run, action)).needs_older && olderChoice("Retry although a later run has written its data"),
-    ];
+    return [differs(spec) && specChoice("The job has changed since this run", [run]), asksOlder];
   };
   const marks = action === "mark" && result && `Mark as ${word(result).toLowerCase()}`;
   ask({

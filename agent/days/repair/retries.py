@@ -80,7 +80,14 @@ class Retries:
         self._gates = RetryGates(context, catalog, queries)
 
     async def clear(
-        self, run_id: str, request: RunRequest, caller: Caller, instances: Collection[str], *, only_failed: bool
+        self,
+        run_id: str,
+        request: RunRequest,
+        caller: Caller,
+        instances: Collection[str],
+        *,
+        only_failed: bool,
+        older: bool,
     ) -> Accepted:
         """Repeat some instances of an ended run and those after them, with the applied job. See `repeat`."""
         run = await self._queries.run(run_id)
@@ -96,6 +103,8 @@ class Retries:
         if only_failed and not selected:
             raise Refusal("nothing_to_clear", f"none of the selected instances failed in run {run.id}", 409)
         with_later = for_clear(self._context, run, selected, downstream=True, only_failed=False, is_replaced=True)
+        if not (older or is_repeated_request):
+            await refuse_older(self._context, self._queries, [with_later], "clear")
         done = await self.repeat(run.id, request, caller, only_failed=False, older=True, cleared=with_later.names)
         assert done.run is not None
         kept = {instance.plan.name for instance in done.run.instances if instance.kept is not None}
@@ -140,7 +149,7 @@ class Retries:
         if key not in context.replica.table.rows.requests:  # a repeated request has passed these checks before
             await self._refuse_repetition(run, caller, only_failed=only_failed)
             if not older:
-                await refuse_older(context, [for_retry(context, run, only_failed=False)])
+                await refuse_older(context, self._queries, [for_retry(context, run, only_failed=False)])
         check_request(request)
         retry = await self._prepare(run, request, caller)
         later = held_up_by(context.replica.table, run)  # later runs that `depends_on_past` has ended
@@ -276,7 +285,7 @@ class Retries:
             text = f"run {run.id} already succeeded; use --all to rerun it, or `prime repair` for downstream jobs"
             raise Refusal("nothing_to_retry", text, 409)
         if not older:
-            await refuse_older(context, [chosen])
+            await refuse_older(context, self._queries, [chosen])
         command = await command_for(context, self._queries, [chosen], caller)
         rules = Rules(retried=_tick_of(run), stale=not only_failed)
         applied, notes = await self._repairs.after_retry(command, rules, caller)

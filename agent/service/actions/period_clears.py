@@ -11,6 +11,7 @@ from agent.jobspec.jobspec import ScheduleSpec
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.ticks.tick_runs import runs_of_ticks
+from agent.service.actions.older_runs import refuse_older
 from agent.service.actions.retry_selection import Chosen, for_clear
 from agent.service.actions.run_again import run_again
 from agent.service.auth.caller import Caller
@@ -33,7 +34,7 @@ class PeriodClear:
 
     Args:
         start, end: as in `ReplayRequest`.
-        instances, downstream, only_failed: as in `RunActions.clear`.
+        instances, downstream, only_failed, older: as in `RunActions.clear`.
         task: also the task, without naming it.
     """
 
@@ -45,6 +46,7 @@ class PeriodClear:
     task: bool = False
     downstream: bool = False
     only_failed: bool = False
+    older: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +111,8 @@ class PeriodClears:
         if unproven and not caller.assume_stopped:
             text = "their tasks may still be running on a lost agent; if they have stopped, pass `--assume-stopped`"
             raise Refusal("not_proven_stopped", f"{listed(unproven, NAMED_MAX)}: {text}", 409)
+        if not request.older:
+            await refuse_older(self._context, self._queries, chosen, "clear")
         return await run_again(self._context, self._queries, chosen, caller, "clear"), planned
 
     async def _of_tick(self, request: PeriodClear, found: TickClear, rights: Rights) -> TickClear:

@@ -19,7 +19,8 @@ from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceState, Run, TableImage
 from agent.runtable.runs.batches import lead_of
 from agent.runtable.table import Table, pack_run, unpack_run
-from agent.service.actions.older_runs import is_older
+from agent.service.actions.older_runs import why_older
+from agent.service.actions.retry_selection import Chosen
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_again import as_named_now, part_of
 from agent.service.context import Accepted, Context
@@ -78,9 +79,10 @@ class RunPlans:
         rehearsal = _Rehearsal(*(getattr(context, each.name) for each in fields(Context)))
         self._actions = RunActions(rehearsal, queries)
 
-    async def needs_older(self, run_id: str) -> bool:
-        """Return whether a retry repeats a run's task only with `older`. Raises Refusal("unknown_run")."""
-        return await is_older(self._context, await self._queries.run(run_id))
+    async def needs_older(self, run_id: str, plan: RunPlan) -> bool:
+        """Return whether a plan repeats a run's task, and may do so only with `older`. Raises Refusal."""
+        chosen = Chosen(await self._queries.run(run_id), plan.runs)
+        return await why_older(self._context, self._queries, chosen) is not None
 
     async def plan(self, run_id: str, action: Action) -> RunPlan:
         """Return what an action would do to a run. Raises Refusal("unknown_run", "unknown_instance")."""

@@ -14,7 +14,6 @@ from agent.jobspec import state
 from agent.jobspec.changed_files import changed_message
 from agent.jobspec.check_names import Check, is_allowed
 from agent.jobspec.checks.delivery_checks import variable_problem
-from agent.jobspec.file_patterns import event_path, is_remote
 from agent.jobspec.files import params
 from agent.jobspec.jobspec import EVENT, FeedSpec, ParamType
 from agent.jobspec.watchers import EPOCH, rejecting_spec
@@ -25,6 +24,7 @@ from agent.runtable.rows.audit import BY_WATCHER
 from agent.runtable.rows.model import Attempt, Origin, Run, RunState
 from agent.runtable.rows.state_rows import NO_STATE, StoredState
 from agent.service import event_room, slots
+from agent.service.actions.older_runs import hidden_path
 from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest, SuppressRefusal, new_id
@@ -187,9 +187,8 @@ class Watchers:
             return WatchReplacedAnswer(pending=run is not None)
         if run.state is RunState.SUCCESS and run.finished_at_ms > replaced_ms:
             bundle = load_bundle(await self._context.load(run.bundle))
-            path = event_path(bundle.job, bundle.params)
-            is_hidden = is_remote(path) or any(one.plan.executor == "kubernetes" for one in run.instances)
-            if path and is_hidden and not is_allowed(bundle.job, Check.CHANGED_FILE):
+            path = hidden_path(run, bundle)
+            if path and not is_allowed(bundle.job, Check.CHANGED_FILE):
                 name = BY_WATCHER + caller.run.job
                 watcher = Caller(name, name, why=changed_message(shown(path)))
                 with SuppressRefusal("run_replaced"), SuppressRefusal("run_final"):  # an operator was faster

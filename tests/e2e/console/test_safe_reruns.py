@@ -23,7 +23,7 @@ def test_an_older_run_is_retried_only_after_a_confirmation(agent: AgentProcess, 
     expect(dialog).to_contain_text("needs your confirmation")
     expect(dialog.get_by_role("button", name="Retry")).to_be_disabled()
     dialog.get_by_label("Use the run's original definition").check()
-    dialog.get_by_label("Retry although a later run").check()
+    dialog.get_by_label("Rerun although a later run").check()
     dialog.get_by_role("button", name="Retry").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
 

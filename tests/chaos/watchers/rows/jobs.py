@@ -127,7 +127,8 @@ class Loads(Workload):
         self._ledger.table[run_id if self._plan.job is Job.APPEND else path] = rows
         if self._plan.job is Job.ARCHIVE:
             name = name_in(path)
-            if any(at_s > started_s for at_s in self._ledger.changes[name]):
+            if changes := [at_s for at_s in self._ledger.changes[name] if at_s > started_s]:
+                self._ledger.archived.setdefault(name, []).append((changes[0], self._inbox.now_s()))
                 self._ledger.swept[name] = self._ledger.swept.get(name, True) and is_same_agent()
             folder = self._inbox.root if self._plan.archives_below else self._inbox.top
             below = path.removeprefix(f"{self._inbox.root}/").removeprefix("archive/")

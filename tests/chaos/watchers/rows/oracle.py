@@ -41,6 +41,7 @@ class Ledger:
         listings: the time of each listing, and whether it was a watcher's first since it started.
         swept: the deliveries that the job archived after a sender had changed them during the task, with whether the
             task's agent had been running all that time.
+        archived: for each of those, the time of its first change during the task, and that of the move.
         warned, called_stalled: the deliveries that a warning has named, and those for which it has blamed `settle`.
         stopped: the deliveries with a run that prime has skipped or failed because of its file.
         failed: the deliveries with a failed run that `prime problems` still lists.
@@ -52,6 +53,7 @@ class Ledger:
     changes: dict[str, list[float]] = field(default_factory=dict)
     listings: list[tuple[float, bool]] = field(default_factory=list)
     swept: dict[str, bool] = field(default_factory=dict)
+    archived: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     warned: set[str] = field(default_factory=set)
     failed: set[str] = field(default_factory=set)
     called_stalled: set[str] = field(default_factory=set)
@@ -85,9 +87,18 @@ def verdict(plan: Plan, ledger: Ledger, delivery: Delivery) -> str:
 def _has_unseen_writer(plan: Plan, ledger: Ledger, delivery: Delivery) -> bool:
     """Return whether prime cannot know of a write: it came from another host, or while prime was restarting."""
     is_remote = plan.place in (Place.NFS, Place.BUCKET)
-    if plan.job is Job.ARCHIVE and delivery.name in ledger.swept and (is_remote or not ledger.swept[delivery.name]):
-        return True
+    if plan.job is Job.ARCHIVE and delivery.name in ledger.swept:
+        if plan.place is Place.BUCKET:
+            if any(_is_unlisted(ledger, *span) for span in ledger.archived[delivery.name]):
+                return True
+        elif is_remote or not ledger.swept[delivery.name]:
+            return True
     if not delivery.stall_s or plan.place is Place.OWN:
         return False
     paused_s = ledger.paused[delivery.name]
     return is_remote or next(is_first for at_s, is_first in ledger.listings if at_s > paused_s)
+
+
+def _is_unlisted(ledger: Ledger, came_s: float, went_s: float) -> bool:
+    """Return whether a version came and went between two listings, or came while its watcher was restarting."""
+    return next((is_first for at_s, is_first in ledger.listings if came_s < at_s < went_s), True)
