@@ -419,6 +419,8 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
         why = f"written before revision {stale['revision']} of {names.one(stale)}"
     elif stale["lookback"]:
         why = f"{families or names.one(stale)} reloads these days (lookback)"
+    elif stale.get("failed_run"):
+        why = f"a manual run of {families or names.one(stale)} did not finish, and may have left partial data"
     elif stale["forgotten_key"]:
         why = f"{families or names.one(stale)} read a partition key that was later forgotten"
     else:

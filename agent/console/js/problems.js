@@ -309,6 +309,7 @@ function staleCause(one) {
   }
   if (one.revision) return [`Written before revision ${one.revision} of `, job(one.job)];
   if (one.lookback) return ["Reloaded by the lookback of ", families ?? job(one.job)];
+  if (one.failed_run) return ["An unfinished manual run may have left partial data in ", families ?? job(one.job)];
   if (one.forgotten_key) return ["A forgotten partition key is still included in ", families ?? job(one.job)];
   return ["Used data from ", families ?? job(one.job), " that has since changed"];
 }

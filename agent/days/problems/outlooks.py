@@ -184,6 +184,8 @@ def _stale_cause(census: Census, root: str, tick: JobTicksView) -> Steps[RootCau
         why = f"its data predates revision {revision} of {name}"
     elif cause is StaleCause.FORGOTTEN_KEY:
         why = f"{name} read a partition key that was later deleted"
+    elif cause is StaleCause.FAILED_RUN:
+        why = f"a manual run of {name} did not finish, and may have left partial data"
     else:
         why = f"{name} has since been rerun or marked as failed"
     problem = stale_id(root)

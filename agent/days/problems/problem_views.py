@@ -164,6 +164,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `data`: the first and the last stale day. A job that rebuilds all its data counts only if no other is stale.
     - `lookback`: the job's own ticks are stale because its `lookback` loads them again.
     - `forgotten_key`: the job's own ticks are stale because they read a partition key that was later forgotten.
+    - `failed_run`: they are stale because a manual run for their window failed or was cancelled after its task began.
     - `counted_ticks`: its share of the report's `stale_ticks`. A tick with several causes counts for the first.
     - `first_command`, `command_project`: as in `ProblemGroupView`.
     - `remedy`: `command` in structured form.
@@ -187,6 +188,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     data: DataDays | None = None
     lookback: bool = False
     forgotten_key: bool = False
+    failed_run: bool = False
     counted_ticks: int = 0
     tables: list[str] = []
     table_count: int = 0

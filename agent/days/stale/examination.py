@@ -92,7 +92,9 @@ class Examination:
             elif result.restated:  # no run, but a dbt job has corrected models
                 await self._examine_corrections(key, result)
             elif result.lost_input:  # no run, but a key that these ticks read was forgotten
-                await self._outdate_fan_in(JobSpan(key, result.after_ms, result.tick_ms))
+                await self._outdate_own(JobSpan(key, result.after_ms, result.tick_ms), StaleCause.FORGOTTEN_KEY)
+            elif result.half_written:  # a manual run that has failed
+                await self._outdate_own(JobSpan(key, result.after_ms, result.tick_ms), StaleCause.FAILED_RUN)
             elif result.rewritten:  # a run without a tick, such as a manual one
                 await self._outdate_rewritten(JobSpan(key, result.after_ms, result.tick_ms))
             else:
@@ -143,10 +145,10 @@ class Examination:
         await self._links.walk(starts, self._candidates.any_after, visit)
         return found
 
-    async def _outdate_fan_in(self, span: JobSpan) -> None:
-        """Make some ticks and their readers stale. The job is its own root, because the member is gone."""
+    async def _outdate_own(self, span: JobSpan, cause: StaleCause) -> None:
+        """Make some ticks and their readers stale, with their own job as the root."""
         if await self._links.job(span.key) is not None:
-            await self._outdate_with_readers([span], {span.key: StaleCause.FORGOTTEN_KEY})
+            await self._outdate_with_readers([span], {span.key: cause})
 
     async def _outdate_rewritten(self, span: JobSpan) -> None:
         """Make the readers of some ticks stale. The ticks themselves stay as fresh or stale as they are."""

@@ -214,6 +214,7 @@ class StaleCause(IntEnum):
     LOOKBACK = 3  # a new tick loads earlier ones again
     CORRECTION = 4  # it has corrected dbt models
     FORGOTTEN_KEY = 5  # it read a partition key that was later forgotten
+    FAILED_RUN = 6  # a manual run for the tick's window has ended halfway
 
 
 class StaleBy(FrozenRow, frozen=True):
@@ -264,6 +265,7 @@ class TickResult(FrozenRow, frozen=True):
         lost_input: no run ended, but the ticks of this span read a member whose key was forgotten.
         had_no_key: the run was skipped, and none of the members that it had gates for has data.
         rewritten: a run without a tick has changed the data of the ticks of this span.
+        half_written: that run may have destroyed their data, because its task began and did not succeed.
     """
 
     key: str
@@ -283,6 +285,7 @@ class TickResult(FrozenRow, frozen=True):
     lost_input: bool = False
     had_no_key: bool = False
     rewritten: bool = False
+    half_written: bool = False
 
 
 class Rewrite(FrozenRow, frozen=True):

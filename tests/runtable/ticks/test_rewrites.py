@@ -33,17 +33,23 @@ def test_a_successful_run_changes_the_due_ticks_in_its_window_but_not_their_stat
         assert changed_at(table, ("p", "load"), [at(1), at(2)]) == table.changed["p", "load"] == driver.index
 
 
-def test_nothing_is_recorded_for_a_failure_a_future_tick_or_a_job_without_ticks(driver):
+def test_a_manual_run_that_fails_after_its_task_began_may_have_half_written_its_ticks(driver):
     by_hand(driver, 1, 1, Reason.EXIT_CODE)
+    by_hand(driver, 2, 2)
+    assert [one.half_written for one in driver.table.rows.results.values() if one.rewritten] == [True, False]
+
+
+def test_nothing_is_recorded_for_a_failed_event_a_future_tick_or_a_job_without_ticks(driver):
+    driver.ran("load", 9, reason=Reason.EXIT_CODE, origin=Origin.EVENT, rewrites=((at(1) - 1, at(1)),))
     by_hand(driver, 15, 15)
     by_hand(driver, 1, 1, job="unscheduled")
     assert (rewritten(driver), driver.record("load").rewrites) == ([], ())
 
 
-def test_a_mark_after_the_run_is_no_second_change(driver):
-    run_id = by_hand(driver, 1, 1)
-    driver.mark_run(run_id)
-    assert rewritten(driver) == [(at(1), at(1))]
+@pytest.mark.parametrize(("reason", "half_written"), [(None, [False, True]), (Reason.EXIT_CODE, [True])])
+def test_a_mark_is_a_second_change_only_if_it_declares_the_data_bad(driver, reason, half_written):
+    driver.mark_run(by_hand(driver, 1, 1, reason), failed=reason is None)
+    assert [one.half_written for one in driver.table.rows.results.values() if one.rewritten] == half_written
 
 
 def test_the_record_keeps_only_the_newest_rewrites_and_none_that_a_later_one_contains_p12(driver):

@@ -104,6 +104,7 @@ async def stale_entry(
         revised_job_count=len(roots) if is_revised else 0,
         lookback=cause is StaleCause.LOOKBACK,
         forgotten_key=cause is StaleCause.FORGOTTEN_KEY,
+        failed_run=cause is StaleCause.FAILED_RUN,
         data=await _stale_days(census.finder, by_job, days),
     )
 

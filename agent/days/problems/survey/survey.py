@@ -54,7 +54,7 @@ class Census:
         for entry in finder.table.rows.records.get(root, TickRecord()).stale_by:
             for ticks in finder.stale_ticks(root, entry.ticks):
                 causes.add(causes_at(finder.table, ticks.key, timeline, ticks.first_ms).get(ticks.key))
-        by_priority = (StaleCause.REVISION, StaleCause.LOOKBACK, StaleCause.FORGOTTEN_KEY)
+        by_priority = (StaleCause.REVISION, StaleCause.FAILED_RUN, StaleCause.LOOKBACK, StaleCause.FORGOTTEN_KEY)
         return next((cause for cause in by_priority if cause in causes), StaleCause.INPUT)
 
     def marked_and_stale(self, root: str) -> Iterator[Ticks]:

@@ -67,6 +67,7 @@ _WHY_IT_RUNS: Final = {
 _WHY_ITS_JOB_OUTDATES_IT: Final = {
     StaleCause.REVISION: "it was written by an earlier revision",
     StaleCause.LOOKBACK: "its lookback reloads it",
+    StaleCause.FAILED_RUN: "a manual run may have left partial data",
 }
 
 
