@@ -343,6 +343,7 @@ class ChildRunView(TypedDict, closed=True):
 
 class ClearBody(TypedDict):
     instances: NotRequired[Sequence[str]]
+    older: NotRequired[bool]
     latest: NotRequired[bool]
     downstream: NotRequired[bool]
     assume_stopped: NotRequired[bool]
@@ -1500,6 +1501,7 @@ class PeriodClearAnswer(TypedDict, closed=True):
 
 class PeriodClearBody(TypedDict):
     instances: NotRequired[Sequence[str]]
+    older: NotRequired[bool]
     latest: NotRequired[bool]
     downstream: NotRequired[bool]
     assume_stopped: NotRequired[bool]
@@ -1870,6 +1872,7 @@ class RepairPlanView(TypedDict, closed=True):
     risks: list[RiskView]
     warnings: list[ProblemView]
     executions: int
+    undone_total: int
 
 class RepairRangeBody(TypedDict):
     project: str
@@ -2294,6 +2297,7 @@ class StaleGroupView(TypedDict, closed=True):
     data: DataDays | None
     lookback: bool
     forgotten_key: bool
+    failed_run: bool
     counted_ticks: int
     tables: list[str]
     table_count: int

@@ -207,6 +207,7 @@ async def _plan_view(table: Table, plan: RepairPlan) -> r.RepairPlanView:
         stale_total=sum(Including.STALE in tick.cured_by for tick in left_out),
         unloaded_total=sum(tick.unloaded_source is not None for tick in left_out),
         done_total=plan.done,
+        undone_total=plan.undone,
         jobs=len({tick.key for tick in ticks}),
         ticks=[_repaired(table, plan, tick) async for tick in in_slices(ticks[: r.LISTED_MAX])],
         left_out=[_left_out(table, plan, tick) async for tick in in_slices(left_out[: r.LISTED_MAX])],

@@ -272,6 +272,7 @@ class RepairPlanView(View, frozen=True):
     - `older_total`, `stale_total`: how many of them `older` and `stale` would include, alone or with the other.
     - `unloaded_total`: how many of them a backfill leaves out because a load has had no run: one behind a job that
       rebuilds all its data, or one with state.
+    - `undone_total`: how many of them the request asks for, and neither other work nor a later tick takes care of.
     - `done_total`: how many ticks of a backfill have succeeded already.
     - `models`: the incremental dbt models that it refreshes, gives past batches, or leaves out of date.
     - `others`: the ids of unfinished repairs and replays that have some of the selected ticks.
@@ -298,6 +299,7 @@ class RepairPlanView(View, frozen=True):
     risks: list[RiskView] = []
     warnings: list[ProblemView] = []
     executions: int = 0
+    undone_total: int = 0
 
 
 class RepairView(View, frozen=True):

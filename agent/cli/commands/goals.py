@@ -64,7 +64,11 @@ def goal_options(command: F) -> F:
         ),
         click.option("--dry-run", is_flag=True, help="Show the plan without running it."),
         click.option("-y", "--yes", is_flag=True, help="Skip confirmation."),
-        click.option("--wait", is_flag=True, help="Wait for completion. Exit with 1 if a run fails or cannot start."),
+        click.option(
+            "--wait",
+            is_flag=True,
+            help="Wait for completion. Exit with 1 if a run fails or cannot start, or the plan leaves one out.",
+        ),
         click.option("--request-id", help="Idempotency key: repeating the request starts nothing new.", metavar="ID"),
         reason_option,
         format_option,
@@ -86,6 +90,12 @@ def start(client: api.Client, body: api.RepairBody, **options: Any) -> None:
     plan, has_failed = run(client, body, ask=_with_answers, **options)
     if has_failed:
         raise SystemExit(RUN_FAILED)
+    if options["wait"] and not options["dry_run"] and (undone := plan.get("undone_total")):
+        fail(
+            f"the plan left out {count(undone, 'run')} that you asked for",
+            RUN_FAILED,
+            hint="include them as the plan says, or dismiss them",
+        )
     repairs_days = "backfill" not in body and "from" in body and "to" in body
     is_complete = not (plan["total"] or plan["open_total"] or plan["under_way_total"])
     if repairs_days and is_complete and not formatting.wants_document():

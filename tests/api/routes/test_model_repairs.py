@@ -210,16 +210,16 @@ async def test_no_batch_deletes_rows_of_a_table_that_several_items_build(tmp_pat
         assert reloaded == {"model.shop.orders"}
 
 
-async def typed(dbt: Dbt, line: str, answers: str = "") -> str:
+async def typed(dbt: Dbt, line: str, answers: str = "", code: int = 0) -> str:
     host = str(dbt.house.agent.client.make_url(""))
     done = await asyncio.to_thread(prime, "--host", host, *shlex.split(line), stdin=answers)
-    assert done.code == 0, done.err
+    assert done.code == code, done.err
     return done.out
 
 
-async def follow_first_repair(dbt: Dbt) -> None:
+async def follow_first_repair(dbt: Dbt, code: int = 0) -> None:
     first, *_others = re.findall(r"prime .*?(repair .*)", await typed(dbt, "problems"))
-    await typed(dbt, f"{first} --yes --wait")
+    await typed(dbt, f"{first} --yes --wait", code=code)
 
 
 @pytest.mark.parametrize("mode", ["show", "repair"])
@@ -258,7 +258,7 @@ async def test_the_first_commands_repair_a_failed_load_and_then_its_blocked_repo
         await house.repair(**days(3, 3, jobs=["models"]))
         await house.begin(job("report", days=3, reads=["m.margin"]), ticks=7)
         house.down = set()
-        await follow_first_repair(dbt)
+        await follow_first_repair(dbt, code=1)  # it leaves out the report
         assert dbt.refreshed == []
         await follow_first_repair(dbt)
         assert (dbt.refreshed, await is_right(dbt)) == (["orders"], True)

@@ -150,7 +150,7 @@ class Shop:
             commands = [one["command"] for key in lists for one in found[key] if one.get("refreshable", True)]
             if not commands:
                 return
-            await self.typed(f"{commands[0]} --yes --wait")
+            await self.typed(f"{commands[0]} --yes --wait", code=None)  # 1 if it leaves ticks to the next command
             await self.rest()
         raise AssertionError("the commands of `prime problems` do not end the problems")
 

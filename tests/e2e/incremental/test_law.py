@@ -24,7 +24,7 @@ async def failed_load(shop: Shop) -> None:
     await shop.night()
     await shop.night()
     shop.down = set()
-    await shop.typed("repair --older --yes --wait")
+    await shop.typed("repair --older --yes --wait", code=None)  # it may leave out the readers of a model
 
 
 async def reload(shop: Shop) -> None:
@@ -38,7 +38,7 @@ async def older_backfill(shop: Shop) -> None:
 
 async def missed_nights(shop: Shop) -> None:
     await shop.night(days=4)
-    await shop.typed("repair --older --yes --wait")
+    await shop.typed("repair --older --yes --wait", code=None)  # it may leave out the readers of a model
 
 
 async def load_during_a_build(shop: Shop) -> None:

@@ -321,6 +321,7 @@ class RepairPlan:
         other_replays: unfinished repairs and replays that have some of its ticks.
         jobs_of_other_teams: the jobs at which it stops, because the caller is not their operator.
         done: the number of selected ticks of a backfill that have succeeded and stay as they are.
+        undone: the number of left-out ticks that the request asks for (`undone_ticks.py`).
         up_to_date: the jobs of a backfill that need only their latest tick, which has succeeded and stays fresh.
         not_repeated: the jobs whose successes it would repeat, but for their `on_stale: ignore`.
         models: by dbt job, the incremental models that it refreshes, gives past batches, or leaves out of date.
@@ -338,6 +339,7 @@ class RepairPlan:
     notes: list[str] = field(default_factory=list)
     jobs_of_other_teams: list[JobKey] = field(default_factory=list)
     done: int = 0
+    undone: int = 0
     models: dict[JobKey, list[ModelWork]] = field(default_factory=dict)
     not_repeated: set[JobKey] = field(default_factory=set)
     up_to_date: list[str] = field(default_factory=list)

@@ -28,6 +28,7 @@ from agent.days.repair.planning.planning import Planning
 from agent.days.repair.planning.risks import risks_of
 from agent.days.repair.planning.tick_planner import TickPlanner
 from agent.days.repair.planning.tick_search import FoundTicks, TickSearch
+from agent.days.repair.planning.undone_ticks import count_undone
 from agent.days.repair.reuse.inheritance import EarlierRuns
 from agent.days.repair.reuse.partial_builds import PartialBuilds
 from agent.days.repair.selection.request import Rules, Selection
@@ -97,6 +98,7 @@ class Planner:
         repeated = await repeated_repairs(self._table, planning.selection, self._rules.backfill, graph.upstreams)
         self._plan.other_replays |= dict.fromkeys(repeated)
         self._plan.notes += notes_on(planning)
+        self._plan.undone = count_undone(planning)
         if self._rules.all_listed:
             self._plan.risks = risks_of(planning)
         return self._plan

@@ -120,6 +120,7 @@ class Selection:
         reach: the jobs that may run. The planner treats others as excepted, and the plan does not have them.
         notes: for the plan.
         named_jobs: the jobs that the request has by their own names, and not only by a pattern or a dependency.
+        is_by_problem: `periods` has the ticks of the problems that the request names.
         first_loads: the jobs with state that a backfill runs for the first time, and the jobs that take their batch.
         additions: by job and time, the ticks that a backfill adds for gaps.
         extra: by job, the ticks that run although they are neither missing nor stale, each with the reason.
@@ -134,6 +135,7 @@ class Selection:
     reach: Reach = UNLIMITED
     notes: list[str] = field(default_factory=list)
     named_jobs: set[JobKey] = field(default_factory=set)
+    is_by_problem: bool = False
     first_loads: set[JobKey] = field(default_factory=set)
     additions: dict[tuple[JobKey, int], Addition] = field(default_factory=dict)
     extra: dict[JobKey, dict[int, str]] = field(default_factory=dict)
@@ -233,7 +235,8 @@ def select(
             times[key] = intersection(periods, matched)
     excepted = set(choice.called(table, readable, choice.excepted))
     named = _named_ticks(table, request, now_ms)
-    return Selection(times, named, excepted, reach=reach, named_jobs=named_jobs(table, request))
+    jobs = named_jobs(table, request)
+    return Selection(times, named, excepted, reach=reach, named_jobs=jobs, is_by_problem=bool(request.problems))
 
 
 def named_jobs(table: Table, request: RepairRequest) -> set[JobKey]:
