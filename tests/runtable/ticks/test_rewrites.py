@@ -46,8 +46,8 @@ def test_nothing_is_recorded_for_a_failed_event_a_future_tick_or_a_job_without_t
     assert (rewritten(driver), driver.record("load").rewrites) == ([], ())
 
 
-@pytest.mark.parametrize(("reason", "half_written"), [(None, [False, True]), (Reason.EXIT_CODE, [True])])
-def test_a_mark_is_a_second_change_only_if_it_declares_the_data_bad(driver, reason, half_written):
+@pytest.mark.parametrize(("reason", "half_written"), [(None, [False, True]), (Reason.EXIT_CODE, [True, False])])
+def test_a_mark_counts_like_the_result_that_it_gives(driver, reason, half_written):
     driver.mark_run(by_hand(driver, 1, 1, reason), failed=reason is None)
     assert [one.half_written for one in driver.table.rows.results.values() if one.rewritten] == half_written
 
