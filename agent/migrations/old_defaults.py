@@ -34,7 +34,12 @@ from agent.migrations.old_environment import may_pad_a_variable, with_old_variab
 from agent.migrations.old_files import has_caret, may_edit_event_file, with_literal_carets
 from agent.migrations.old_json import has_inexact_number, has_yaml_literal
 from agent.migrations.old_repairs import has_undeclared_teardown, may_add_batches, may_read_one_end
-from agent.migrations.old_schedules import may_await_open_window, may_overlap_refreshes, may_pass_disabled_job
+from agent.migrations.old_schedules import (
+    has_untracked_gaps,
+    may_await_open_window,
+    may_overlap_refreshes,
+    may_pass_disabled_job,
+)
 from agent.migrations.old_shell import with_old_shell
 from agent.migrations.old_warehouses import (
     may_build_scratch_database,
@@ -312,6 +317,12 @@ _OF_LEVEL_27: Final = (
         "a run waits for the ticks that a disabled upstream job leaves out, if that job needs every tick",
         "set `disabled: met` on the dependency",
         may_pass_disabled_job,
+    ),
+    Change(
+        "gaps_are_tracked",
+        "`prime problems` reports the periods that a job with a window has never loaded, including past ones",
+        "set `behavior: {needs_ticks: latest}` if the task ignores its window",
+        lambda bundle: has_untracked_gaps(bundle.job),
     ),
     Change(
         "open_window_not_awaited",

@@ -6,10 +6,11 @@ from dataclasses import replace
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.coverage.gaps import says_all_ticks
 from agent.jobspec.files.implied import with_implied_behavior
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.intervals import rule_of
-from agent.jobspec.jobspec import Overlap, WhenDisabled
+from agent.jobspec.jobspec import JobSpec, Overlap, WhenDisabled
 from agent.jobspec.timeline import BEGINNING_MS
 from agent.jobspec.window_lengths import fixed_window
 
@@ -35,6 +36,12 @@ def may_await_open_window(bundle: Bundle) -> bool:
         return False
     tick_ms = bundle.timeline.next_ms(BEGINNING_MS) or _SAMPLE_MS
     return fixed_window(rule, tick_ms)[1] > tick_ms
+
+
+def has_untracked_gaps(job: JobSpec) -> bool:
+    """Return whether only its window says that a job needs all ticks, which did not count when it was stored."""
+    without_window = replace(job, task=replace(job.task, window=None))
+    return not job.level and bool(job.schedule.text) and says_all_ticks(job) and not says_all_ticks(without_window)
 
 
 def with_released_overlap(parsed: ParsedJob) -> ParsedJob:

@@ -59,7 +59,7 @@ def environment(bundle, instance, secrets=None):
         (shell() | {"files": ["data"]}, SHELL_CHANGES | {"edited_files_fail"}),
         (
             shell(window={"preset": "incremental"}) | {"schedule": {"interval": "@daily", "start_date": "2026-01-01"}},
-            SHELL_CHANGES | {"manual_run_at_latest_tick"},
+            SHELL_CHANGES | {"manual_run_at_latest_tick", "gaps_are_tracked"},
         ),
     ],
 )

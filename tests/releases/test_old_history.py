@@ -1,4 +1,4 @@
-"""An upgrade reloads no file, makes nothing stale and sends no alert, except for the gaps that really exist."""
+"""An upgrade reloads no file, makes nothing stale and sends no alert. The next apply reveals the real gaps."""
 
 import json
 import subprocess
@@ -99,6 +99,9 @@ def test_only_real_gaps_are_reported_after_an_upgrade(tmp_path, tmp_path_factory
             until(lambda: not agent.client().get(("runs",), state="running")["runs"], "the watcher ends", 120)
             switch_watcher("enable")
             deliver("new.csv")
+            assert (problems()["findings"], receiver.received) == ([], [])
+            applied = prime("--host", agent.url, "job", "apply", "--accept-defaults", folder=folder)
+            assert applied.code == 0, applied.err
             found = problems()
             assert [(one["job"], one["cause"]) for one in found["uncovered"]] == [("patchy", "earlier")]
             assert [name for name, count in found["counts"].items() if count] == ["uncovered"]

@@ -11,6 +11,7 @@ from agent.jobspec.intervals import rule_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.needed_ticks import followed_input, past_kind
 from agent.jobspec.timeline import WindowRule
+from agent.migrations.old_schedules import has_untracked_gaps
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.schedules.windows import Presets
@@ -38,7 +39,7 @@ def declaration_of(project: str, job: JobSpec, presets: Presets) -> Declaration:
     bundle = timing_bundle(job, project, "", presets)
     return Declaration(
         window=rule_of(bundle) if has_window(bundle) else None,
-        says_all=says_all_ticks(job),
+        says_all=says_all_ticks(job) and not has_untracked_gaps(job),
         expects_gaps=bool(job.behavior.expect_gaps),
         may_need_older=past_kind(job, bundle.preset).may_need_older,
         takes_followed=bool(followed_input(project, job)),
