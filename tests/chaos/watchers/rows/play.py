@@ -15,6 +15,7 @@ from tests.chaos.watchers.rows import jobs, oracle
 from tests.chaos.watchers.rows.senders import Inbox, Steps
 from tests.chaos.watchers.rows.stories import Delivery, Plan, plan_of
 from tests.chaos.watchers.stories import MINUTE
+from tests.days.warehouse.api import Refused
 
 QUIET_S: Final = 3 * MINUTE  # without a change or a run, after which nothing more will happen
 
@@ -101,12 +102,21 @@ class Player(play.Player):
         failed = {event["run"] for event in events} - self._loads.without_file
         if not self._work.broken:
             for run_id in sorted(failed):
-                self._call("retryRun", run=run_id)
+                self._retry(run_id)
         listed_s = max((at_s for at_s, _is_first in self._ledger.listings), default=0.0)
         is_working = any(not run.job.endswith("--watch") for run in self._cluster.table.rows.runs.values())
         is_waiting = any(one.is_alive and one.watcher.waiting for one in self._work.processes.values())
         if failed or is_working or is_waiting or self._source.now_s() - listed_s > MINUTE:
             self._busy_s = self._now_s()
+
+    def _retry(self, run_id: str) -> None:
+        """Retry a failed event, or dismiss it if prime says that its file has been replaced."""
+        try:
+            self._call("retryRun", run=run_id)
+        except Refused as refused:
+            if refused.code != "older_file":
+                raise
+            self._call("dismissTicks", {"project": "shop", "runs": [run_id], "reason": "replaced"})
 
     def _has_ended(self) -> bool:
         is_quiet = self._now_s() > max(self.story.end_s + MINUTE, self._busy_s) + QUIET_S
