@@ -69,6 +69,8 @@ def test_the_runs_of_a_period_are_cleared_together(daily: Prime, tmp_path: Path)
         ["2024-01-02T00:00:00Z", "failed", "shell"],
         ["2024-01-03T00:00:00Z", "success", "-"],
     ]
+    assert daily(*words).code == 4, "a later day has run"
+    words = (*words, "--older")
     done = daily(*words, "-o", "json").json()
     (again,) = (row["run"] for row in done["runs"] if row["instances"])
     assert daily("run", "wait", again).code == 0

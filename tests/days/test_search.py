@@ -486,8 +486,10 @@ def test_conditional_steps_leave_correct_data_p13(seed):
     assert not outcome.check, outcome
 
 
-def test_a_report_that_has_timed_out_on_a_deleted_load_gets_a_command_for_that_load():
-    outcome = played(GapStory("three days", "weekly", (Event(29, "delete", hours=30),)))
+@pytest.mark.parametrize("repairs_all", [False, True])
+@pytest.mark.parametrize(("report", "at", "hours"), [("weekly", 29, 30), ("after", 23, 54)])
+def test_a_report_that_has_timed_out_on_a_deleted_load_is_repaired_with_that_load(report, at, hours, repairs_all):
+    outcome = played(GapStory("three days", report, (Event(at, "delete", hours=hours),), repairs_all=repairs_all))
     assert not outcome.check, outcome
 
 

@@ -100,7 +100,7 @@ async def test_p13_a_reader_that_began_before_a_refresh_ends_stale(tmp_path: Pat
         await change(dbt, margin="select 2")
         dbt.house.slow = {"report"}
         run = await dbt.house.run("report", 2)
-        await agent.ok("POST", f"/api/v1/runs/{run['id']}/clear", {})
+        await agent.ok("POST", f"/api/v1/runs/{run['id']}/clear", {"older": True})
         attempt = await agent.running(run["id"])
         await dbt.run(full_refresh=True)
         assert await stale(dbt) == {"report": 2}

@@ -26,7 +26,7 @@ async def replay(agent: Prime, start: str, end: str) -> None:
 
 
 async def clear(agent: Prime, start: str, end: str | None = None, **more: object) -> list[Any]:
-    return (await agent.ok("POST", CLEAR, {"start": start, "end": end, **more}))["runs"]
+    return (await agent.ok("POST", CLEAR, {"start": start, "end": end, "older": True, **more}))["runs"]
 
 
 @in_loop

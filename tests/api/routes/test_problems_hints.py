@@ -347,8 +347,8 @@ async def test_a_task_that_runs_again_after_a_later_tick_needs_older_or_gets_a_w
     async with warehouse(tmp_path) as house:
 
         async def warns(action: str, number: int, **sent: Any) -> bool:
-            if action == "retry" and warned:
-                route = f"{RUNS}/{(await house.run('load', number))['id']}/retry"
+            if warned and number == 1 and "instances" not in sent:
+                route = f"{RUNS}/{(await house.run('load', number))['id']}/{action}"
                 assert await house.agent.refused("POST", route, sent) == (409, "older_tick")
                 sent["older"] = True
             notes = (await house.act("load", action, number, **sent))["notes"]

@@ -258,7 +258,7 @@ class Tour:
         self.call("diffRun", run=run, against=run)
         self.call("noteRun", {"note": "seen"}, run=run)
         self.call("planRunAction", {"action": "clear", "downstream": True}, run=run)
-        self.call("clearRun", {"task": True, **WHY}, run=run)
+        self.call("clearRun", {"task": True, "older": True, **WHY}, run=run)
 
     def pipelines(self) -> None:
         """Run a job with as many of those around it as a pipeline may have."""

@@ -245,7 +245,7 @@ class Users:
             if any(instance["name"] == LISTER for instance in run["instances"]):
                 bodies += [{"instances": [LISTER], "downstream": True}] * 2
             body = self._rng.choice(bodies)
-            await self._again(run, "clearRun", body, whole="only_failed" not in body)
+            await self._again(run, "clearRun", body | {"older": True}, whole="only_failed" not in body)
 
     async def _again(self, run: Any, operation: str, body: dict[str, Any], *, whole: bool) -> None:
         load = self._load(run)
@@ -263,7 +263,7 @@ class Users:
         """Clear the runs of some ticks."""
         job = self._job()
         start, end = map(rfc3339, self._period(job))
-        response = await self._ask(job, "clearPeriod", {"start": start, "end": end}, job=job.name)
+        response = await self._ask(job, "clearPeriod", {"start": start, "end": end, "older": True}, job=job.name)
         for run in response["runs"] if response else ():
             if run["left"] is None:
                 load = self._model.load(run["run"], job.table, ms_of(run["scheduled_at"]))

@@ -307,7 +307,7 @@ def test_a_catch_up_runs_in_order_and_other_dags_follow_it(project: DagProject) 
     assert sorted(project.marked("follower")) == [f"2026-03-0{day} 2026-03-0{day} 03:00:00+00:00" for day in (1, 2)]
     if project.version.startswith("2."):
         assert sorted(project.marked("consumer")) == ["2026-03-01 02:00:00+00:00", "2026-03-02 02:00:00+00:00"]
-    project.prime("run", "clear", project.runs("daily", 2)[1]["id"])
+    project.prime("run", "clear", project.runs("daily", 2)[1]["id"], "--older")
     assert len(project.runs("consumer", 3)) == 3
 
 

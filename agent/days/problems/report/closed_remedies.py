@@ -190,7 +190,9 @@ def _for_other_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: Jo
         return Remedy(give_up, advice=[*_advice_on_needs(finder, nodes), why])
     advice = f"to continue without its data: `{give_up}`"
     options = needed_options(finder, ticks)
-    command = backfill_command(ticks.path, ticks.first_ms, ticks.last_ms, windows, options)
+    # Runs with overlapping windows await overlapping ranges.
+    first_ms = min(one.ticks.first_ms for one in nodes if one.ticks.path == ticks.path and one.ticks.overlaps(ticks))
+    command = backfill_command(ticks.path, first_ms, ticks.last_ms, windows, options)
     return Remedy(command, advice=[advice], names_ticks=True)
 
 

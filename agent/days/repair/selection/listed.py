@@ -33,6 +33,7 @@ from agent.util.pacing import in_slices
 from agent.util.text import listed
 
 _DOUBTFUL: Final = "it wrote far fewer rows than usual"
+_AWAITED: Final = "its schedule was disabled, and a missing run needs it"
 NOTES_MAX: Final = 10  # about gaps that are not loaded (P12)
 _UNCOVERED: Final = "no run has covered this data"
 _WITHOUT_DATA: Final = WITHOUT_RUN | {TickState.SKIPPED, TickState.OVERLAP_SKIPPED, TickState.INPUT_SKIPPED}
@@ -57,6 +58,7 @@ class ListedWork:
         """Select what is listed for the selected jobs, within the days of a request. Raises Refusal, BlobError."""
         scope = Scope(keys=frozenset(selection.periods.keys() - selection.excepted), days=request.days)
         await self._add_doubtful_ticks(selection, scope)
+        await self._add_awaited_ticks(selection, Reach.of(request.rights))
         if request.days is not None:  # without days, the plan examines the models of each selected job anyway
             await self._add_dbt_jobs(selection, scope, Reach.of(request.rights))
         await _add_gaps(self._catalog, self._problems.gaps, selection, request, now_ms)
@@ -78,6 +80,21 @@ class ListedWork:
             names = listed(sorted(name for _project, name in not_repeated))
             reason = "a job with `state` or `on_stale: ignore` never reruns a successful day"
             selection.notes.append(f"the days with low row counts in {names} are not reloaded, because {reason}")
+
+    async def _add_awaited_ticks(self, selection: Selection, readable: Reach) -> None:
+        """Select the ticks that a disabled schedule has left out, and that missing ticks wait for.
+
+        They are no gap if the windows of their neighbours overlap them.
+        """
+        survey = await self._problems.survey(await self._problems.newest_index(), reach=readable)
+        finder = survey.census.finder
+        async for root in in_slices([root for group in survey.groups.values() if group.closed for root in group.roots]):
+            ticks = survey.graph.nodes[root].ticks
+            if ticks.state is not TickState.DISABLED or ignores_changes(finder.table, ticks.key):
+                continue
+            async for tick_ms in in_slices(islice(finder.timelines.times(ticks), TICKS_MAX + 1)):
+                if selection.has(ticks.key, tick_ms) and not finder.records.is_closed(ticks.path, tick_ms):
+                    selection.extra.setdefault(ticks.key, {})[tick_ms] = _AWAITED
 
     async def _add_dbt_jobs(self, selection: Selection, scope: Scope, readable: Reach) -> None:
         """Select the dbt jobs whose models lack data of the days, although their own ticks may have other days."""
