@@ -110,7 +110,7 @@ function failingLine(one) {
   const what = !one.run ? "cannot start" : one.disabled ? "failed and was disabled" : "is failing";
   return problemEntry({
     key: `failing ${one.project}/${one.job}`,
-    badge: badge("failed"),
+    badge: badge(one.stuck_run ? "blocked" : "failed"),
     what: [
       el("p", {}, fullyNamed(job)),
       el("p", { class: "soft reason" }, `${subject} ${what}: `, one.watcher_of ? withCode(one.why) : withOutput(one)),

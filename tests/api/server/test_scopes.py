@@ -295,7 +295,7 @@ async def test_p8_a_task_has_few_routes_and_of_another_team_only_states(tmp_path
         for namespace, answers in served.items():
             run = (await agent.ok("POST", f"{SHOP}/jobs/asks-{namespace}/runs", {}))["run"]["id"]
             capability = agent.worker.attempts[await agent.running(run)].capability
-            for route in (*ROUTES, *task_api.ROUTES[-7:]):
+            for route in (*ROUTES, *task_api.ROUTES[-8:]):
                 path = route.path.format_map(defaultdict(lambda: "any", ads))
                 sent = inputs(ads).get(route.name, {}) if route.body is not None else None
                 async with agent.callbacks.request(route.method, f"/{capability}{path}", json=sent) as response:
