@@ -500,6 +500,23 @@ def test_a_later_success_of_a_job_without_a_window_frees_its_reports_without_a_m
     assert "prime run mark" not in str(outcome.transcript)
 
 
+def test_a_missed_batch_is_not_reported_while_its_cursor_fetches_the_rows():
+    jobs = (Job("load", "cursor", 2), Job("clean", "batch", 2, ("load",), after=True, values=True))
+    outcome = played(Story(jobs, (Action(98, "outage", hours=27),), nights=2, on_call=True))
+    assert not outcome.check, outcome
+    assert "clean missed" not in str(outcome.transcript)
+
+
+def test_a_stale_rebuild_resolves_the_alert_about_its_failure():
+    actions = (
+        Action(72, "fail", "build", hours=32, how="new"),
+        Action(120, "slow", "build"),
+        Action(141.1, "revise", "build"),
+    )
+    outcome = played(Story((LOAD, BUILD, replace(REPORT, at=3, after=True)), actions, nights=3, on_call=True))
+    assert not outcome.check, outcome
+
+
 def test_a_missed_tick_is_reported_although_a_lookback_happens_to_run_it():
     load, build = replace(LOAD, lookback=1, compares=True), replace(BUILD, at=2, after=True)
     jobs = (load, build, replace(REPORT, on_stale="run"))

@@ -90,7 +90,13 @@ class MissingSource(Source[_Missing]):
     def _is_rebuilding(self, job: str, tick_ms: int) -> bool:
         """Return whether a later tick is under way and in no trouble, and its success would close an earlier one."""
         finder = self._finder
-        if not finder.needs(job).kind.closes_earlier:
+        needs = finder.needs(job)
+        if needs.takes_only_followed_value:  # it misses nothing once its cursor has fetched those rows later
+            schedules = finder.table.rows.schedules
+            followed = (one for one in job_names.followed_jobs(finder.table, job) if one in schedules)
+            if any(schedules[one].terms.has_state and self._is_rebuilding(one, tick_ms) for one in followed):
+                return True
+        if not needs.kind.closes_earlier:
             return False
         later = (ticks for ticks in finder.unfinished_ticks(job) if ticks.last_ms > tick_ms)
         return any(finder.traced_tick(ticks).why_open is None for ticks in later)

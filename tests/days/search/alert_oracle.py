@@ -359,6 +359,8 @@ class AlertOracle:
             return False
         if self._is_blocked(day):
             return False
+        if not alert.is_stale and day not in days.missing:  # a rebuild has closed it, and it needs a `stale` alert
+            return False
         return not (alert.is_stale and (days.is_overtaken(day) or self._awaits_failed_items(day, alert)))
 
     def _awaits_failed_items(self, day: Day, alert: Alert) -> bool:

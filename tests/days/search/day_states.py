@@ -66,7 +66,7 @@ class DayStates:
         missing_at_command: the days that were missing when the user ran the last command.
         closed: the days that were missing until they were dismissed, superseded or pruned.
         changes: by day and root job, when something changed that the day has not read yet.
-        missed: the days whose tick was due during an outage that lasted until the job's next tick.
+        missed: the days whose tick an outage has skipped, and that no later success can close.
         promised: the days that a confirmed plan has yet to run.
         forgotten: the days that were correct or closed when prime forgot their results.
         disturbed_at: the time of the last command, deployment or scheduled tick.
@@ -208,7 +208,8 @@ class DayStates:
         if name not in self._pruned:
             self.missing |= {day: ABSENT for day in self._days(name, tick) if not self[day].read_at}
             days = self._days(name, tick)
-            if self.jobs[name].tick_of(days[-1].number + 1) <= self.down_until:
+            job = self.jobs[name]
+            if job.has_days and job.tick_of(days[-1].number + 1) <= self.down_until:
                 self.missed.update(days)
 
     def started(self, name: str, tick: float, role: str) -> None:
