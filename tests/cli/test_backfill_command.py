@@ -35,7 +35,7 @@ def test_a_terminal_is_asked_about_older_ticks_and_sees_the_progress(
     assert applied("backfill", "load", "--from", "2024-01-09", "--to", "2024-01-09", "--yes", "--wait").code == 0
     words = ("backfill", "lo*", "--from", "2024-01-03", "--to", "2024-01-04", "--wait")
     refused = applied(*words, "--yes")
-    assert (refused.code, "needs_ticks: all" in refused.err, days.read_text()) == (0, True, "09\n")
+    assert (refused.code, "needs_ticks: all" in refused.err, days.read_text()) == (1, True, "09\n")
 
     ours, theirs = pty.openpty()
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
