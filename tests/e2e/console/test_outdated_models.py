@@ -18,7 +18,7 @@ from tests.e2e.console.threaded import in_thread
 @asynccontextmanager
 async def loaded_late(root: Path) -> AsyncIterator[Dbt]:
     async with dbt_shop(root) as dbt:
-        await dbt.house.act("load", "clear", 2)
+        await dbt.house.act("load", "clear", 2, older=True)
         await dbt.house.repair(stale=True)
         dbt.house.written.clear()
         yield dbt
