@@ -517,6 +517,17 @@ def test_a_stale_rebuild_resolves_the_alert_about_its_failure():
     assert not outcome.check, outcome
 
 
+def test_a_late_first_run_keeps_no_earlier_alert_open():
+    jobs = (LOAD, replace(BUILD, at=2, after=True), replace(REPORT, values=True))
+    outcome = played(Story(jobs, (Action(72, "slow", "build", hours=26), Action(92, "repair")), on_call=True))
+    assert not outcome.check, outcome
+
+
+def test_a_revision_is_reported_although_the_next_lookback_happens_to_reload_its_days():
+    outcome = played(Story((replace(LOAD, lookback=2),), (Action(73.992, "revise", "load"),), on_call=True))
+    assert not outcome.check, outcome
+
+
 def test_a_missed_tick_is_reported_although_a_lookback_happens_to_run_it():
     load, build = replace(LOAD, lookback=1, compares=True), replace(BUILD, at=2, after=True)
     jobs = (load, build, replace(REPORT, on_stale="run"))

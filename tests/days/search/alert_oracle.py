@@ -212,7 +212,8 @@ class AlertOracle:
         alert = Alert(message, message, set(days), set().union(*days.values()))
         is_postponed = alert.is_stale and any(self._days.work_ahead(day) & self._days.promised for day in alert.days)
         is_incident = any(self._days.has_failed(day) or self._days.is_missed(day) for day in alert.days)
-        alert.may_pass = is_postponed or is_incident
+        precedes_lookback = "new revision" in message.why and any(map(self._days.will_look_back, days))
+        alert.may_pass = is_postponed or is_incident or precedes_lookback
         return alert
 
     def _is_known(self, root: str, message: Message) -> bool:
@@ -358,6 +359,8 @@ class AlertOracle:
         if not days.is_wrong(day) or days.jobs[day.job].namespace != alert.first.namespace:
             return False
         if self._is_blocked(day):
+            return False
+        if day not in alert.named and days.missing.get(day) == ABSENT and days.is_running(day):  # it was only late
             return False
         if not alert.is_stale and day not in days.missing:  # a rebuild has closed it, and it needs a `stale` alert
             return False

@@ -163,6 +163,11 @@ class DayStates:
         """Return whether a day's schedule has passed it by, and nothing has planned or started it since."""
         return day in self.missed and day not in self.promised and not self[day].read_at
 
+    def will_look_back(self, name: str) -> bool:
+        """Return whether a job is running a new tick, whose success would start its lookback."""
+        is_new = (day.job == name and day not in self._looked_back for day in self._running)
+        return bool(self.jobs[name].lookback) and any(is_new)
+
     def is_half_written(self, day: Day) -> bool:
         """Return whether some items of a day's last run have succeeded, and the others have failed."""
         state = self[day]
