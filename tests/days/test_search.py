@@ -486,6 +486,56 @@ def test_conditional_steps_leave_correct_data_p13(seed):
     assert not outcome.check, outcome
 
 
+@pytest.mark.parametrize("repairs_all", [False, True])
+@pytest.mark.parametrize(("report", "at", "hours"), [("weekly", 29, 30), ("after", 23, 54)])
+def test_a_report_that_has_timed_out_on_a_deleted_load_is_repaired_with_that_load(report, at, hours, repairs_all):
+    outcome = played(GapStory("three days", report, (Event(at, "delete", hours=hours),), repairs_all=repairs_all))
+    assert not outcome.check, outcome
+
+
+def test_a_later_success_of_a_job_without_a_window_frees_its_reports_without_a_mark():
+    actions = (Action(60, "fail", "build", hours=20, how="new"), Action(107, "run_by_hand", "load", 0))
+    outcome = played(Story((LOAD, BUILD, REPORT), actions, nights=2, alerts=True, files="job.yaml"))
+    assert not outcome.check, outcome
+    assert "prime run mark" not in str(outcome.transcript)
+
+
+def test_a_missed_batch_is_not_reported_while_its_cursor_fetches_the_rows():
+    jobs = (Job("load", "cursor", 2), Job("clean", "batch", 2, ("load",), after=True, values=True))
+    outcome = played(Story(jobs, (Action(98, "outage", hours=27),), nights=2, on_call=True))
+    assert not outcome.check, outcome
+    assert "clean missed" not in str(outcome.transcript)
+
+
+def test_a_stale_rebuild_resolves_the_alert_about_its_failure():
+    actions = (
+        Action(72, "fail", "build", hours=32, how="new"),
+        Action(120, "slow", "build"),
+        Action(141.1, "revise", "build"),
+    )
+    outcome = played(Story((LOAD, BUILD, replace(REPORT, at=3, after=True)), actions, nights=3, on_call=True))
+    assert not outcome.check, outcome
+
+
+def test_a_late_first_run_keeps_no_earlier_alert_open():
+    jobs = (LOAD, replace(BUILD, at=2, after=True), replace(REPORT, values=True))
+    outcome = played(Story(jobs, (Action(72, "slow", "build", hours=26), Action(92, "repair")), on_call=True))
+    assert not outcome.check, outcome
+
+
+def test_a_revision_is_reported_although_the_next_lookback_happens_to_reload_its_days():
+    outcome = played(Story((replace(LOAD, lookback=2),), (Action(73.992, "revise", "load"),), on_call=True))
+    assert not outcome.check, outcome
+
+
+def test_a_missed_tick_is_reported_although_a_lookback_happens_to_run_it():
+    load, build = replace(LOAD, lookback=1, compares=True), replace(BUILD, at=2, after=True)
+    jobs = (load, build, replace(REPORT, on_stale="run"))
+    outcome = played(Story(jobs, (Action(74.039, "outage", hours=27),), alerts=True))
+    assert not outcome.check, outcome
+    assert "report missed" in str(outcome.transcript)
+
+
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_story_fails_without_each_mend_and_passes_with_it(name):
     check, story = OF_MUTANTS[name]
