@@ -15,7 +15,7 @@ from agent import __version__
 from agent.api import views
 from agent.api.airflow import dialect
 from agent.api.context import ApiContext
-from agent.api.routes import catalog, cluster, logs, partitions, runs, states, tests, values
+from agent.api.routes import catalog, cluster, deployments, logs, partitions, runs, states, tests, values
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
 from agent.api.schemas.schema import ReadQuery
 from agent.api.server import agent_origins, auth, console, problems, sse, wording
@@ -56,7 +56,9 @@ GONE: Final = 499  # nginx's status for a client that disconnected before the re
 PATH_MAX: Final = 256  # characters of a path that are logged
 NEVER: Final = "never"  # value of `Prime-Stale` if the agent never had contact with a leader
 STARTUP_ROUTES: Final = tuple(
-    route for module in (catalog, runs, values, partitions, states, tests, logs, cluster) for route in module.ROUTES
+    route
+    for module in (catalog, deployments, runs, values, partitions, states, tests, logs, cluster)
+    for route in module.ROUTES
 )
 """The routes for applying and running jobs. The others, in `all_routes.py`, are loaded on first use."""
 

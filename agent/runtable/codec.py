@@ -78,7 +78,7 @@ _ADDED: Final[dict[int, tuple[type[c.Command], ...]]] = {
         c.EvictWorkspaces,
         c.PutStateRows,
     ),
-    27: (c.RenewRequest, c.SaveFiles),
+    27: (c.RenewRequest, c.SaveFiles, c.Deploy),
 }
 LEVELS: Final = {command: level for level, added in _ADDED.items() for command in added}
 

@@ -14,6 +14,7 @@ NEWEST: Final = 27  # this release
 SAFE_DEFAULTS: Final = 27  # every job follows the same rules, and logs are masked
 REWRITTEN_TICKS: Final = 27  # a run without a tick makes the readers of its window stale
 OLD_MARKS: Final = 27  # marking a build's old tick as successful does not count as a rebuild
+DEPLOYMENTS: Final = 27  # `Deploy`, and the rows that only it writes
 RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key
 WHOLE_PROJECTS: Final = 27  # archives with empty folders, and assets that replace a project's files
 IMPORTED_TIMES: Final = 27  # `ImportRun.reported_ms`

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Container
 from typing import Any, Final
 
@@ -19,12 +20,14 @@ from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
 from agent.jobspec.intervals import zone_of
 from agent.jobspec.memory import largest_request
 from agent.plugins import shipped
+from agent.project.job_digests import text_digest
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Namespace, Project, Role
 from agent.service import dag_variables
 from agent.service.auth.caller import Caller
 from agent.service.context import JobFile
-from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.catalog import Catalog, parse_plugins
+from agent.service.jobs.changes import Changes, Settings
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
 from agent.service.jobs.job_choice import JobChoice
@@ -89,17 +92,30 @@ async def _show_project(request: web.Request, _parameters: s.ReadQuery) -> c.Pro
 @ROUTES.add("PUT", _P, "putProject", Role.USER, Within.PROJECT, refusals=(409, 422))
 async def _put_project(request: web.Request, sent: c.ProjectBody) -> s.AppliedView:
     """Create or update a project."""
-    done = await context_of(request).service.catalog.put_project(
-        request.match_info["project"],
+    return await _put_settings(request, settings_of(sent, sent.environment, switch=sent.switch_environment))
+
+
+async def _put_settings(request: web.Request, settings: Settings) -> s.AppliedView:
+    project = request.match_info["project"]
+    done = await context_of(request).service.applier.deploy(project, Changes(settings=settings), caller(request))
+    return views.applied(dataclasses.replace(done, names=(project,)))
+
+
+def settings_of(sent: c.SettingsBody, environment: str | None = None, *, switch: bool = False) -> Settings:
+    """Convert the submitted settings of a project."""
+    return Settings(
         config=sent.config,
         variables=sent.variables,
         presets=_presets(sent.presets),
         namespaces=_namespaces(sent.namespaces),
-        environment=sent.environment,
-        switch=sent.switch_environment,
-        caller=caller(request),
+        environment=environment,
+        switch=switch,
     )
-    return views.applied(done)
+
+
+def plugin_files(sent: list[s.SpecFile]) -> list[tuple[str, str]]:
+    """Convert submitted plugins."""
+    return [(file.path, file.yaml) for file in sent]
 
 
 def _presets(sent: dict[str, c.PresetBody] | None) -> dict[str, dict[str, str]] | None:
@@ -113,10 +129,7 @@ async def _put_namespace(request: web.Request, sent: c.NamespaceSettingsBody) ->
     project = request.match_info["project"]
     refuse_first(service.context, project, sent.environment)
     namespaces = _namespaces({request.match_info["namespace"]: sent})
-    done = await service.catalog.put_project(
-        project, namespaces=namespaces, environment=sent.environment, caller=caller(request)
-    )
-    return views.applied(done)
+    return await _put_settings(request, Settings(namespaces=namespaces, environment=sent.environment))
 
 
 def _namespaces(sent: dict[str, c.NamespaceBody] | None) -> dict[str, Namespace] | None:
@@ -129,11 +142,12 @@ async def _list_plugins(request: web.Request, _parameters: s.ReadQuery) -> c.Plu
     catalog = context_of(request).service.catalog
     name = request.match_info["project"]
     catalog.project(name)
-    plugins = map(_plugin, catalog.plugins(name).values())
+    digests = {own: text_digest(row.yaml) for own, row in catalog.plugin_rows(name).items()}
+    plugins = (_plugin(plugin, digests.get(key, "")) for key, plugin in catalog.plugins(name).items())
     return c.PluginsView(plugins=sorted(plugins, key=lambda plugin: (plugin.shipped, plugin.name)))
 
 
-def _plugin(plugin: Plugin) -> c.PluginView:
+def _plugin(plugin: Plugin, digest: str) -> c.PluginView:
     version = plugin.versions.get(plugin.default_version)
     return c.PluginView(
         name=plugin.name,
@@ -144,15 +158,16 @@ def _plugin(plugin: Plugin) -> c.PluginView:
         image=f"{version.image}:{version.tag}".rstrip(":") if version is not None else "",
         built_in=plugin.name in BUILTIN,
         shipped=plugin is shipped().get(plugin.name),
+        digest=digest,
     )
 
 
 @ROUTES.add("POST", f"{_P}/plugins", "applyPlugins", Role.USER, Within.PROJECT, refusals=(422,))
 async def _put_plugins(request: web.Request, sent: c.PluginsBody) -> s.AppliedView:
     """Apply plugins atomically."""
-    files = [(file.path, file.yaml) for file in sent.plugins]
-    catalog = context_of(request).service.catalog
-    return views.applied(await catalog.put_plugins(request.match_info["project"], files, caller(request)))
+    changes = Changes(plugins=plugin_files(sent.plugins))
+    done = await context_of(request).service.applier.deploy(request.match_info["project"], changes, caller(request))
+    return views.applied(dataclasses.replace(done, names=done.plugins))
 
 
 @ROUTES.read(f"{_P}/jobs", "listProjectJobs", Within.IN_PROJECT)
@@ -238,7 +253,7 @@ async def _put_jobs(request: web.Request, sent: c.JobsBody) -> c.JobsAppliedView
         caller(request),
         dry_run=sent.dry_run,
         move=sent.move,
-        unchanged=sent.unchanged,
+        unchanged={request.match_info["namespace"]: sent.unchanged},
         prune_partitions=sent.prune_partitions,
         accept_defaults=sent.accept_defaults,
     )
@@ -254,10 +269,8 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
         info["project"],
         info["namespace"],
         files,
-        sent.config,
-        variables=sent.variables,
-        presets=_presets(sent.presets),
-        namespaces=_namespaces(sent.namespaces),
+        settings_of(sent),
+        plugins=plugin_files(sent.plugins),
         caller=caller(request),
     )
     return c.PlanView(jobs=plans)
@@ -267,8 +280,10 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
 async def _find_unchanged(request: web.Request, sent: c.UnchangedBody) -> c.UnchangedView:
     """Find unchanged jobs that do not need uploading (read-only)."""
     info = request.match_info
-    context = context_of(request).service.context
-    found = await unchanged_jobs(context, info["project"], info["namespace"], sent.digests, sent.plugins)
+    service = context_of(request).service
+    found = await unchanged_jobs(
+        service.context, service.catalog, info["project"], info["namespace"], sent.digests, sent.plugins
+    )
     return c.UnchangedView(jobs=found)
 
 
@@ -299,9 +314,9 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
     project = request.match_info["project"]
     if sent.applied:  # another agent may have stored them
         await catch_up(service.context.replica)
-    settings = service.catalog.planned_project(project, config=sent.config, presets=_presets(sent.presets))
-    plan = WarningPlan(service.context, service.catalog, project, caller(request))
-    found = await plan.warnings(sent.previews, settings, applied=sent.applied, unchanged=sent.unchanged)
+    planning = service.catalog.planning(project, settings_of(sent), parse_plugins(plugin_files(sent.plugins), 0)[0])
+    plan = WarningPlan(service.context, planning, project, caller(request))
+    found = await plan.warnings(sent.previews, applied=sent.applied, unchanged=sent.unchanged, skipped=sent.skipped)
     return c.WarningPlanView(views.problems(found.warnings), found.notes)
 
 

@@ -54,14 +54,11 @@ class UnchangedBody(Request, frozen=True):
     plugins: Annotated[list[str], msgspec.Meta(max_length=1000)] = []
 
 
-class PlanBody(Request, frozen=True):
-    """Jobs to compare with the applied ones. The other fields are the project's settings, if they change as well."""
+class PlanBody(SettingsBody, frozen=True):
+    """Jobs to compare with the applied ones. The other fields are the settings and plugins of the same apply."""
 
     specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
-    config: Config | None = None
-    variables: Config | None = None
-    presets: dict[str, PresetBody] | None = None
-    namespaces: dict[str, NamespaceBody] | None = None
+    plugins: PluginFiles = []
 
 
 class DependencyPlanBody(Request, frozen=True):
@@ -75,19 +72,20 @@ class DependencyPlanBody(Request, frozen=True):
     deleted: list[str] = []
 
 
-class WarningPlanBody(Request, frozen=True):
+class WarningPlanBody(SettingsBody, frozen=True):
     """Jobs to check together, from any number of plan or apply requests.
 
     - `previews`: the `preview` of each planned job.
-    - `config`, `presets`: the project's planned settings; null keeps the applied ones.
+    - `config`, `variables`, `presets`, `namespaces`, `plugins`: the planned ones; null keeps the applied ones.
+    - `skipped`: as in `deploy`.
     - `applied`: the names of jobs that were just applied.
     - `unchanged`: the names of jobs that `findUnchangedJobs` returned.
     - `downstream_of`: ignored. The 0.30.0 CLI sends it.
     """
 
     previews: list[bytes] = []
-    config: Config | None = None
-    presets: dict[str, PresetBody] | None = None
+    plugins: PluginFiles = []
+    skipped: dict[str, str] = {}
     applied: list[str] = []
     unchanged: list[str] = []
     downstream_of: list[str] = []
@@ -96,7 +94,7 @@ class WarningPlanBody(Request, frozen=True):
 class PluginsBody(Request, frozen=True):
     """Plugins to apply, all or none."""
 
-    plugins: Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
+    plugins: PluginFiles
 
 
 class NamespaceBody(Request, frozen=True):
@@ -122,7 +120,19 @@ class PresetBody(Request, frozen=True, omit_defaults=True):
     offset: str = ""
 
 
-class ProjectBody(Request, frozen=True):
+PluginFiles = Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
+
+
+class SettingsBody(Request, frozen=True, kw_only=True):
+    """The settings of a project. Omitted ones stay unchanged."""
+
+    config: Config | None = None
+    variables: Config | None = None
+    presets: dict[str, PresetBody] | None = None
+    namespaces: dict[str, NamespaceBody] | None = None
+
+
+class ProjectBody(SettingsBody, frozen=True):
     """Changes of a project. Omitted settings stay unchanged.
 
     - `environment`: the one that the settings are for. A project without one takes it.
@@ -130,10 +140,6 @@ class ProjectBody(Request, frozen=True):
       `other_environment`, also if `environment` is omitted.
     """
 
-    config: Config | None = None
-    variables: Config | None = None
-    presets: dict[str, PresetBody] | None = None
-    namespaces: dict[str, NamespaceBody] | None = None
     environment: str = ""
     switch_environment: bool = False
 
@@ -265,7 +271,11 @@ class JobDetailView(View, frozen=True):
 
 
 class PluginView(View, frozen=True):
-    """A plugin that jobs of the project can name. shipped: it comes with prime, and the project may replace it."""
+    """A plugin that jobs of the project can name.
+
+    - `shipped`: it comes with prime, and the project may replace it.
+    - `digest`: for a plugin of the project, the hash of its file. Its form is not specified.
+    """
 
     name: str
     kind: str
@@ -275,6 +285,7 @@ class PluginView(View, frozen=True):
     image: str
     built_in: bool
     shipped: bool
+    digest: str = ""
 
 
 class PluginsView(View, frozen=True):

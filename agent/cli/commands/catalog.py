@@ -29,7 +29,8 @@ from agent.cli.common import (
 from agent.cli.connection.own_namespaces import own_namespaces
 from agent.cli.lazy import LazyGroup
 from agent.cli.project.apply import apply_project
-from agent.cli.project.environment import applying_options, switches
+from agent.cli.project.environment import applying_options, refuse_other, switches
+from agent.cli.project.project_settings import applied_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 from agent.client.errors import ClientError, Refused
@@ -109,7 +110,7 @@ def plugin() -> None:
 @format_option
 @online
 def apply_plugins(client: api.Client, where: Path) -> None:
-    """Apply the project's plugins, from plugins/*.yaml next to the project file."""
+    """Apply only the project's plugins, from plugins/*.yaml next to the project file."""
     from agent.project.layout import PLUGINS
 
     folder = open_folder(where)
@@ -117,7 +118,9 @@ def apply_plugins(client: api.Client, where: Path) -> None:
     plugins = [(file, text) for file, text in folder.plugin_files if selected in (None, file)]
     if not plugins:
         fail(f"{where} contains no plugins: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
-    settings = apply_project(client, folder, switch=switches())
+    before = applied_settings(client, folder, consistent=True)
+    refuse_other(before, folder, None, switch=switches())
+    settings = apply_project(client, folder) if before is None else []
     body: api.PluginsBody = {"plugins": [{"path": file, "yaml": text} for file, text in plugins]}
     response = client.post(("projects", folder.valid_project.name, "plugins"), body)
     show_applied(response, folder)
@@ -142,7 +145,7 @@ def add_plugin(name: str, new_name: str | None) -> None:
     folder = open_folder()
     new_name = name if new_name is None else new_name
     files = [folder.shown(folder.name(path)) for path in copy_shipped(folder, name, new_name)]
-    lines = [*(f"created {file}" for file in files), "after your changes, run `prime plugin apply`"]
+    lines = [*(f"created {file}" for file in files), "after your changes, run `prime job apply`"]
     formatting.output({"plugin": new_name, "files": files}, "\n".join(lines))
 
 

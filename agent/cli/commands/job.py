@@ -73,6 +73,7 @@ from agent.cli.project.environment import (
     refuse_run,
     switches,
 )
+from agent.cli.project.removed_jobs import RemovedJobs, leave_option
 from agent.cli.terminal import formatting, job_groups
 from agent.cli.terminal.progress import Progress
 from agent.util.collector import rare_collections
@@ -462,6 +463,7 @@ def _show_job(client: api.Client, response: api.JobDetailView) -> None:
     is_flag=True,
     help="Also delete jobs that were removed from the namespace folders, and end unlisted partition keys.",
 )
+@leave_option
 @click.option("--yes", is_flag=True, help="Delete without confirmation. Required for non-interactive --prune.")
 @click.option("--force", is_flag=True, help="Check and store unchanged jobs too.")
 @click.option("--accept-defaults", is_flag=True, help="Give jobs from an earlier release this release's defaults.")
@@ -474,25 +476,20 @@ def apply(
     client: api.Client,
     where: Path,
     file: Path | None,
+    leave: tuple[str, ...],
     move: bool,  # noqa: FBT001  click gives flags so
     prune: bool,  # noqa: FBT001
     yes: bool,  # noqa: FBT001
     force: bool,  # noqa: FBT001
     accept_defaults: bool,  # noqa: FBT001
 ) -> None:
-    """Deploy the project's jobs, or those under PATH, along with its variables and presets."""
-    from agent.cli.project.apply import (
-        apply_jobs,
-        apply_project,
-        drop_settled_warnings,
-        removed_job_notes,
-        skipped_job_notes,
-        unapplied_match_notes,
-    )
+    """Deploy the project's settings, plugins and jobs, or only the jobs under PATH. It stores everything or nothing."""
+    from agent.cli.project import apply as applying
     from agent.cli.project.job_selection import read_jobs
     from agent.cli.project.new_defaults import new_defaults, stop_for
     from agent.cli.project.older_agent import refuse_ignored_keywords
-    from agent.cli.project.plan import confirm_deletions, delete_jobs, told, unused_state_in
+    from agent.cli.project.plan import confirm_deletions, told
+    from agent.cli.project.project_settings import applied_settings
 
     if file is not None and where != Path():
         fail(f"expected one path, got {where} and --file {file}", USAGE)
@@ -506,18 +503,29 @@ def apply(
     defaults = new_defaults(client, selection)
     if defaults and not accept_defaults:
         stop_for(defaults)
-    stale = confirm_deletions(client, selection, where, yes=yes) if prune else {}
-    settings = apply_project(client, folder, selection.own, switch=switches())
-    responses = apply_jobs(client, selection, move=move, prune=prune, accept_defaults=bool(defaults))
-    drop_settled_warnings(responses, folder, selection.jobs)
-    applied = [job for response in responses for job in response["jobs"]]
-    deletions = delete_jobs(client, name, stale)
-    deleted = list(deletions)
-    unused = [without(one, "note") for one in unused_state_in([*responses, *deletions.values()])]
-    notes = [*selection.notes(), *removed_job_notes(client, selection, where, applied)]
-    notes += [*skipped_job_notes(responses, selection), *unapplied_match_notes(client, selection)]
-    for response in (*responses, {"notes": notes}):
-        show_applied(response, folder)
+    before = applied_settings(client, folder, consistent=True)
+    new_settings = applying.settings_body(before, folder, selection.own, switch=switches())
+    removed = RemovedJobs(client, selection, where, leave)
+    pruned = confirm_deletions(client, selection, removed, yes=yes) if prune else {}
+    if objection := removed.objection(pruned):
+        fail(f"nothing was applied, because {objection.text}", REFUSED, hint=objection.hint)
+    notes = [*selection.notes(), *([] if prune else removed.notes())]
+    body: api.DeploymentBody = {
+        "settings": new_settings,
+        "plugins": applying.plugin_bodies(selection),
+        "deleted": {gone: namespace for namespace, names in pruned.items() for gone in names},
+        "skipped": applying.skipped_jobs(before, client, selection),
+        "move": move,
+        "prune_partitions": prune,
+        "accept_defaults": bool(defaults),
+    }
+    response = applying.deploy(client, selection, body)
+    settings = applying.show_settings(before, folder, selection.own)
+    applying.show_deployed(response, folder)
+    notes += [*applying.skipped_job_notes(selection), *applying.unapplied_match_notes(client, selection)]
+    show_applied({"notes": notes}, folder)
+    applied, deleted = response["jobs"], list(response["deleted"])
+    unused = [without(one, "note") for one in response["unused_state"]]
     formatting.output(
         {
             "project": name,

@@ -1,22 +1,19 @@
-"""Sends the jobs, variables and presets of a project folder to an agent."""
+"""Sends the settings, plugins and jobs of a project folder to an agent."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from agent.cli.common import count, listed, show_applied
 from agent.cli.families import applied_families
 from agent.cli.project.environment import refuse_other, show_unexpanded
-from agent.cli.project.older_agent import refuse_newer_files
-from agent.cli.project.positions import names_by_position
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import Refused, suppress_refused
-from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, ignored_paths, job_body, send_jobs
+from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, digest_of, job_body, send_jobs
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -25,137 +22,76 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob
     from agent.project.sent_files import Packed
 
-T = TypeVar("T")
 APPLY_BATCH_BYTES: Final = 24 * 1024 * 1024  # size of one request
 ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lacks all of them
 
 
-def apply_jobs(
-    client: api.Client, selection: Selection, *, move: bool = False, prune: bool = False, accept_defaults: bool = False
-) -> list[api.JobsAppliedView]:
-    """Send jobs, by namespace, and return the responses. Raises Refused, with advice if a plugin is not applied yet.
-
-    move: let them come from other namespaces. prune: end the keys that were deleted from fixed lists.
-    accept_defaults: give this release's defaults to jobs that an earlier one has stored.
-    """
-    from agent.cli.project.plugin_files import refuse_unapplied
-    from agent.cli.project.warnings import disk_warnings, recheck_across_requests
+def deploy(client: api.Client, selection: Selection, body: api.DeploymentBody) -> api.DeployedView:
+    """Apply the selected jobs together with the other changes in `body`, all or none. Raises Refused."""
+    from agent.cli.project.plugin_files import refuse_unapplied, with_plugin_advice
+    from agent.cli.project.warnings import disk_warnings
 
     folder = selection.folder
-    jobs = selection.jobs
-    refuse_unapplied(client, folder.valid_project.name, folder, jobs)
-    requests = batches_of(jobs, selection.unchanged)
-    options = {"move": True} if move else {}
-    if accept_defaults:
-        options["accept_defaults"] = True
-    if prune:
-        options["prune_partitions"] = True
-    responses = []
-    with Progress("applying jobs", len(jobs)) as progress:
-        for number, (_namespace, batch) in enumerate(requests, 1):
-            try:
-                responses += _apply_batch(client, batch, selection, options)
-            except Refused as error:
-                whole = _with_other_problems(error, client, requests[number:], selection)
-                raise _with_advice(whole, client, folder, selection.changed) from error
-            progress.done += len(batch)
-    _drop_settled_tables(client, responses)
-    recheck_across_requests(client, selection, responses)
-    if responses:
-        responses[-1]["warnings"] += disk_warnings(selection)
-    return responses
+    if not body.get("plugins"):
+        refuse_unapplied(client, folder.valid_project.name, folder, selection.jobs)
+    try:
+        response = _deploy_changed(client, selection, body)
+    except Refused as error:
+        if not error.problems or body.get("plugins"):
+            raise
+        problems = with_plugin_advice(error.problems, client, folder, selection.changed)
+        raise Refused(error.status, error.code, error.detail, problems) from error
+    response["warnings"] += disk_warnings(selection)
+    response["jobs"] = list(map(selection.name_of, selection.jobs))  # in the order of the folder
+    return response
 
 
-def _apply_batch(
-    client: api.Client, jobs: Sequence[FolderJob], selection: Selection, options: dict[str, bool]
-) -> list[api.JobsAppliedView]:
-    """Apply the jobs of one request, and return its response. If unchanged ones have changed meanwhile, send all."""
-    found = [selection.unchanged[job.file.path] for job in jobs if job.file.path in selection.unchanged]
-    if not found:
-        return [_post(client, jobs, selection, options)]
-    with suppress_refused("jobs_changed"):
-        unchanged = {job["name"]: job["digest"] for job in found}
-        response = _post(client, jobs, selection, {**options, "unchanged": unchanged})
-        return [{**response, "jobs": list(map(selection.name_of, jobs))}]  # in the order of the folder
-    for job in jobs:
-        selection.unchanged.pop(job.file.path, None)
-    return [_post(client, batch, selection, options) for _namespace, batch in batches_of(jobs)]
+def _deploy_changed(client: api.Client, selection: Selection, body: api.DeploymentBody) -> api.DeployedView:
+    """Send the changed jobs. If the unchanged ones have changed meanwhile, send all."""
+    project = selection.folder.valid_project.name
+    unchanged: dict[str, dict[str, str]] = {}
+    for job in selection.jobs:
+        if found := selection.unchanged.get(job.file.path):
+            unchanged.setdefault(job.namespace, {})[found["name"]] = found["digest"]
+    if unchanged:
+        with suppress_refused("jobs_changed"):
+            return _send(client, project, selection.changed, {**body, "unchanged": unchanged})
+        selection.unchanged.clear()
+    return _send(client, project, selection.jobs, body)
 
 
-def skipped_job_notes(responses: Sequence[api.JobsAppliedView], selection: Selection) -> list[str]:
+def _send(client: api.Client, project: str, jobs: Sequence[FolderJob], body: api.DeploymentBody) -> api.DeployedView:
+    """Upload the jobs that do not fit into one request, and then apply everything with the last one."""
+    from agent.cli.project.older_agent import apply_in_parts
+
+    def post(last: tuple[str, ...], batch: Sequence[FolderJob], rest: Mapping[str, object]) -> Any:
+        url: Any = ("projects", project, "deployments", *last)
+        specs = [job_body(job) | {"namespace": job.namespace} for job in batch]
+        return send_jobs(lambda sent: client.post(url, sent, read_s=APPLY_S), {"specs": specs, **rest})
+
+    *earlier, last = _batches(jobs)
+    receipts = []
+    try:
+        with Progress("applying jobs", len(jobs)) as progress:
+            for batch in earlier:
+                receipts.append(post(("parts",), batch, {})["receipt"])
+                progress.done += len(batch)
+            return cast("api.DeployedView", post((), last, {**body, "receipts": receipts}))
+    except Refused as error:
+        if error.status != HTTPStatus.NOT_FOUND or not client.has_older_agent():
+            raise
+    return apply_in_parts(client, project, batches_of(jobs), body)
+
+
+def skipped_job_notes(selection: Selection) -> list[str]:
     """Return a note that names the stored jobs, if others were skipped as unchanged."""
-    skipped = {job["name"] for job in selection.unchanged.values()}
-    stored = [name for response in responses for name in response["jobs"] if name not in skipped]
+    skipped = selection.unchanged
+    stored = list(map(selection.name_of, selection.changed))
     if not skipped:
         return []
     if not stored:
         return ["no jobs were added or updated"]
     return [f"updated {listed(stored)}; {count(len(skipped), 'job')} unchanged"]
-
-
-def _post(
-    client: api.Client, jobs: Sequence[FolderJob], selection: Selection, options: Mapping[str, object]
-) -> api.JobsAppliedView:
-    """Send the changed ones among some jobs of one namespace."""
-    url: Final = ("projects", selection.folder.valid_project.name, "namespaces", jobs[0].namespace, "jobs")
-    specs = _specs(client, [job for job in jobs if job.file.path not in selection.unchanged])
-    return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
-
-
-def _specs(client: api.Client, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
-    """Return jobs for a request, with the paths that Git ignores, so that the agent can refuse to drop one of them."""
-    specs = list(map(job_body, jobs))
-    refuse_newer_files(client, specs)
-    if ignored := ignored_paths(specs):
-        specs[0]["ignored"] = ignored
-    return specs
-
-
-def _drop_settled_tables(client: api.Client, responses: Sequence[api.JobsAppliedView]) -> None:
-    """Remove the warnings about lost writers if a later request has brought a writer, or has changed the readers."""
-
-    def is_settled(key: str) -> bool:
-        name = key.removeprefix("writes.")
-        if name == key or "://" not in name:  # it is another warning
-            return False
-        try:
-            return bool(client.get(("table",), name=name, min_index=responses[-1]["index"])["writers"])
-        except Refused as error:  # the jobs are applied, so another refusal only keeps the warning
-            return error.code == "unknown_table"
-
-    for response in responses[:-1]:
-        response["warnings"] = [warning for warning in response["warnings"] if not is_settled(warning["key"])]
-
-
-def drop_settled_warnings(responses: Sequence[api.JobsAppliedView], folder: Folder, jobs: Sequence[FolderJob]) -> None:
-    """Remove warnings about dependencies on jobs that a later response reports as applied.
-
-    responses: all responses of one command, in order. An agent warns about jobs that are not applied at that moment.
-    """
-    warnings = (warning for response in responses for warning in response["warnings"])
-    files = {warning["file"] for warning in warnings if warning["key"].startswith(("dependencies", "schedule.after"))}
-    warned = [job for job in jobs if job.file.path in files or any(path in files for path, _text in job.file.parents)]
-    upstreams = _upstream_jobs(folder.valid_project.name, warned)
-    later: set[str] = set()
-    for response in reversed(responses):
-        response["warnings"] = [
-            warning for warning in response["warnings"] if upstreams.get((warning["file"], warning["key"])) not in later
-        ]
-        later.update(response["jobs"])
-
-
-def _with_other_problems(
-    error: Refused, client: api.Client, requests: Sequence[tuple[str, list[FolderJob]]], selection: Selection
-) -> Refused:
-    """Return the refusal with the problems of all jobs that were not sent yet. A dry run finds them, applying none."""
-    problems = list(error.problems)
-    if problems:
-        for _namespace, batch in requests:
-            try:
-                _post(client, batch, selection, {"dry_run": True})
-            except Refused as other:
-                problems += other.problems
-    return Refused(error.status, error.code, error.detail, problems)
 
 
 def plan_jobs(
@@ -167,29 +103,23 @@ def plan_jobs(
     return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **settings})["jobs"]
 
 
-def batches_of(jobs: Sequence[FolderJob], unsent: Container[str] = ()) -> list[tuple[str, list[FolderJob]]]:
-    """Return jobs in requests of bounded size, each with their namespace. An agent checks a request as a whole.
-
-    unsent: the paths of the jobs whose files are not sent.
-    """
+def batches_of(jobs: Sequence[FolderJob]) -> list[tuple[str, list[FolderJob]]]:
+    """Return jobs in requests of bounded size, each with the namespace of all its jobs."""
     by_namespace: dict[str, list[FolderJob]] = {}
     for job in jobs:
         by_namespace.setdefault(job.namespace, []).append(job)
-    return [(name, batch) for name, members in by_namespace.items() for batch in _batches(members, unsent)]
+    return [(name, batch) for name, members in by_namespace.items() for batch in _batches(members)]
 
 
-def _batches(jobs: Sequence[FolderJob], unsent: Container[str]) -> list[list[FolderJob]]:
+def _batches(jobs: Sequence[FolderJob]) -> list[list[FolderJob]]:
     batches: list[list[FolderJob]] = [[]]
     size = 0
     share = 0.0
     archives = set[str]()
     for job in jobs:
-        job_size = 0
-        shares = {}
-        if job.file.path not in unsent:
-            texts = (job.file.text, *(text for _path, text in job.file.parents))
-            job_size = sum(map(len, job.file.assets.values())) + sum(map(len, texts))
-            shares = {one.digest: _share(one) for one in archives_of(job).values()}
+        texts = (job.file.text, *(text for _path, text in job.file.parents))
+        job_size = sum(map(len, job.file.assets.values())) + sum(map(len, texts))
+        shares = {one.digest: _share(one) for one in archives_of(job).values()}
         added = sum(part for digest, part in shares.items() if digest not in archives)
         is_full = len(batches[-1]) == JOBS_MAX or size + job_size > APPLY_BATCH_BYTES or (added and share + added > 1)
         if batches[-1] and is_full:
@@ -217,36 +147,6 @@ def _share(archive: Packed) -> float:
     )
 
 
-def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Sequence[FolderJob]) -> Refused:
-    """Return the refusal, with advice about the plugins that are not applied yet."""
-    if not error.problems:
-        return error
-    from agent.cli.project.plugin_files import with_plugin_advice
-
-    return Refused(error.status, error.code, error.detail, with_plugin_advice(error.problems, client, folder, jobs))
-
-
-def _upstream_jobs(project: str, jobs: Sequence[FolderJob]) -> dict[tuple[str, str], str]:
-    """Return the jobs that these jobs depend on, by (file, key). project: the project of all these jobs."""
-    from agent.jobspec.instances import named_jobs
-
-    return names_by_position(jobs, lambda job: {named.key: named.name_in(project) for named in named_jobs(job)})
-
-
-def removed_job_notes(client: api.Client, selection: Selection, where: Path, applied: Sequence[str]) -> list[str]:
-    """Return notes about applied jobs that are no longer in the folder, one note per namespace.
-
-    Covers the namespaces whose folder is completely below `where`. applied: the names that were applied just now.
-    """
-    if any(found.errors for found in selection.folder.dags.values()):  # the job of a refused DAG stays
-        return []
-    return [
-        f"{count(len(names), 'applied job')} no longer in the {namespace} namespace's folder: "
-        f"{listed(names)}; use `prime job apply --prune` to delete removed jobs"
-        for namespace, names in missing_jobs(client, selection, where, applied).items()
-    ]
-
-
 def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]:
     """Return a note for each job outside the applied path that does not wait yet for a job that its pattern matches."""
     folder = selection.folder
@@ -265,49 +165,6 @@ def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]
     return notes
 
 
-def missing_jobs(client: api.Client, selection: Selection, where: Path, names: Collection[str]) -> dict[str, list[str]]:
-    """Return the applied jobs that the folder does not have, by namespace.
-
-    Covers the caller's namespaces whose folder exists and is completely below `where`.
-
-    names: the jobs that the folder has.
-    """
-    from agent.jobspec.partitions import split_member
-
-    folder = selection.folder
-    own = selection.own
-    whole = [
-        namespace.name
-        for namespace in folder.valid_project.namespaces
-        if all(_is_below(folder.root / path, where) for path in folder.paths_of(namespace))
-        if (own is None or namespace.name in own) and namespace.name not in selection.unchecked
-    ]
-    try:
-        jobs = client.get(("projects", folder.valid_project.name, "jobs"))["jobs"] if whole else []
-    except Refused as error:
-        if error.code != "unknown_project":
-            raise
-        return {}  # nothing was applied yet
-    present = set(names)
-    # A new family adopts the jobs that are named like its members.
-    families = {spec.name for job in selection.changed if (spec := job.file.parsed.job) and spec.partitions}
-    missing = {namespace: list[str]() for namespace in whole}
-    homes = {job["name"]: job["namespace"] for job in jobs if not _is_deleted_by_agent(job)}
-    if whole:
-        homes |= {family["name"]: family["namespace"] for family in applied_families(client, folder.valid_project.name)}
-    for name, namespace in homes.items():
-        if name not in present and namespace in missing and not split_member(name, families):
-            missing[namespace].append(name)
-    return {namespace: sorted(found) for namespace, found in missing.items() if found}
-
-
-def _is_deleted_by_agent(job: api.JobView) -> bool:
-    """Return whether a job is a family's member, a watcher, or the publisher of an Airflow asset watcher."""
-    from prime._dag_contract import trigger_digest
-
-    return bool(job["family"] or job["watcher_of"] or (job["trigger"] and trigger_digest(job["name"])))
-
-
 def unlisted_members(client: api.Client, selection: Selection) -> list[str]:
     """Return the active members whose keys were deleted from the fixed lists of the selected jobs."""
     from agent.jobspec.partitions import member_name
@@ -323,39 +180,64 @@ def unlisted_members(client: api.Client, selection: Selection) -> list[str]:
     ]
 
 
-def _is_below(folder: Path, where: Path) -> bool:
-    return folder.resolve().is_relative_to(where.resolve()) and folder.exists()
-
-
-def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:
-    """Send the settings in the project file to the agent, and return those that have changed.
-
-    They are printed at once, because they stay changed if the rest of the command fails. A new project has no earlier
-    settings to lose, so nothing is printed for it. With `own`, only the settings of these namespaces are sent.
+def settings_body(before: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> api.ProjectBody:
+    """Return the settings that an apply sends. With `own`, these are only the settings of those namespaces.
 
     switch: the project may have another environment than the folder.
     """
-    before = applied_settings(client, folder, consistent=True)
     refuse_other(before, folder, own, switch=switch)
     show_unexpanded(folder)
-    project = folder.valid_project.name
-    settings = own_settings(folder, own)
-    environment = {"environment": folder.environment} if folder.environment else {}
-    if own is None:
-        replaces = before is not None and before["environment"] not in ("", folder.environment)
-        body = settings | environment | ({"switch_environment": True} if replaces else {})
-        responses = [client.put(("projects", project), cast("api.ProjectBody", body))]
-    else:
-        responses = [
-            client.put(("projects", project, "namespaces", name), scope | environment)
-            for name, scope in settings["namespaces"].items()
-            if before is None or scope != before["namespaces"].get(name)
-        ]
     note_kept(before, folder, own)
+    body = own_settings(folder, own) | ({"environment": folder.environment} if folder.environment else {})
+    if before is not None and before["environment"] not in ("", folder.environment):
+        body["switch_environment"] = True
+    return cast("api.ProjectBody", body)
+
+
+def show_settings(before: api.ProjectView | None, folder: Folder, own: Own) -> list[Change]:
+    """Print and return the settings that an apply has changed. Nothing is printed for a new project."""
     changes = changes_of(before, folder, own)
-    if before is not None:
-        for line in lines_of(folder.valid_project.name, changes):
-            formatting.note(line)
-    for response in responses:
-        show_applied(response)
+    for line in lines_of(folder.valid_project.name, changes) if before is not None else ():
+        formatting.note(line)
     return changes
+
+
+def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:
+    """Apply only the settings in the project file, and return those that have changed."""
+    before = applied_settings(client, folder, consistent=True)
+    body: api.DeploymentBody = {"settings": settings_body(before, folder, own, switch=switch)}
+    response = _send(client, folder.valid_project.name, [], body)
+    changes = show_settings(before, folder, own)
+    show_applied(response)
+    return changes
+
+
+def plugin_bodies(selection: Selection) -> list[api.SpecFile]:
+    """Return the folder's plugins, unless the caller may only change some namespaces."""
+    return [{"path": path, "yaml": text} for path, text in selection.folder.plugin_files if selection.own is None]
+
+
+def skipped_jobs(before: api.ProjectView | None, client: api.Client, selection: Selection) -> dict[str, str]:
+    """Return the digest of each job that PATH or an error leaves out, by name, if the apply changes a setting."""
+    folder = selection.folder
+    is_whole = selection.below is None and not folder.unread and not any(one.errors for one in folder.dags.values())
+    if is_whole or before is None or not changes_of(before, folder, selection.own):
+        return {}
+    selected = {job.file.path for job in selection.jobs}
+    others = [job for job in folder.jobs() if job.file.path not in selected]
+    skipped = {draft.name: digest_of(job) for job in others if (draft := job.file.parsed.draft) is not None}
+    if rejecting := {name for name, dags in folder.dags.items() if dags.errors}:
+        known = {*skipped, *map(selection.name_of, selection.jobs)}
+        applied = client.get(("projects", folder.valid_project.name, "jobs"))["jobs"]
+        dags = (job["name"] for job in applied if job["dag"] and job["namespace"] in rejecting)
+        skipped |= {name: "" for name in dags if name not in known}
+    return skipped
+
+
+def show_deployed(response: api.DeployedView, folder: Folder | None) -> None:
+    """Print the warnings and notes of a deployment, including those about its plugins and deleted jobs."""
+    notes = [f"{name}: {text}" for name, texts in response["deleted"].items() for text in texts]
+    if plugins := response["new_plugins"]:
+        notes.append(f"applied {count(len(plugins), 'plugin')}: {listed(plugins)}")
+    show_applied(response, folder)
+    show_applied({"notes": notes})

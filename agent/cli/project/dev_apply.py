@@ -12,13 +12,11 @@ import click
 
 from agent.cli.common import listed, no_environment, problem_view, show_applied, show_problems
 from agent.cli.families import applied_families
-from agent.cli.project.apply import apply_jobs, apply_project, drop_settled_warnings
+from agent.cli.project.apply import apply_project, deploy, show_deployed
 from agent.cli.project.dev_renames import renames
 from agent.cli.project.job_selection import Selection, import_with
-from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
-from agent.client.errors import Refused
-from agent.jobspec.checks.review import review
+from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project.checks.between.names import duplicate_names
@@ -239,7 +237,6 @@ class Applier:
         self._find_renames(sent, owners)
         sent = [job for job in sent if read[job.file.path].name not in self.renamed.values()]
         responses = self._send(folder, sent, read)
-        drop_settled_warnings(responses, folder, sent)
         for response in responses:
             if changed.intersection(response["jobs"]) or response["warnings"]:
                 show_applied(response, folder)
@@ -316,10 +313,11 @@ class Applier:
         self._entries = entries
         return read
 
-    def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.JobsAppliedView]:
+    def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.DeployedView]:
         """Apply all jobs that have no errors, and return the responses. An agent accepts all of a request or none."""
         try:
-            responses = apply_jobs(self.client, Selection(folder, jobs), move=True, prune=True, accept_defaults=True)
+            body: api.DeploymentBody = {"move": True, "prune_partitions": True, "accept_defaults": True}
+            responses = [deploy(self.client, Selection(folder, jobs), body)] if jobs else []
         except Refused as error:
             problems = _problems_of(error, jobs[0].file.path)
             if len(jobs) == 1:
@@ -350,8 +348,12 @@ class Applier:
         broken = [job.file.text for path, job in jobs.items() if path in self.refused]
         deleted: list[str] = []
         for name in sorted(applied.namespaces.keys() - kept):
-            if not any(name in text for text in broken):
-                deleted += delete_jobs(self.client, self.project, {applied.namespaces[name]: [name]})
+            if any(name in text for text in broken):
+                continue
+            with suppress_refused("job_in_replay"):  # the next change tries again
+                response = deploy(self.client, Selection(folder, []), {"deleted": {name: applied.namespaces[name]}})
+                show_deployed(response, folder)
+                deleted += response["deleted"]
                 del applied.namespaces[name], self.warned[name]
         return deleted
 

@@ -26,7 +26,6 @@ _INSTALL: Final = 'pip install "$PRIME_PACKAGE"'
 _BUILD: Final = f"docker build --file {DOCKERFILE} --build-arg PRIME_PACKAGE"
 _NAME_IMAGE: Final = 'echo "PRIME_TASK_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}/tasks:$GITHUB_SHA" >> "$GITHUB_ENV"'
 _PLAN: Final = "prime job plan --environment production --prune"
-_PLUGINS: Final = "if ls plugins/*.y*ml > /dev/null 2>&1; then prime plugin apply --environment production; fi"
 _APPLY: Final = "prime job apply --environment production --prune --yes"
 _OUTDATED: Final = '{ echo "not deployed, because the branch has a newer commit"; exit 1; }'
 _GITHUB_START: Final = f"""\
@@ -100,9 +99,7 @@ jobs:
         env:
           PRIME_HOST: ${{{{ vars.PRIME_HOST }}}}
           PRIME_TOKEN: ${{{{ secrets.PRIME_DEPLOY_TOKEN }}}}
-        run: |
-          {_PLUGINS}
-          {_APPLY}
+        run: {_APPLY}
 """
 _GITLAB: Final = f"""\
 # CI/CD variables of the project:
@@ -167,7 +164,6 @@ deploy:
     - newest=$(git ls-remote --exit-code "$CI_REPOSITORY_URL" "refs/heads/$CI_COMMIT_BRANCH")
     - test "${{newest%%[[:space:]]*}}" = "$CI_COMMIT_SHA" || {_OUTDATED}
     - export PRIME_TOKEN="$PRIME_DEPLOY_TOKEN"
-    - {_PLUGINS}
     # It also deletes the jobs that the project no longer has.
     - {_APPLY}
 """

@@ -172,7 +172,7 @@ def read_jobs(
         client: asked for the caller's grants and for the unchanged jobs.
         folder: the project.
         where: a folder or file in it.
-        is_plan: a plan checks jobs with the folder's plugins, so these must be unchanged too. It needs no leader.
+        is_plan: a plan needs no leader.
         force: all jobs count as changed.
     """
     below = where if where.resolve() != folder.root.resolve() else None
@@ -225,7 +225,7 @@ def _unchanged(
     settings = applied_settings(client, folder, consistent=not is_plan)
     if settings is None or changes_of(settings, folder, selection.own):
         return
-    plugins = [text_digest(text) for _path, text in folder.plugin_files] if is_plan else []
+    plugins = [text_digest(text) for _path, text in folder.plugin_files] if is_plan or selection.own is None else []
     paths: dict[str, dict[str, str]] = {}  # by namespace and digest
     for job in jobs:
         if job.namespace and (digest := digest_of(job)):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +28,7 @@ from agent.cli.common import (
     without,
 )
 from agent.cli.lazy import Command
-from agent.cli.project.apply import batches_of, missing_jobs, plan_jobs, unlisted_members
+from agent.cli.project.apply import batches_of, plan_jobs, plugin_bodies, skipped_jobs, unlisted_members
 from agent.cli.project.captures import capture_option, compared, comparison_lines, last_steps, with_dags
 from agent.cli.project.environment import applying_options, refuse_other, show_unexpanded, switches
 from agent.cli.project.job_selection import Selection, read_jobs
@@ -43,6 +43,7 @@ from agent.cli.project.project_settings import (
     own_settings,
     shortened,
 )
+from agent.cli.project.removed_jobs import RemovedJobs, leave_option
 from agent.cli.project.warnings import planned_warnings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
@@ -51,6 +52,7 @@ from agent.cli.terminal.suggestions import completed
 from agent.client.errors import suppress_refused
 from agent.jobspec.job_patterns import is_pattern
 from agent.project.folder import Folder
+from agent.project.job_digests import text_digest
 from agent.project.requests import APPLY_S
 from agent.util.collector import rare_collections
 from agent.util.text import keeping_their_code
@@ -65,13 +67,14 @@ MARKS: Final = {"new": "+", "changed": "~"}
 @click.command(cls=Command)
 @click.argument("where", required=False, default=".", type=click.Path(exists=True, path_type=Path), metavar="[PATH]")
 @click.option("--prune", is_flag=True, help="Count the jobs that `job apply --prune` would delete as changes.")
+@leave_option
 @capture_option("List DAGs that exist only in the capture or only in the project.")
 @applying_options
 @python_option
 @plan_format_option
 @online
 @rare_collections()
-def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> None:  # noqa: FBT001  click gives flags so
+def plan(client: api.Client, where: Path, capture: Path | None, leave: tuple[str, ...], *, prune: bool) -> None:
     """Preview what `job apply` would change. Exits with 5 if there are changes, otherwise 0."""
     folder = open_folder(where)
     project = folder.valid_project.name
@@ -82,14 +85,24 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     refuse_ignored_keywords(client, selection.jobs)
     before = applied_settings(client, folder)
     refuse_other(before, folder, selection.own, switch=switches())
-    _check(client, selection)
+    more: api.WarningPlanBody = {}
+    if plugins := plugin_bodies(selection):
+        more["plugins"] = plugins
+    if skipped := skipped_jobs(before, client, selection):
+        more["skipped"] = skipped
+    if more and client.has_older_agent():
+        more = {}
+    _check(client, selection, has_plugins="plugins" in more)
     show_unexpanded(folder)
     settings = changes_of(before, folder, selection.own)
     note_kept(before, folder, selection.own)
-    planned = _planned(client, selection)
-    missing = _not_in_folder(client, selection, where)
+    planned = _planned(client, selection, more.get("plugins", ()))
+    new_plugins = _new_plugins(client, selection) if "plugins" in more else []
+    removed = RemovedJobs(client, selection, where, leave)
+    missing = removed.missing()
+    objection = removed.objection(missing if prune else {})
     between = _between_jobs(client, project, planned, missing if prune else {})
-    warnings, job_notes = planned_warnings(client, selection, planned)
+    warnings, job_notes = planned_warnings(client, selection, planned, more)
     warnings = placed(warnings, folder)
     further = _not_among(between["warnings"], warnings)
     formatting.problems(warnings)
@@ -97,9 +110,10 @@ def plan(client: api.Client, where: Path, prune: bool, capture: Path | None) -> 
     planned = sorted([*planned, *_unchanged(selection)], key=lambda job: job["name"])
     ending = unlisted_members(client, selection) if prune else []
     job_notes += [f"--prune stops the unlisted partition keys of {listed(ending)}"] if ending else []
-    changed = bool(ending or before is None or settings or between["dependencies"] or (prune and missing)) or any(
-        job["effect"] != "unchanged" for job in planned
-    )
+    job_notes += [f"the apply also stores these new or changed plugins: {listed(new_plugins)}"] if new_plugins else []
+    job_notes += [f"the apply will be refused: {objection.text}; {objection.hint}"] if objection else []
+    differences = (ending, before is None, settings, new_plugins, between["dependencies"], prune and missing, objection)
+    changed = any(differences) or any(job["effect"] != "unchanged" for job in planned)
     view = {"project": project, "changed": changed, "settings": settings, "jobs": _views(selection, planned, between)}
     if selection.unchecked:
         view["unchecked"] = {name: dags.unchecked for name, dags in selection.unchecked.items()}
@@ -136,24 +150,37 @@ def unused_state_in(
     return [one for response in responses for one in response["unused_state"]]
 
 
-def _check(client: api.Client, selection: Selection) -> None:
-    """Exit with the code of a refusal if a job has errors. A plan can precede `plugin apply`, so that is a warning."""
+def _new_plugins(client: api.Client, selection: Selection) -> list[str]:
+    """Return the folder's plugins that are not applied as they are."""
+    folder = selection.folder
+    applied: dict[str, str] = {}
+    with suppress_refused("unknown_project"):
+        applied = {
+            one["digest"]: one["name"]
+            for one in client.get(("projects", folder.valid_project.name, "plugins"))["plugins"]
+        }
+    same = {applied.get(text_digest(text)) for _path, text in folder.plugin_files}
+    return sorted(folder.plugins.keys() - same)
+
+
+def _check(client: api.Client, selection: Selection, *, has_plugins: bool) -> None:
+    """Exit with the code of a refusal if a job has errors. has_plugins: the apply would send the folder's plugins."""
     from agent.cli.project.plugin_files import unapplied_problems
 
     folder = selection.folder
     if errors := selection.errors():
         show_problems(errors, folder)
         fail(f"cannot apply the jobs: {count(len(errors), 'error')}", REFUSED)
-    unapplied = unapplied_problems(client, folder.valid_project.name, folder, selection.jobs)
+    unapplied = [] if has_plugins else unapplied_problems(client, folder.valid_project.name, folder, selection.jobs)
     show_problems([{**problem, "severity": "warning"} for problem in unapplied], folder)
 
 
-def _planned(client: api.Client, selection: Selection) -> list[api.PlannedJobView]:
+def _planned(client: api.Client, selection: Selection, plugins: Sequence[api.SpecFile]) -> list[api.PlannedJobView]:
     """Return what the agent says about each job that may have changed."""
     folder = selection.folder
     jobs = selection.changed
     project = folder.valid_project.name
-    settings = own_settings(folder, selection.own)
+    settings = own_settings(folder, selection.own) | ({"plugins": plugins} if plugins else {})
     found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
         for _namespace, batch in batches_of(jobs):
@@ -423,29 +450,9 @@ def _ticks(tick: api.NextTickChangeView | None) -> str:
 # -- job apply --prune -------------------------------------------------------------------------------------------------
 
 
-def _not_in_folder(client: api.Client, selection: Selection, where: Path) -> dict[str, list[str]]:
-    """Return the applied jobs that the folder does not have, by namespace, as `missing_jobs` does."""
-    missing = missing_jobs(client, selection, where, [selection.name_of(job) for job in selection.jobs])
-    if not missing or (selection.below is None and selection.own is None):
-        return missing
-    elsewhere = _names_in(selection.folder)  # a job may have moved
-    left = {namespace: [name for name in names if name not in elsewhere] for namespace, names in missing.items()}
-    return {namespace: names for namespace, names in left.items() if names}
-
-
-def _names_in(folder: Folder) -> set[str]:
-    """Return the names of all jobs in the folder. Exits if a job has errors, because its name may be wrong."""
-    names = set()
-    for job in folder.jobs():
-        parsed = job.file.parsed
-        if parsed.job is None:
-            show_problems(parsed.problems, folder)
-            fail(f"{folder.shown(job.file.path)} has errors, so prime cannot tell which jobs were removed", REFUSED)
-        names.add(parsed.job.name)
-    return names
-
-
-def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, yes: bool) -> dict[str, list[str]]:
+def confirm_deletions(
+    client: api.Client, selection: Selection, removed: RemovedJobs, *, yes: bool
+) -> dict[str, list[str]]:
     """Return the applied jobs to delete, by namespace, once the user has agreed. Nothing has been changed before.
 
     yes: the user has agreed with --yes.
@@ -453,7 +460,7 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
     _refuse_unread(selection.folder)
     if not yes and not sys.stdin.isatty():
         fail("--prune requires --yes when there is no terminal; preview the deletions with `job plan --prune`", USAGE)
-    missing = _not_in_folder(client, selection, where)
+    missing = removed.missing()
     _refuse_unread(selection.folder)  # that may have searched further folders
     for namespace, names in missing.items():
         formatting.note(f"not in the {namespace} namespace's folder: {', '.join(names)}")
@@ -471,20 +478,6 @@ def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, 
 def _refuse_unread(folder: Folder) -> None:
     if folder.unread:
         fail(f"cannot read {folder.shown(folder.unread[0])}, so prime cannot tell which jobs were removed", REFUSED)
-
-
-def delete_jobs(
-    client: api.Client, project: str, jobs: Mapping[str, Collection[str]]
-) -> dict[str, api.JobsAppliedView]:
-    """Delete jobs, by namespace, and return the responses by name. Jobs that are gone already do not matter."""
-    deleted = {}
-    for namespace, names in jobs.items():
-        for name in names:
-            with suppress_refused("unknown_job"):
-                deleted[name] = client.delete(("projects", project, "namespaces", namespace, "jobs", name))
-                for text in deleted[name]["notes"]:
-                    formatting.note(f"note: {name}: {plain(text)}")
-    return deleted
 
 
 def told(deleted: Sequence[str]) -> str:

@@ -24,10 +24,20 @@ from agent.util.text import listed
 
 def put_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
     """Store jobs, families and keys, all or none."""
+    if cmd.project not in table.rows.projects:
+        return "unknown_project"
+    return refuse_jobs(table, cmd) or store_jobs(table, cmd)
+
+
+def refuse_jobs(table: Table, cmd: c.PutScheduledJobs) -> str | None:
+    """Return why a command's jobs, families and keys cannot be stored, or None."""
     changes = cmd.partitions or PartitionChanges(table.rows.index)
-    code = _refuse(table, cmd, changes) or catalog.refuse_jobs(table, cmd, _new_members(table, cmd, changes))
-    if code is not None:
-        return code
+    return _refuse(table, cmd, changes) or catalog.refuse_jobs(table, cmd, _new_members(table, cmd, changes))
+
+
+def store_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
+    """Store what `refuse_jobs` has accepted."""
+    changes = cmd.partitions or PartitionChanges(table.rows.index)
     _release_names(table, cmd.project, cmd.jobs)
     disabled = schedules.disabled_jobs(table.rows, cmd.project, cmd.jobs)
     for name in cmd.jobs if cmd.ended_watchers else ():
@@ -113,7 +123,7 @@ def _drop_other_kind(table: Table, cmd: c.PutScheduledJobs, name: str, change: F
         for member in families.members(table.rows, project, name):
             members.forget(table, project, member, cmd.by)
         table.put_family(project, name, None)
-    if change is not None and name in table.rows.jobs[project]:
+    if change is not None and name in table.rows.jobs.get(project, ()):
         members.forget(table, project, name, cmd.by)
     schedule = table.rows.schedules.get(path)
     if schedule is not None and schedule.terms.of_family != (change is not None):

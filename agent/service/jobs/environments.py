@@ -19,12 +19,12 @@ def environment_of(context: Context, project: str) -> str:
     return context.replica.table.rows.environments.get(project, "")
 
 
-async def store_settings(context: Context, command: c.PutProject) -> Applied:
-    """Propose the settings of a project. Raises Refusal("other_environment") with the names of both environments."""
+async def store_settings(context: Context, command: c.PutProject, whole: c.PutProject | c.Deploy) -> Applied:
+    """Propose a command with a project's settings. Raises Refusal("other_environment") with both environments."""
     if command.environment and one_line(command.environment, "environment") != command.environment:
         raise Refusal("invalid", f"environment: expected a single-line name, got {command.environment!r}", 422)
     with SuppressRefusal(OTHER):
-        return await context.propose(command)
+        return await context.propose(whole)
     theirs = environment_of(context, command.project)
     ours = f"for {command.environment!r}" if command.environment else "for no environment"
     text = f"project {command.project} uses environment {theirs!r}, but these settings are {ours}"

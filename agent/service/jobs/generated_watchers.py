@@ -94,7 +94,7 @@ async def changes(
     refuse_collisions(catalog.table, project, jobs)
     refuse_shared_triggers(catalog.table, project, namespaces)
     ended = await _ended(context, catalog, project, jobs)
-    by_job = {job.name: notes for job in jobs if (notes := tuple(_notes(context, project, [job], ended)))}
+    by_job = {job.name: notes for job in jobs if (notes := tuple(_notes(context, catalog, project, [job], ended)))}
     shown = [note for notes in list(by_job.values())[:NOTED_MAX] for note in notes]
     if others := list(by_job)[NOTED_MAX:]:
         text = "more jobs whose watchers are added or removed (see `prime job list --watchers`)"
@@ -118,15 +118,16 @@ async def _ended(context: Context, catalog: Catalog, project: str, jobs: Sequenc
     return tuple(ended)
 
 
-def _stays_disabled(table: Table, project: str, name: str) -> bool:
+def _stays_disabled(catalog: Catalog, project: str, name: str) -> bool:
     """Return whether a job's new watcher starts disabled, because the job is or another scheduler runs its project."""
-    settings = table.rows.projects.get(project)
-    if settings is None:
-        return False
-    return runs_elsewhere(settings.config) or name in disabled_jobs(table.rows, project, [name])
+    return runs_elsewhere(catalog.settings(project).config) or name in disabled_jobs(
+        catalog.table.rows, project, [name]
+    )
 
 
-def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Sequence[str]) -> Iterator[str]:
+def _notes(
+    context: Context, catalog: Catalog, project: str, jobs: Sequence[JobSpec], ended: Sequence[str]
+) -> Iterator[str]:
     table = context.replica.table
     if context.sources is Sources.NONE or table.is_test(project):
         return
@@ -144,7 +145,7 @@ def _notes(context: Context, project: str, jobs: Sequence[JobSpec], ended: Seque
         elif watcher.feeds.of_asset:
             yield f"{job.name} reads {source} whenever a DAG that is scheduled on its asset is enabled"
             yield from replacement_notes(table, project, job.name)
-        elif job.behavior.starts_disabled or _stays_disabled(table, project, job.name):
+        elif job.behavior.starts_disabled or _stays_disabled(catalog, project, job.name):
             yield f"{job.name} does not read {source} until you run {enable}"
         else:
             yield f"{job.name} starts reading {source} as soon as it is applied"

@@ -1,43 +1,41 @@
-"""The use cases that apply and delete jobs, with their warnings and notes."""
+"""The use case that applies settings, plugins and jobs, and deletes jobs (docs/design/deployments.md)."""
 
 from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import cache, partial
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
 from agent.errors import Refusal
+from agent.jobspec.errors import Problem
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.python_calls import is_from_airflow
 from agent.jobspec.watchers import SUFFIX
-from agent.lineage import job_links, partitions
-from agent.lineage.job_keys import relative_name
 from agent.runtable import commands as c
 from agent.runtable import levels
-from agent.runtable.indexes import families
-from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import (
-    Job,
-    Project,
     Role,
 )
-from agent.runtable.rows.code_rows import CodeChange
 from agent.runtable.table import Table
 from agent.service import family_hints, unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
-from agent.service.context import Accepted, Context, JobFile, not_found
-from agent.service.event_room import open_failure
+from agent.service.context import Accepted, Context, JobFile, retry_on
 from agent.service.jobs import generated_watchers
-from agent.service.jobs.catalog import Catalog, check_name
+from agent.service.jobs.catalog import Catalog, check_name, check_settings, parse_plugins
+from agent.service.jobs.changes import Changes, Settings
+from agent.service.jobs.code.changes import variables_in
 from agent.service.jobs.dag_datings import ending_datings
-from agent.service.jobs.file_checks import keep_unchanged, refuse_dropped_files
+from agent.service.jobs.deletions import Deletion, prepare_deletion
+from agent.service.jobs.file_checks import keep_unchanged
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
-from agent.service.jobs.job_commands import JobRows, job_row, put_command, store_jobs
+from agent.service.jobs.job_commands import JobRows, Seen, job_row, put_command, store_jobs
 from agent.service.jobs.job_validation import scope_of
 from agent.service.jobs.models.changes import ModelChanges
 from agent.service.jobs.name_owners import refuse_foreign_names, refuse_other_namespace
@@ -48,212 +46,294 @@ from agent.service.jobs.notes.followed_jobs import follower_notes
 from agent.service.jobs.notes.job_warnings import cross_job_warnings, edit_warnings
 from agent.service.jobs.notes.memory_notes import memory_notes
 from agent.service.jobs.notes.pattern_changes import reload_warnings
-from agent.service.jobs.notes.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
+from agent.service.jobs.notes.schedule_notes import Before, schedule_notes, schedules_before
 from agent.service.jobs.notes.volume_notes import volume_notes
-from agent.service.jobs.notes.waiting_runs import continuous_notes, still_waiting_notes, waiting_notes
+from agent.service.jobs.notes.waiting_runs import continuous_notes, waiting_notes
 from agent.service.jobs.old_defaults import OldDefaults
 from agent.service.jobs.plain_projects import choose_for_new_jobs
-from agent.service.jobs.publisher_checks import refuse_reading
+from agent.service.jobs.skipped_jobs import refuse_skipped_readers
 from agent.service.jobs.unchanged_jobs import kept_warnings
+from agent.service.pools import size_notes
 from agent.service.queries import Queries
-from agent.service.schedules.changes import schedule_changes
+from agent.service.schedules.changes import ScheduleChangeView, schedule_changes
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
-from agent.service.schedules.windows import window_terms
 from agent.service.unused_state import UnusedStateView
 from agent.util.pacing import in_slices
-from agent.util.text import listed
 
 
 class JobApplier:
-    """The changes of the applied jobs. `Catalog` reads them."""
+    """The changes of a project's settings, plugins and jobs. `Catalog` reads them."""
 
     def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
-        self._context = context
-        self._catalog = catalog
-        self._queries = queries
-        self.checker = JobChecker(context, catalog)
+        self.context = context
+        self.catalog = catalog
+        self.queries = queries
         self.old_defaults = OldDefaults(context, catalog)
-        self._ticks = TickFinder()
+        self.ticks = TickFinder()
+
+    async def deploy(self, project: str, changes: Changes, caller: Caller = ANONYMOUS) -> Accepted:
+        """Make all changes of one apply, or none. The caller's roles must have been checked.
+
+        Raises Refusal: "spec_invalid" with every problem of every file, "too_large" for assets beyond their limits,
+        "jobs_changed" if one of `unchanged` is not, "new_defaults" if `accept_defaults` is needed.
+        """
+        for name in (project, *changes.namespaces()):
+            check_name(name)
+        return await retry_on("deployed_meanwhile", lambda: Apply(self, project, caller).carry_out(changes))
+
+    async def put_jobs(
+        self, project: str, namespace: str, files: Sequence[JobFile], caller: Caller = ANONYMOUS, **options: Any
+    ) -> Accepted:
+        """Apply jobs of one namespace. options: further fields of `Changes`."""
+        return await self.deploy(project, Changes(files={namespace: files}, **options), caller)
+
+    async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
+        """Delete a job. Its runs and their history are kept."""
+        self.catalog.definition(project, name)
+        done = await self.deploy(project, Changes(deleted={name: namespace}), caller)
+        return dataclasses.replace(done, names=(name,), notes=done.deleted.get(name, ()))
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class _Jobs:
+    """The jobs of an apply just before they are proposed, and what its report needs from that moment.
+
+    Attributes:
+        stored: `rows` with the generated watchers.
+        changed: the applied jobs that get another spec.
+        closed: from `BatchReaders.closed_ticks`.
+    """
+
+    command: c.PutScheduledJobs
+    rows: JobRows
+    stored: JobRows
+    changed: dict[str, JobBlob]
+    replaced: Replaced
+    schedules_before: Before
+    schedule_changes: Mapping[str, ScheduleChangeView]
+    closed: Mapping[str, tuple[c.SeenTicks, ...]]
+    unused: list[UnusedStateView]
+    warnings: list[Problem]
+    file_notes: tuple[str, ...]
+    code_notes: tuple[str, ...]
+    grouped_code_notes: tuple[str, ...] | None
+    watcher_notes: tuple[str, ...]
+
+
+class Apply:
+    """One try of an apply. Create it before anything reads the project."""
+
+    def __init__(self, applier: JobApplier, project: str, caller: Caller) -> None:
+        self._applier = applier
+        self._context = applier.context
+        self._catalog = applier.catalog
+        self._project = project
+        self._caller = caller
+        self._reach = Reach.of(caller.rights)
+        self._seen = Seen.of(self._table, project)
 
     @property
     def _table(self) -> Table:
         return self._context.replica.table
 
-    async def put_jobs(
-        self,
-        project: str,
-        namespace: str,
-        files: Sequence[JobFile],
-        caller: Caller = ANONYMOUS,
-        *,
-        dry_run: bool = False,
-        move: bool = False,
-        unchanged: Mapping[str, str] | None = None,
-        prune_partitions: bool = False,
-        accept_defaults: bool = False,
-    ) -> Accepted:
-        """Apply jobs, all or none. With `dry_run` they are only checked. With `move` they can change their namespace.
-
-        unchanged: further jobs of the same apply, by name, with the hashes that `unchanged_jobs` has confirmed. They
-        stay as they are, and get their warnings and notes.
-
-        prune_partitions: end the keys that the fixed lists of all these jobs no longer have.
-        accept_defaults: jobs that an earlier release has stored may get this release's defaults.
-        Raises Refusal: "spec_invalid" with every problem of every file, "too_large" for assets beyond their limits,
-        "jobs_changed" if one of `unchanged` is not, "new_defaults" if `accept_defaults` is needed.
-        """
-        check_name(project)
-        check_name(namespace)
-        context = self._context
-        kept = unchanged or {}
-        earlier = await kept_warnings(context, project, namespace, kept) if kept else ()
-        checked = await self.checker.check(project, files, namespace, caller)
-        names = [blob.job.name for blob in checked.blobs]
-        if twice := sorted(kept.keys() & set(names)):
-            raise Refusal("invalid", f"unchanged: job {twice[0]!r} is also in `specs`; list it only once", 422)
-        refuse_foreign_names(self._table, project, names, caller.rights, Role.USER)
-        warnings = tuple(dict.fromkeys((*checked.warnings, *earlier)))
-        applied = await self._catalog.blobs_by_name(project, [blob.job.name for blob in checked.blobs if blob.files])
-        await refuse_dropped_files(self._catalog.archives, files, checked.blobs, applied)
-        if dry_run:
-            return Accepted(context.replica.applied_index, warnings=warnings)
-        await self.old_defaults.refuse_changes(project, () if accept_defaults else names)
-        await self._catalog.ensure_project(project, caller)
-        refuse_other_namespace(self._table, project, namespace, () if move else names)
-        blobs, file_notes = await keep_unchanged(self._catalog.archives, checked.blobs, applied, context.now_ms())
-        rows = await self._store_specs(project, namespace, checked._replace(blobs=blobs))
-        jobs = [blob.job for blob in blobs]
-        choose_for_new_jobs(self._table, project, jobs)
-        presets = self._catalog.project(project).presets
-        changes = await schedule_changes(self._catalog, project, jobs, presets, context.now_ms())
-        changed = [
-            name for name, row in rows.jobs.items() if (self._catalog.defined(project, name) or row).spec != row.spec
-        ]
-        datings = await self._ending_datings(project, {name: rows.blobs[name] for name in changed})
-        windows = await self._catalog.ending_windows(project, {name: rows.blobs[name].job for name in changed}, presets)
-        unused = await self._unused_state(project, [rows.blobs[name].job for name in changed])
-        codes, code_notes, grouped = await self._changes_of_code(project, rows, Reach.of(caller.rights))
-        models = ModelChanges(context, self._catalog, project, Reach.of(caller.rights))
-        warnings += (
-            *await models.before_apply({name: rows.blobs[name] for name in changed}),
-            *await reload_warnings(self._catalog, project, namespace, blobs, self._catalog.project(project)),
+    async def carry_out(self, changes: Changes) -> Accepted:
+        """Check everything, and then propose one command. Raises Refusal, as `JobApplier.deploy` says."""
+        context, project, caller = self._context, self._project, self._caller
+        settings = changes.settings or (None if project in self._catalog.projects() else Settings())
+        check_settings(project, settings or Settings())
+        plugins, warnings = parse_plugins(changes.plugins, context.now_ms())
+        applied_plugins = {name: row.yaml for name, row in self._catalog.plugin_rows(project).items()}
+        new_plugins = {name: row for name, row in plugins.items() if row.yaml != applied_plugins.get(name)}
+        planning = self._catalog.planning(project, settings, new_plugins)
+        checked = await self._check(planning, changes)
+        warnings += checked.warnings
+        if changes.dry_run:
+            return Accepted(context.replica.applied_index, warnings=tuple(warnings))
+        deletions = await self._deletions(changes, checked)
+        kept = {name: namespace for namespace, digests in changes.unchanged.items() for name in digests}
+        names = [*checked.blobs, *kept]
+        jobs = await self._prepare_jobs(planning, checked, kept, move=changes.move)
+        command = c.Deploy(
+            context.now_ms(),
+            project,
+            self._seen.settings,
+            b"",
+            plugins=c.PutPlugins(context.now_ms(), project, new_plugins, caller.by(context.agent))
+            if new_plugins
+            else None,
+            deletions=tuple(deletion.command for deletion in deletions),
         )
-        batch_readers = BatchReaders(context, self._catalog, project)
-        closed = await batch_readers.closed_ticks(blobs, namespace)
-        names += kept
-        before = schedules_before(self._table, project, names)
-        replaced = Replaced.of(self._table, project, rows.jobs)
+        pruned = names if changes.prune_partitions else []
+        if checked.blobs or family_hints.unlisted_notes(self._table.rows, project, pruned):
+            command = replace(command, jobs=jobs.command)
+        settings_notes: tuple[str, ...] = ()
+        if settings is not None:
+            replaced = {*(jobs.command.codes or ()), *changes.deleted}
+            put, settings_notes = await planning.settings_command(project, settings, caller, replaced)
+            command = replace(command, settings=put)
         index, key_notes = context.replica.applied_index, list[str]()
-        watching = await generated_watchers.changes(
-            context, self._catalog, project, jobs, dict.fromkeys(names, namespace)
+        if any((command.settings, command.plugins, command.jobs, command.deletions)):
+            index, key_notes = await store_jobs(context, planning, command, jobs.stored, pruned, self._seen)
+        done = await self._report(jobs, names, kept, key_notes)
+        first_notes = (*await self._settings_notes(command.settings), *settings_notes)
+        deleted = {one.command.job: tuple(await one.notes(context, self._catalog, self._reach)) for one in deletions}
+        return dataclasses.replace(
+            done,
+            index=index,
+            warnings=tuple(dict.fromkeys((*warnings, *done.warnings))),
+            notes=(*first_notes, *done.notes),
+            grouped_notes=done.grouped_notes and (*first_notes, *done.grouped_notes),
+            unused_state=(*done.unused_state, *(one for deletion in deletions for one in deletion.unused)),
+            deleted=deleted,
+            plugins=tuple(plugins),
+            new_plugins=tuple(new_plugins),
         )
-        pruned = names if prune_partitions else []
-        if files or not kept or family_hints.unlisted_notes(self._table.rows, project, pruned):
-            await refuse_newer_keys(context, project, rows.blobs.values())
-            stored = await self._with_watchers(project, namespace, rows)
-            command = put_command(context.now_ms(), project, self._table.rows.projects.get(project, Project()), stored)
-            command = replace(
-                command,
-                move=move,
-                by=caller.by(context.agent),
-                holders=caller.rights.namespaces(Role.USER, project),
-                datings=datings,
-                windows=windows,
-                codes=dict.fromkeys(stored.jobs.keys() - rows.jobs.keys()) | codes,
-                ended_watchers=watching.ended,
-            )
-            index, key_notes = await store_jobs(context, self._catalog, command, stored, pruned)
-        state_notes = await batch_readers.keep_closed(closed, caller.by(context.agent))
-        state_notes += tuple(one.note for one in unused)
-        deployment = Deployment(context, self._catalog, project, rows.blobs, replaced, Reach.of(caller.rights))
+
+    async def _check(self, planning: Catalog, changes: Changes) -> CheckedJobs:
+        """Check the jobs against the new settings and plugins. Raises Refusal."""
+        project = self._project
+        earlier: list[Problem] = []
+        for namespace, digests in changes.unchanged.items():
+            earlier += await kept_warnings(self._context, planning, project, namespace, digests) if digests else ()
+        checked = await JobChecker(self._context, planning).check_changes(project, changes, self._caller)
+        checked.warnings.extend(earlier)
+        if twice := sorted(name for digests in changes.unchanged.values() for name in digests.keys() & checked.blobs):
+            raise Refusal("invalid", f"unchanged: job {twice[0]!r} is also in `specs`; list it only once", 422)
+        refuse_foreign_names(self._table, project, checked.blobs, self._caller.rights, Role.USER)
+        if changes.dry_run:
+            return checked
+        await self._applier.old_defaults.refuse_changes(project, () if changes.accept_defaults else checked.blobs)
+        for name, namespace in () if changes.move else checked.namespaces.items():
+            refuse_other_namespace(self._table, project, namespace, [name])
+        await refuse_skipped_readers(planning, project, changes.skipped, self._reach)
+        await refuse_newer_keys(self._context, planning.settings(project), checked.blobs.values())
+        return checked
+
+    async def _deletions(self, changes: Changes, checked: CheckedJobs) -> list[Deletion]:
+        project = self._project
+        found = []
+        async for name, namespace in in_slices(changes.deleted.items()):
+            if name in checked.blobs:
+                raise Refusal("invalid", f"deleted: job {name!r} is also in `specs`; list it only once", 422)
+            if self._catalog.defined(project, name) is not None:
+                place = (project, name), namespace, self._caller
+                found.append(await prepare_deletion(self._context, self._catalog, self._applier.queries, *place))
+        return found
+
+    async def _prepare_jobs(
+        self, planning: Catalog, checked: CheckedJobs, kept: Mapping[str, str], *, move: bool
+    ) -> _Jobs:
+        """Store the blobs of checked jobs, and compare them with the applied ones. kept: namespaces, by name."""
+        context, catalog, project, caller = self._context, self._catalog, self._project, self._caller
+        settings = planning.settings(project)
+        applied = await catalog.blobs_by_name(project, [name for name, blob in checked.blobs.items() if blob.files])
+        blobs, file_notes = await keep_unchanged(catalog.archives, [*checked.blobs.values()], applied)
+        checked.blobs.update((blob.job.name, blob) for blob in blobs)
+        rows = await self._store_specs(checked)
+        specs = [blob.job for blob in blobs]
+        choose_for_new_jobs(self._table, project, specs)
+        schedules = await schedule_changes(catalog, project, specs, settings.presets, context.now_ms())
+        seen = self._seen.jobs
+        changed = {name: rows.blobs[name] for name, row in rows.jobs.items() if seen.get(name, row).spec != row.spec}
+        replaced = {
+            name: seen.get(name)
+            for name, row in rows.jobs.items()
+            if name not in seen or (seen[name].spec, seen[name].namespace) != (row.spec, row.namespace)
+        }
+        old_blobs = await catalog.job_blobs([old for old in replaced.values() if old is not None])
+        code = planning.code_changes(project)
+        variables = cache(partial(variables_in, settings))
+        edits = {}
+        async for name, old in in_slices(replaced.items()):
+            old_blob = None if old is None else old_blobs.get(old.spec)
+            edits[name] = await code.of_applied(old, old_blob, rows.blobs[name], variables(rows.jobs[name].namespace))
+        warnings = [*await ModelChanges(context, catalog, project, self._reach).before_apply(changed)]
+        for namespace, some in _by_namespace(rows).items():
+            warnings += await reload_warnings(catalog, project, namespace, some, settings)
+        watching = await generated_watchers.changes(context, planning, project, specs, {**checked.namespaces, **kept})
+        stored = await self._with_watchers(rows)
+        applying = {name: rows.blobs[name].job for name, old in replaced.items() if old is not None}
+        command = replace(
+            put_command(context.now_ms(), project, settings, stored),
+            move=move,
+            by=caller.by(context.agent),
+            holders=caller.rights.namespaces(Role.USER, project),
+            datings=await self._ending_datings(changed),
+            windows=await catalog.ending_windows(project, applying, settings.presets),
+            codes=dict.fromkeys(stored.jobs.keys() - rows.jobs.keys())
+            | {name: one.change for name, one in edits.items()},
+            ended_watchers=watching.ended,
+        )
+        return _Jobs(
+            command=command,
+            rows=rows,
+            stored=stored,
+            changed=changed,
+            replaced=Replaced.of(self._table, project, rows.jobs),
+            schedules_before=schedules_before(self._table, project, [*rows.jobs, *kept]),
+            schedule_changes=schedules,
+            closed=await BatchReaders(context, planning, project).closed_ticks(blobs, checked.namespaces),
+            unused=await self._unused_state([blob.job for blob in changed.values()]),
+            warnings=warnings,
+            file_notes=file_notes,
+            code_notes=await code.notes(edits, self._reach),
+            grouped_code_notes=await code.grouped_notes(edits, self._reach),
+            watcher_notes=watching.notes,
+        )
+
+    async def _report(self, jobs: _Jobs, names: Sequence[str], kept: Collection[str], of_keys: list[str]) -> Accepted:
+        """Return the warnings and notes about jobs that are stored now."""
+        context, catalog, project, table = self._context, self._catalog, self._project, self._table
+        if not names:
+            return Accepted(0)
+        ticks = self._applier.ticks
+        by = self._caller.by(context.agent)
+        state_notes = await BatchReaders(context, catalog, project).keep_closed(jobs.closed, by)
+        deployment = Deployment(context, catalog, project, jobs.rows.blobs, jobs.replaced, self._reach)
         cross_job = await cross_job_warnings(deployment, kept)
-        warnings = tuple(dict.fromkeys((*warnings, *cross_job, *await edit_warnings(deployment))))
+        warnings = (*jobs.warnings, *cross_job, *await edit_warnings(deployment))
         await asyncio.sleep(0)  # each of these steps visits all jobs
-        notes = await schedule_notes(self._table, project, before, self._ticks, changes, self._catalog.windows)
-        await asyncio.sleep(0)
-        notes += follower_notes(self._table, project, names, self._ticks, Reach.of(caller.rights))
-        await asyncio.sleep(0)
-        notes += await waiting_notes(self._table, project, changed, context.blobs, self._catalog.windows)
-        scope = scope_of(context, project, namespace, self._catalog.plugins(project))
-        notes += (
-            *continuous_notes(self._table, project, changed),
-            *await memory_notes(self._table, scope, blobs),
-            *await volume_notes(self._table, scope, blobs),
-            *key_notes,
-            *family_hints.unlisted_notes(self._table.rows, project, names),
-            *family_hints.empty_set_notes(self._table.rows, [(project, name) for name in names]),
-            *watching.notes,
+        notes = await schedule_notes(
+            table, project, jobs.schedules_before, ticks, jobs.schedule_changes, catalog.windows
         )
+        await asyncio.sleep(0)
+        notes += follower_notes(table, project, names, ticks, self._reach)
+        await asyncio.sleep(0)
+        notes += await waiting_notes(table, project, jobs.changed, context.blobs, catalog.windows)
+        notes += tuple(continuous_notes(table, project, jobs.changed))
+        for namespace, blobs in _by_namespace(jobs.rows).items():
+            scope = scope_of(context, project, namespace, catalog.plugins(project))
+            notes += (*await memory_notes(table, scope, blobs), *await volume_notes(table, scope, blobs))
+        notes += (
+            *of_keys,
+            *family_hints.unlisted_notes(table.rows, project, names),
+            *family_hints.empty_set_notes(table.rows, [(project, name) for name in names]),
+            *jobs.watcher_notes,
+            *state_notes,
+            *(one.note for one in jobs.unused),
+        )
+        grouped = jobs.grouped_code_notes
         return Accepted(
-            index,
+            0,
             names=tuple(names),
             warnings=warnings,
             cross_job_warnings=cross_job,
-            notes=(*file_notes, *code_notes, *notes, *state_notes),
-            grouped_notes=() if grouped is None else (*file_notes, *grouped, *notes, *state_notes),
-            unused_state=tuple(unused),
+            notes=(*jobs.file_notes, *jobs.code_notes, *notes),
+            grouped_notes=() if grouped is None else (*jobs.file_notes, *grouped, *notes),
+            unused_state=tuple(jobs.unused),
         )
 
-    async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
-        """Delete a job. Its runs and their history are kept."""
-        job = self._catalog.definition(project, name)
-        family_hints.refuse_member(self._table.rows, project, name)
-        generated_watchers.refuse_watcher(self._table, project, name)
-        if job.namespace != namespace:
-            raise not_found(
-                "unknown_job", f"job in namespace {namespace} called", name, self._catalog.jobs(project, namespace)
-            )
-        refuse_reading(self._table, project, name)
-        by = caller.by(self._context.agent)
-        spec = await self._catalog.applied_spec(project, name)
-        window = None if spec is None else window_terms(spec, self._catalog.project(project).presets)
-        now_ms = self._context.now_ms()
-        before = self._defined_below(project, families.sample(self._table.rows, project, name))
-        deleted = families.expanded(self._table.rows, project, [name])
-        unused = [one for member in deleted for one in unused_state.of_deletion(self._table, project, member)]
-        failed = await open_failure(self._table, self._queries, project, name) if spec and spec.trigger else None
-        applied = await self._context.propose(c.DeleteJob(now_ms, project, namespace, name, by, window))
-        after = self._defined_below(project, name)  # without those that read what it wrote
-        notes = [one.note for one in unused]
-        if dependents := [relative_name(project, key) for key in after]:
-            notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
-        if started := sorted(path.partition("/")[2] for path in self._table.triggers.after(f"{project}/{name}")):
-            notes.append(f"applied jobs still have it in `trigger.success`: {listed(started, NAMED_MAX)}")
-        if readers := [relative_name(project, key) for key in before if key not in after]:
-            notes.append(f"new runs of jobs that read its tables will not wait for it: {listed(readers, NAMED_MAX)}")
-        if failed is not None:
-            cure = f"dismiss each one, as in `prime problems dismiss --run {failed.id} --reason TEXT`"
-            notes.append(f"its failed events stay in `prime problems`, although their alerts may be resolved; {cure}")
-        notes += await still_waiting_notes(
-            self._table, (project, name), Reach.of(caller.rights), self._context.blobs, self._catalog.windows
-        )
-        return Accepted(applied.index, names=(name,), notes=tuple(notes), unused_state=tuple(unused))
+    async def _settings_notes(self, stored: c.PutProject | None) -> list[str]:
+        if stored is None:
+            return []
+        notes = [*size_notes(self._catalog.project(self._project))] if stored.pools else []
+        zones = await self._catalog.zone_warnings(self._project, stored.windows)
+        return notes + [f"warning: {job}: {text}" for job, text in zones.items()]
 
-    def _defined_below(self, project: str, name: str) -> list[JobKey]:
-        below = job_links.downstreams(self._table, (project, name))
-        return list(dict.fromkeys(partitions.family_key(self._table, key) for key in below))
-
-    async def _changes_of_code(
-        self, project: str, rows: JobRows, reach: Reach
-    ) -> tuple[dict[str, CodeChange | None], tuple[str, ...], tuple[str, ...] | None]:
-        """Return the `codes` of the command that stores these jobs, and their plain and grouped notes."""
-        code = self._catalog.code_changes(project)
-        replaced: dict[str, Job | None] = {}
-        for name, new in rows.jobs.items():
-            old = self._catalog.defined(project, name)
-            if old is None or (old.spec, old.namespace) != (new.spec, new.namespace):
-                replaced[name] = old
-        applied = await self._catalog.job_blobs([old for old in replaced.values() if old is not None])
-        edits = {}
-        async for name, old in in_slices(replaced.items()):
-            old_blob = None if old is None else applied.get(old.spec)
-            edits[name] = await code.of_applied(old, old_blob, rows.blobs[name], rows.jobs[name].namespace)
-        codes = {name: edit.change for name, edit in edits.items()}
-        return codes, await code.notes(edits, reach), await code.grouped_notes(edits, reach)
-
-    async def _unused_state(self, project: str, changed: Sequence[JobSpec]) -> list[UnusedStateView]:
+    async def _unused_state(self, changed: Sequence[JobSpec]) -> list[UnusedStateView]:
         """Return the stored state that these new versions of jobs drop, or that hides their first values."""
+        project = self._project
         found = []
         for job in changed:
             has_stored = any(f"{project}/{job.name}{suffix}" in self._table.rows.states for suffix in ("", SUFFIX))
@@ -261,42 +341,55 @@ class JobApplier:
                 found += unused_state.of_change(self._table, project, old, job)
         return found
 
-    async def _store_specs(self, project: str, namespace: str, checked: CheckedJobs) -> JobRows:
+    async def _store_specs(self, checked: CheckedJobs) -> JobRows:
         """Make jobs and their assets durable (P1), and return their rows."""
+        project = self._project
         blobs = checked.blobs
+        if not blobs:
+            return JobRows({}, {}, {}, {})
         if self._table.rows.level < levels.SAFE_DEFAULTS:
-            blobs = [*map(_as_of_previous_release, blobs)]
+            blobs = {name: _as_of_previous_release(blob) for name, blob in blobs.items()}
 
         def encode() -> tuple[list[bytes], set[str]]:
-            specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs]
-            return specs, {digest for blob in blobs for digest in blob.blobs}
+            specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs.values()]
+            return specs, {digest for blob in blobs.values() for digest in blob.blobs}
 
         def rows(digests: Sequence[str], now_ms: int) -> JobRows:
             jobs = {
-                blob.job.name: job_row(project, namespace, digest, blob, now_ms, verdict)
-                for blob, digest, verdict in zip(blobs, digests, checked.verdicts, strict=True)
+                name: job_row(project, checked.namespaces[name], digest, blob, now_ms, checked.verdicts.get(name, b""))
+                for (name, blob), digest in zip(blobs.items(), digests, strict=True)
             }
-            terms = {blob.job.name: terms_of(project, blob.job) for blob in blobs}
-            return JobRows(jobs, checked.resources, terms, {blob.job.name: blob for blob in blobs})
+            terms = {name: terms_of(project, blob.job) for name, blob in blobs.items()}
+            return JobRows(jobs, checked.resources, terms, blobs)
 
         specs, referenced = await asyncio.to_thread(encode)
         return await asyncio.to_thread(rows, await self._context.store(specs, also=referenced), self._context.now_ms())
 
-    async def _with_watchers(self, project: str, namespace: str, rows: JobRows) -> JobRows:
+    async def _with_watchers(self, rows: JobRows) -> JobRows:
         """Make the generated watchers of these jobs durable, and return the rows of both."""
-        watchers = generated_watchers.watcher_blobs(self._context, project, rows.blobs.values())
-        if not watchers:
-            return rows
-        more = await self._store_specs(project, namespace, CheckedJobs(watchers, (), {}, [b""] * len(watchers)))
+        watchers = CheckedJobs()
+        for namespace, blobs in _by_namespace(rows).items():
+            for blob in generated_watchers.watcher_blobs(self._context, self._project, blobs):
+                watchers.blobs[blob.job.name] = blob
+                watchers.namespaces[blob.job.name] = namespace
+        more = await self._store_specs(watchers)
         return JobRows(rows.jobs | more.jobs, rows.resources, rows.terms | more.terms, rows.blobs | more.blobs)
 
-    async def _ending_datings(self, project: str, changed: Mapping[str, JobBlob]) -> dict[str, bytes]:
+    async def _ending_datings(self, changed: Mapping[str, JobBlob]) -> dict[str, bytes]:
         """Return the `datings` of the command that stores these jobs."""
+        project = self._project
         dags = (name for name in changed if f"{project}/{name}" in self._table.rows.dags)
         rows = {name: self._catalog.job(project, name) for name in dags}
         found = await self._catalog.job_blobs(list(rows.values())) if rows else {}
         changes = {name: (found[row.spec], changed[name]) for name, row in rows.items() if row.spec in found}
         return await ending_datings(self._context, project, changes, self._catalog.timing)
+
+
+def _by_namespace(rows: JobRows) -> dict[str, list[JobBlob]]:
+    found: dict[str, list[JobBlob]] = {}
+    for name, job in rows.jobs.items():
+        found.setdefault(job.namespace, []).append(rows.blobs[name])
+    return found
 
 
 def _as_of_previous_release(blob: JobBlob) -> JobBlob:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Final, NamedTuple
 
@@ -43,6 +43,7 @@ from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
 from agent.service.jobs import pod_templates
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.changes import Changes
 from agent.service.jobs.file_checks import unmatched_archives
 from agent.service.jobs.job_policy import claim_warnings, policy_problems
 from agent.service.jobs.job_validation import (
@@ -55,6 +56,7 @@ from agent.service.jobs.job_validation import (
 )
 from agent.service.jobs.linked_jobs import LinkedJobs
 from agent.service.jobs.shared_tables import family_resources, shared_table_errors
+from agent.service.jobs.sources import load_sources
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of, within_budget
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
@@ -74,84 +76,120 @@ class CheckedFile(NamedTuple):
     resources: JobResources
 
 
-class CheckedJobs(NamedTuple):
-    """Jobs that have passed their checks, and whose assets are stored.
+@dataclass(frozen=True, slots=True)
+class CheckedJobs:
+    """Jobs that have passed their own checks, and whose assets are stored. The mappings are by name.
 
     Attributes:
-        resources: what they read and write, by name.
-        verdicts: the `Job.verdict` of each, in the order of `blobs`.
+        resources: what they read and write. A job without any has no entry.
+        verdicts: the `Job.verdict` of each.
     """
 
-    blobs: list[JobBlob]
-    warnings: tuple[Problem, ...]
-    resources: dict[str, JobResources]
-    verdicts: list[bytes]
+    blobs: dict[str, JobBlob] = field(default_factory=dict)
+    namespaces: dict[str, str] = field(default_factory=dict)
+    warnings: list[Problem] = field(default_factory=list)
+    resources: dict[str, JobResources] = field(default_factory=dict)
+    verdicts: dict[str, bytes] = field(default_factory=dict)
 
 
 class JobChecker:
-    """The checks of job files against the present state of their project."""
+    """The checks of job files against the `settings` and `plugins` that a catalog has for their project."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context = context
         self._catalog = catalog
 
-    async def check(
-        self, project: str, files: Sequence[JobFile], trial_namespace: str | None = None, caller: Caller = ANONYMOUS
-    ) -> CheckedJobs:
-        """Check jobs against the project's plugins, presets and executors, and store their assets. Raises Refusal.
+    async def check(self, project: str, file: JobFile, caller: Caller = ANONYMOUS) -> CheckedJobs:
+        """Check a job for a single run, without a trial rendering, and store its assets. Raises Refusal."""
+        checked = CheckedJobs()
+        listings = await self._receive(project, [file], caller)
+        await self._check_some(project, None, [file], listings, caller, checked)
+        if has_errors(checked.warnings):
+            raise invalid(checked.warnings)
+        return checked
 
-        Many jobs can take seconds, so the checks run in a thread, a few jobs at a time.
+    async def check_changes(self, project: str, changes: Changes, caller: Caller) -> CheckedJobs:
+        """Check all jobs of an apply, each alone and then together, and store their assets. Raises Refusal."""
+        checked = CheckedJobs()
+        listings = await self._receive(project, [file for some in changes.files.values() for file in some], caller)
+        for namespace, files in changes.files.items():
+            await self._check_some(project, namespace, files, listings, caller, checked)
+        for namespace, digests in changes.stored.items():
+            async for files in load_sources(self._context, digests):
+                await asyncio.to_thread(check_assets, files)
+                named = {digest for file in files for digest in file.files.values()}
+                listings = {digest: await self._catalog.archives.listing(digest) for digest in named}
+                await self._check_some(project, namespace, files, listings, caller, checked)
+        checked.warnings[:] = dict.fromkeys(checked.warnings)  # several jobs may report the same one in a this.yaml
+        if has_errors(checked.warnings):
+            raise invalid(checked.warnings)
+        if checked.blobs:
+            errors = await LinkedJobs(self._catalog, project).errors([*checked.blobs.values()], checked.namespaces)
+            if errors := errors or await self._shared_tables(project, checked, caller):
+                raise invalid(errors)
+        checked.verdicts.update(zip(checked.verdicts, within_budget([*checked.verdicts.values()]), strict=True))
+        return checked
 
-        trial_namespace: the namespace for a trial rendering with its variables and secrets, None = no trial.
-        """
+    async def _receive(self, project: str, files: Sequence[JobFile], caller: Caller) -> dict[str, Listing]:
         await asyncio.to_thread(check_assets, files)
-        listings = await self._catalog.archives.receive(project, files, caller, store=True)
+        return await self._catalog.archives.receive(project, files, caller, store=True)
+
+    async def _check_some(
+        self,
+        project: str,
+        namespace: str | None,
+        files: Sequence[JobFile],
+        listings: Mapping[str, Listing],
+        caller: Caller,
+        into: CheckedJobs,
+    ) -> None:
+        """Check jobs in a thread, a few at a time, because many can take seconds. `into.warnings` also gets errors.
+
+        namespace: for a trial rendering with its variables and secrets, None = no trial.
+        """
         parse = parser_of(self._catalog.table, project, files, caller)
-        check = self.file_check(project, trial_namespace, files, listings, parse)
-        surroundings = ""
-        if trial_namespace is not None:
-            surroundings = surroundings_of(self._context, project, trial_namespace)  # of the same moment
+        check = self.file_check(project, namespace, files, listings, parse)
+        surroundings = "" if namespace is None else surroundings_of(self._context, self._catalog, project, namespace)
         checked: list[CheckedFile] = []
         for first in range(0, len(files), JOBS_AT_A_TIME):
             checked += await self._context.renderer.in_thread(
                 project, lambda batch: list(map(check, batch)), files[first : first + JOBS_AT_A_TIME]
             )
-        accepted = await asyncio.to_thread(self._accept, files, checked, surroundings)
-        if trial_namespace is not None:
-            namespaces = {blob.job.name: trial_namespace for blob in accepted.blobs}
-            errors = await LinkedJobs(self._catalog, project).errors(accepted.blobs, namespaces)
-            if errors := errors or await self._shared_tables(project, trial_namespace, accepted, caller):
-                raise invalid(errors)
-        return accepted
+        await asyncio.to_thread(self._accept, namespace or "", files, checked, surroundings, into)
 
-    async def _shared_tables(self, project: str, namespace: str, jobs: CheckedJobs, caller: Caller) -> list[Problem]:
+    async def _shared_tables(self, project: str, jobs: CheckedJobs, caller: Caller) -> list[Problem]:
         """Check the families among some jobs against the tables that all families would write after the apply."""
-        blobs = [(namespace, blob) for blob in jobs.blobs if blob.job.partitions]
+        blobs = [(jobs.namespaces[name], blob) for name, blob in jobs.blobs.items() if blob.job.partitions]
         if not blobs:
             return []
         resources = family_resources(self._catalog.table, project, Reach.of(caller.rights))
-        for blob in jobs.blobs:
-            written = jobs.resources.get(blob.job.name) if blob.job.partitions else None
-            resources[blob.job.name] = written or JobResources()
+        for name, blob in jobs.blobs.items():
+            resources[name] = (jobs.resources.get(name) if blob.job.partitions else None) or JobResources()
         return await shared_table_errors(self._context, self._catalog, project, blobs, resources)
 
-    def _accept(self, files: Sequence[JobFile], checked: Sequence[CheckedFile], surroundings: str) -> CheckedJobs:
-        """Store the assets of checked jobs, or raise Refusal. It blocks. surroundings: "" = they get no verdicts."""
-        problems = [problem for result in checked for problem in result.problems]
-        problems += duplicate_names((file.path, result.parsed) for file, result in zip(files, checked, strict=True))
-        if has_errors(problems):
-            raise invalid(list(dict.fromkeys(problems)))  # several jobs may report the same error in a this.yaml
+    def _accept(
+        self,
+        namespace: str,
+        files: Sequence[JobFile],
+        checked: Sequence[CheckedFile],
+        surroundings: str,
+        into: CheckedJobs,
+    ) -> None:
+        """Store the assets of checked jobs, unless there are errors. It blocks. surroundings: "" = no verdicts."""
+        into.warnings.extend(problem for result in checked for problem in result.problems)
+        named = [(file.path, result.parsed) for file, result in zip(files, checked, strict=True)]
+        into.warnings.extend(duplicate_names(named, {name: blob.path for name, blob in into.blobs.items()}))
+        if has_errors(into.warnings):
+            return
         digests = iter(self._context.blobs.put_all(data for file in files for data in file.assets.values()))
-        accepted = CheckedJobs([], tuple(dict.fromkeys(problems)), {}, [])
         for file, result in zip(files, checked, strict=True):
             blob = _blob(file, result.parsed, {path: next(digests) for path in file.assets})
-            accepted.blobs.append(blob)
-            verdict = verdict_of(file, blob.job, surroundings, result.problems) if surroundings else b""
-            accepted.verdicts.append(verdict)
+            name = blob.job.name
+            into.blobs[name] = blob
+            into.namespaces[name] = namespace
+            into.verdicts[name] = verdict_of(file, blob.job, surroundings, result.problems) if surroundings else b""
             if result.resources != JobResources():
-                accepted.resources[blob.job.name] = result.resources
-        accepted.verdicts[:] = within_budget(accepted.verdicts)
-        return accepted
+                into.resources[name] = result.resources
 
     def file_check(
         self,
@@ -160,15 +198,13 @@ class JobChecker:
         files: Sequence[JobFile],
         listings: Mapping[str, Listing],
         parse: JobParser,
-        settings: Project | None = None,
     ) -> Callable[[JobFile], CheckedFile]:
         """Return a function that parses and checks a job against the current run table. That function blocks.
 
         files: all those of the request, because any of them can bring an archive.
-        settings: those of a plan, instead of the applied ones.
         """
         table = self._context.replica.table
-        row = settings or table.rows.projects.get(project, Project())
+        row = self._catalog.settings(project)
         surroundings = Surroundings(
             plugins=self._catalog.plugins(project),
             presets=tuple(row.presets),

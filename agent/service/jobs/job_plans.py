@@ -22,7 +22,7 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.tables import dbt_models
 from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.indexes import families
-from agent.runtable.rows.catalog_rows import Job, Namespace, Role
+from agent.runtable.rows.catalog_rows import Job, Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.runtable.table import Table
@@ -34,7 +34,8 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
 from agent.service.file_changes import Comparison, changed_texts, values_of
 from agent.service.hidden_files import reads_all_files
-from agent.service.jobs.catalog import Catalog, check_name
+from agent.service.jobs.catalog import Catalog, check_name, parse_plugins
+from agent.service.jobs.changes import Settings
 from agent.service.jobs.code.changes import CodeChangeView
 from agent.service.jobs.code.comparison import CodeComparison
 from agent.service.jobs.dependency_plans import (
@@ -165,16 +166,14 @@ class JobPlans:
         project: str,
         namespace: str,
         files: Sequence[JobFile],
-        config: Mapping[str, str] | None = None,
+        new_settings: Settings | None = None,
         *,
-        variables: Mapping[str, str] | None = None,
-        presets: Mapping[str, Mapping[str, str]] | None = None,
-        namespaces: Mapping[str, Namespace] | None = None,
+        plugins: Sequence[tuple[str, str]] = (),
         caller: Caller = ANONYMOUS,
     ) -> list[PlannedJobView]:
         """Return what applying these files to a namespace would change, in their order. The project can be new.
 
-        config, variables, presets, namespaces: the project's settings, if the same apply replaces them.
+        new_settings, plugins: as in `Changes`, if the same apply replaces them.
         Raises Refusal: "spec_invalid" for files with errors, "too_large" for assets beyond their limits.
         """
         check_name(project)
@@ -183,22 +182,21 @@ class JobPlans:
         archives = self._catalog.archives
         received = await archives.receive(project, files, caller, store=False)
         comparison = Comparison(archives, received)
-        code = self._catalog.code_changes(
+        planning = self._catalog.planning(project, new_settings, parse_plugins(plugins, 0)[0])
+        code = planning.code_changes(
             project, await asyncio.to_thread(CodeComparison, self._context, archives, files, received)
         )
-        settings = self._catalog.planned_project(
-            project, config=config, presets=presets, variables=variables, namespaces=namespaces
-        )
+        settings = planning.settings(project)
         external = runs_elsewhere(settings.config)
-        scope = scope_of(self._context, project, namespace, self._catalog.plugins(project), settings)
+        scope = scope_of(self._context, project, namespace, planning.plugins(project), settings)
         now = moment(self._context.now_ms())
         models = ModelChanges(self._context, self._catalog, project, Reach.of(caller.rights))
         plans: list[PlannedJobView] = []
         jobs: list[JobSpec] = []
         ignored = {path for file in files for path in file.ignored}
         parse = parser_of(self._catalog.table, project, files, caller)
-        checker = JobChecker(self._context, self._catalog)
-        check = checker.file_check(project, namespace, files, received, parse, settings)
+        checker = JobChecker(self._context, planning)
+        check = checker.file_check(project, namespace, files, received, parse)
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
             blobs, previews = await self._context.renderer.in_thread(project, _read, namespace, batch, check)
@@ -232,11 +230,11 @@ class JobPlans:
                     new_defaults=[change.text for change in defaults],
                     preview=with_warnings(preview, warnings) if warnings else preview,
                 )
-                edit, commands = await code.of_planned(before, old, blob, namespace, settings)
+                edit = await code.of_applied(before, old, blob, scope.variables, is_plan=True)
                 if edit.difference is None:
                     plan = msgspec.structs.replace(plan, keeps_code=before is not None)
                 else:
-                    plan = msgspec.structs.replace(plan, code=await code.view(edit, commands, Reach.of(caller.rights)))
+                    plan = msgspec.structs.replace(plan, code=await code.view(edit, Reach.of(caller.rights)))
                 if effect is Effect.CHANGED or plan.code is not None:
                     sample = families.sample(self._catalog.table.rows, project, plan.name)
                     kept = ticks_with_data(self._catalog.table, project, sample, terms_of(project, blob.job))
@@ -430,7 +428,7 @@ def _read(
 ) -> tuple[list[JobBlob], list[bytes]]:
     """Return the jobs and their previews. Only a file that cannot be parsed raises Refusal("spec_invalid").
 
-    Other errors become warnings and do not fail a plan, because it may run before the jobs' plugins are applied.
+    Other errors become warnings, because a plan's exit code only tells whether anything would change.
     """
     checked = [check(file) for file in files]
     blobs = unstored_blobs(files, [result.parsed for result in checked])

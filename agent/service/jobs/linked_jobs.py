@@ -22,7 +22,7 @@ from agent.project.checks.between.all_checks import concerns_readers, errors_bet
 from agent.project.checks.between.job_set import Finding, JobSet, LinkedJob
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs
-from agent.runtable.rows.catalog_rows import Job, Project
+from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.schedule_rows import Starts
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
@@ -101,11 +101,11 @@ class LinkedJobs:
         return [key for key, schedule in rows if schedule is None or not schedule.terms.scheduled]
 
     def _add(self, key: JobKey, blob: JobBlob, namespace: str) -> None:
-        table, project = self._table, key[0]
+        project = key[0]
         after = blob.job.schedule.after
         self._blobs[key] = blob
         self._jobs[key] = LinkedJob(
-            timing_bundle(blob.job, project, namespace, table.rows.projects.get(project, Project()).presets),
+            timing_bundle(blob.job, project, namespace, self._catalog.settings(project).presets),
             self._defining(followed_key(project, after)) if after else None,
             is_visible=self._reach.has(project, namespace),
         )

@@ -26,14 +26,13 @@ from agent.runtable.rows.catalog_rows import Project
 from agent.service.context import Context
 
 
-async def refuse_newer_keys(context: Context, project: str, blobs: Iterable[JobBlob]) -> None:
+async def refuse_newer_keys(context: Context, settings: Project, blobs: Iterable[JobBlob]) -> None:
     """Raise Refusal("feature_level") if the cluster still has an agent that cannot run one of these jobs."""
     if context.replica.table.rows.level >= levels.NEWEST:
         return
-    presets = context.replica.table.rows.projects.get(project, Project()).presets
     for blob in blobs:
         assets = [await context.load(digest) for digest in blob.assets.values()]
-        for what in (*_newer_keys(blob.job, ""), *_newer_values(blob, assets, presets)):
+        for what in (*_newer_keys(blob.job, ""), *_newer_values(blob, assets, settings.presets)):
             context.replica.refuse_newer(levels.NEWEST, f"{what} in job {blob.job.name}")
 
 

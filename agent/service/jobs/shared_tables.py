@@ -35,8 +35,7 @@ async def shared_table_errors(
     shared = {name.lower() for one in resources.values() for name in (one.destination, *one.destinations)}
     errors: list[Problem] = []
     for namespace, blob in blobs:
-        settings = catalog.table.rows.projects.get(project)
-        scope = scope_of(context, project, namespace, catalog.plugins(project), settings)
+        scope = scope_of(context, project, namespace, catalog.plugins(project), catalog.settings(project))
         with suppress(PluginError, SpecError, BlobError):  # these have their own messages
             assets = {path: await catalog.load(digest) for path, digest in blob.assets.items()}
             found = await context.renderer.in_thread(project, shared_read_problems, scope.bundle(blob), assets, shared)

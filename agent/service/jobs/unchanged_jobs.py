@@ -17,9 +17,10 @@ from agent.jobspec.jobspec import JobSpec
 from agent.project.job_digests import job_digest, text_digest
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import awaited_jobs
-from agent.runtable.rows.catalog_rows import Job, Namespace, Project
+from agent.runtable.rows.catalog_rows import Job, Namespace
 from agent.service.context import Context, JobFile
 from agent.service.jobs import pod_templates
+from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import known_executors, known_queues
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
@@ -79,15 +80,15 @@ _verdicts: Final = msgspec.msgpack.Decoder(_Verdict)
 _stored: Final = msgspec.json.Decoder(_Stored)
 
 
-def surroundings_of(context: Context, project: str, namespace: str) -> str:
+def surroundings_of(context: Context, catalog: Catalog, project: str, namespace: str) -> str:
     """Return the hash of everything but a job's own files that its checks and its trial read, as of now."""
     table = context.replica.table
-    row = table.rows.projects.get(project, Project())
+    row = catalog.settings(project)
     secrets = context.renderer.secrets(table, project, namespace)
     parts = (
         (__version__, _sqlglot_version(), table.rows.level, project, namespace),
         (row.config, row.variables, row.presets, row.slots, row.namespaces.get(namespace, Namespace())),
-        {name: plugin.yaml for name, plugin in table.rows.plugins.get(project, {}).items()},
+        {name: plugin.yaml for name, plugin in catalog.plugin_rows(project).items()},
         {name: sealed if isinstance(sealed, tuple) else None for name, sealed in secrets.items()},  # None: external
         sorted(context.keyring.ids),  # the values of the secrets of channels are checked
         (known_executors(table), known_queues(table), pod_templates.offered(table), dict(context.fallback)),
@@ -156,6 +157,12 @@ def _stored_verdict(job: Job) -> _Verdict | None:
         return None
 
 
+def applied_digest(job: Job) -> str | None:
+    """Return the hash of the files from which a job was applied, if it is known."""
+    verdict = _stored_verdict(job)
+    return None if verdict is None else verdict.digest
+
+
 def stored_warnings(jobs: Iterable[Job]) -> list[Problem]:
     """Return the warnings that these jobs' files got when they were last applied."""
     verdicts = filter(None, map(_stored_verdict, jobs))
@@ -163,7 +170,12 @@ def stored_warnings(jobs: Iterable[Job]) -> list[Problem]:
 
 
 async def unchanged_jobs(
-    context: Context, project: str, namespace: str, digests: Collection[str], plugins: Collection[str] = ()
+    context: Context,
+    catalog: Catalog,
+    project: str,
+    namespace: str,
+    digests: Collection[str],
+    plugins: Collection[str] = (),
 ) -> list[UnchangedJobView]:
     """Return the applied jobs of a namespace that have one of these hashes, and whose checks still hold.
 
@@ -175,7 +187,7 @@ async def unchanged_jobs(
     if not {text_digest(plugin.yaml) for plugin in rows.plugins.get(project, {}).values()}.issuperset(plugins):
         return []
     jobs = families.definitions(rows, project)
-    surroundings = surroundings_of(context, project, namespace)
+    surroundings = surroundings_of(context, catalog, project, namespace)
 
     def search() -> list[UnchangedJobView]:
         wanted = set(digests)
@@ -207,11 +219,11 @@ def _read(blobs: BlobStore, spec: str, sound: set[str]) -> _Stored | None:
 
 
 async def kept_warnings(
-    context: Context, project: str, namespace: str, digests: Mapping[str, str]
+    context: Context, catalog: Catalog, project: str, namespace: str, digests: Mapping[str, str]
 ) -> Sequence[Problem]:
     """Return the warnings of the checks of unchanged jobs. digests: by name. Raises Refusal("jobs_changed")."""
     jobs = families.definitions(context.replica.table.rows, project)
-    surroundings = surroundings_of(context, project, namespace)
+    surroundings = surroundings_of(context, catalog, project, namespace)
 
     def collect() -> list[Problem]:
         warnings: list[Problem] = []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from itertools import islice
@@ -154,42 +154,36 @@ class CodeChanges:
         legacy = known.intersection(await self._comparison.legacy_digests(new)) if known else ()
         return CodeChange(spec, difference.before, min(legacy, default=difference.after))
 
-    async def of_applied(self, row: Job | None, old: JobBlob | None, new: JobBlob, namespace: str) -> Edit:
-        """Return `edit` for an apply to a namespace. old: the content of `row`, if it can be read."""
+    async def of_applied(
+        self, row: Job | None, old: JobBlob | None, new: JobBlob, variables: Mapping[str, str], *, is_plan: bool = False
+    ) -> Edit:
+        """Return `edit` for an apply after which the job has these variables. old: the content of `row`, if known."""
         before = None if row is None or old is None else self.version(old, self.variables(row.namespace))
-        after = self.version(new, self.variables(namespace))
-        has_dbt_project = any(task.name == DBT for task in tasks_of(new.job).values())
+        after = self.version(new, variables)
+        has_dbt_project = not is_plan and any(task.name == DBT for task in tasks_of(new.job).values())
         if has_dbt_project and not self._is_recorded((self._project, new.job.name), before, after):
             return Edit(new.job, None, None)  # its ledger follows its code, so spare reading thousands of models
         return await self.edit(row, before, after)
 
-    async def of_planned(
-        self, row: Job | None, old: JobBlob | None, new: JobBlob, namespace: str, settings: Project
-    ) -> tuple[Edit, list[CodeChange]]:
-        """Return `of_applied` for an apply that first gives the project some settings, and the changes in its commands.
-
-        The settings and the jobs are stored by two commands, each of which can give the job a new number.
-        """
-        after = self.version(new, variables_in(settings, namespace))
-        before = between = None
-        if row is not None and old is not None:
-            before = self.version(old, self.variables(row.namespace))
-            between = self.version(old, variables_in(settings, row.namespace))
-        edit = await self.edit(row, before, after)
-        steps = [edit]
-        if between is not None and between != before and edit.difference is not None:
-            steps = [await self.edit(row, before, between), await self.edit(row, between, after)]
-        return edit, [step.change for step in steps if step.change is not None]
+    async def reads_changed(self, row: Job, blob: JobBlob, variables: Mapping[str, str]) -> bool:
+        """Return whether an applied job reads a variable that differs in `variables`."""
+        old = self.version(blob, self.variables(row.namespace))
+        if not _differ(old.variables, variables):
+            return False
+        return await self._difference(old, replace(old, variables=variables)) is not None
 
     async def by_variables(
-        self, settings: Project, blobs_of: Callable[[Sequence[Job]], Awaitable[Mapping[str, JobBlob]]]
+        self,
+        settings: Project,
+        blobs_of: Callable[[Sequence[Job]], Awaitable[Mapping[str, JobBlob]]],
+        left_out: Container[str],
     ) -> dict[str, Edit]:
         """Return by name the jobs with a record whose code changes if the project gets these settings."""
         new_variables = cache(partial(variables_in, settings))
         jobs = families.definitions(self._table.rows, self._project)
         namespaces = {job.namespace for job in jobs.values()}
         affected = {name for name in namespaces if _differ(self.variables(name), new_variables(name))}
-        rows = {name: job for name, job in jobs.items() if job.namespace in affected}
+        rows = {name: job for name, job in jobs.items() if job.namespace in affected and name not in left_out}
         rows = {name: job for name, job in rows.items() if has_record(self._table, (self._project, name))}
         blobs = await blobs_of(list(rows.values())) if rows else {}
         edits = {}
@@ -234,8 +228,8 @@ class CodeChanges:
 
     # -- reporting -----------------------------------------------------------------------------------------------------
 
-    async def view(self, edit: Edit, changes: Sequence[CodeChange], reach: Reach) -> CodeChangeView:
-        """Return what an edit means for the ticks of a job. changes: the commands that are still to come for it."""
+    async def view(self, edit: Edit, reach: Reach) -> CodeChangeView:
+        """Return what an edit that is not stored yet means for the ticks of a job."""
         job = edit.job
         key = self._project, families.sample(self._table.rows, self._project, job.name)
         if applied_job(self._table, key) is None:  # a deleted family is represented by a former member
@@ -247,9 +241,8 @@ class CodeChanges:
             return CodeChangeView(None, None, parts[:PARTS_MAX], None, [], "", [f"new code{what}"])
         record = record_of(self._table, key)
         before = after = Codes.unpacked(record.codes)
-        for change in changes:
-            if change.before != change.after:
-                after = code_rules.changed(record, after, change, self._context.now_ms())
+        if edit.change.before != edit.change.after:
+            after = code_rules.changed(record, before, edit.change, self._context.now_ms())
         lines = [f"code version {before.present} -> {after.present}{what}"]
         windows = await self._windows_of(*key)  # None if it was deleted
         try:
@@ -271,8 +264,7 @@ class CodeChanges:
         numbered = {name: edit for name, edit in edits.items() if edit.difference and edit.change}
         notes = []
         for name, edit in islice(numbered.items(), NOTED_JOBS_MAX):
-            assert edit.change is not None
-            view = await self.view(edit, [edit.change], reach)
+            view = await self.view(edit, reach)
             notes += [f"{name}: {line}" for line in view.lines]
         if len(numbered) > NOTED_JOBS_MAX:
             others = len(numbered) - NOTED_JOBS_MAX

@@ -65,7 +65,7 @@ class Version:
         return (*values, self.job.secrets, self.assets, self.files)  # a secret can override an entry of `env`
 
     def plugin(self, spec: TaskSpec | HookSpec) -> Plugin:
-        """Return the plugin of an instance. A plan can precede `plugin apply`, so an unknown one is empty."""
+        """Return the plugin of an instance. A plan accepts an unknown one, which is empty."""
         return self.plugins.get(spec.name) or Plugin(name=spec.name)
 
     @property

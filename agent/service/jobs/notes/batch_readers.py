@@ -32,7 +32,9 @@ class BatchReaders:
         self._catalog = catalog
         self._project = project
 
-    async def closed_ticks(self, blobs: Sequence[JobBlob], namespace: str) -> dict[str, tuple[c.SeenTicks, ...]]:
+    async def closed_ticks(
+        self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]
+    ) -> dict[str, tuple[c.SeenTicks, ...]]:
         """Return the old failures of the jobs that begin to need all their ticks. Call it before they are stored.
 
         A reader has failed in March, and its next success has closed that tick. An apply in December must not open it.
@@ -44,7 +46,6 @@ class BatchReaders:
         switching = [name for name, schedule in schedules.items() if schedule and schedule.terms.whole_function]
         if not switching:
             return {}
-        namespaces = {blob.job.name: namespace for blob in blobs}
         jobs = await LinkedJobs(self._catalog, project).before_apply(blobs, namespaces)
         keys = {name: f"{project}/{name}" for name in switching if cursor_in(jobs, name)}
         found = {name: _before_last_success(key, rows.records.get(key, TickRecord())) for name, key in keys.items()}

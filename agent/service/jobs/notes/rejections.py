@@ -30,7 +30,7 @@ async def foreseen_rejections(
         try:
             refuse_other_namespace(catalog.table, project, namespaces[name], [name])
             await refuse_newer_keys(
-                context, project, [msgspec.structs.replace(blob, assets={})]
+                context, catalog.settings(project), [msgspec.structs.replace(blob, assets={})]
             )  # a plan stores no assets
         except Refusal as refusal:
             problems.append(Problem(blob.path, 1, 1, "", refusal.message, hint=refusal.hint))

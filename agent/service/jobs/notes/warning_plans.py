@@ -7,7 +7,7 @@ all of them to a scratch copy of the run table.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -36,6 +36,7 @@ from agent.service.jobs.notes.rejections import foreseen_rejections
 from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
+from agent.service.jobs.skipped_jobs import refuse_skipped_readers
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
@@ -79,7 +80,10 @@ def with_warnings(preview: bytes, warnings: Sequence[Problem]) -> bytes:
 
 
 class WarningPlan:
-    """One request for warnings. It stores nothing, and skips jobs that the caller may not see."""
+    """One request for warnings. It stores nothing, and skips jobs that the caller may not see.
+
+    Its catalog is from `Catalog.planning`.
+    """
 
     def __init__(self, context: Context, catalog: Catalog, project: str, caller: Caller) -> None:
         check_name(project)
@@ -92,21 +96,23 @@ class WarningPlan:
     async def warnings(
         self,
         previews: Sequence[bytes],
-        settings: Project,
         *,
         applied: Collection[str],
         unchanged: Collection[str],
+        skipped: Mapping[str, str],
     ) -> PlannedWarnings:
         """Return the warnings that one apply of all these jobs would give. Raises Refusal.
 
         Args:
             previews: the jobs that a plan would store.
-            settings: the project's settings after that plan.
             applied: the jobs that an apply has just stored. They get only the cross-job checks.
             unchanged: the other jobs of the command.
+            skipped: as in `Changes`.
         """
         project = self._project
         catalog = self._catalog
+        settings = catalog.settings(project)
+        await refuse_skipped_readers(catalog, project, skipped, self._reach)
         decoded = await asyncio.to_thread(_decode, previews)
         planned = [preview for preview in decoded if self._reach.has(project, preview.namespace)]
         parsed = await self._parse([preview.file for preview in planned])
@@ -168,7 +174,7 @@ class WarningPlan:
         if needs_expansion(self._catalog.table, project, rows):
             expansion = Expansion(self._context, self._catalog, command)
             await expansion.define(rows.blobs)
-            return await expansion.rehearsed(settings, contents)
+            return await expansion.rehearsed(contents)
         await paced(self._catalog.table.graph_steps())
         live = self._catalog.table
         same_graph = None if _changes_graph(live.rows, project, rows) else live.graph

@@ -20,7 +20,7 @@ from agent.project.resource_rows import resource_row
 from agent.runtable import commands as c
 from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.catalog_rows import JobResources, Project
+from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.partition_rows import FamilyChange, KeyDates, Member, PartitionChanges, PartitionSet
 from agent.runtable.rows.schedule_rows import ALL_TICKS, TickLimits
 from agent.runtable.rows.tick_rows import WITHOUT_RUN
@@ -104,7 +104,7 @@ class Expansion:
         adopted = {name: blob.job for name in sorted(free) if defined[name].namespace == namespace}
         checks.refuse_collisions(blob.job.name, [*defined, *self._command.jobs], adopted)
         if adopted:
-            presets = self._catalog.project(self._project).presets
+            presets = self._catalog.settings(self._project).presets
             self._command.windows.update(await self._catalog.ending_windows(self._project, adopted, presets))
             self.notes.append(f"{blob.job.name} adopts these jobs, with their history: {listed(adopted)}")
 
@@ -174,14 +174,14 @@ class Expansion:
         """Return the finished command. Its job specs must already be stored."""
         for name, keys in self._new_keys.items():
             await self._find_tables(name, keys)
-        after = await self.rehearsed(self._catalog.project(self._project), {})
+        after = await self.rehearsed({})
         await self._limit_ticks(after)
         outdated = tuple((path_of(key), *span) for key, spans in self._outdated.items() for span in union(spans))
         command = replace(self._command, partitions=replace(self._changes, outdated=outdated))
         refuse_large(command, "apply fewer jobs at a time")
         return command
 
-    async def rehearsed(self, settings: Project, unstored: Mapping[str, bytes]) -> Catalog:
+    async def rehearsed(self, unstored: Mapping[str, bytes]) -> Catalog:
         """Check the command on a scratch table, and return a catalog that reads the result."""
         project = self._project
         keys = {name: family.keys.keys() for name, family in self._applied.items() if name not in self._command.jobs}
@@ -189,7 +189,9 @@ class Expansion:
         added = sum(len(change.members.keys() - keys.get(name, ())) for name, change in changes.items())
         if added + sum(map(len, keys.values())) > checks.MEMBERS_MAX:
             raise Refusal("too_many_partitions", checks.TOO_MANY_MEMBERS, 422)
-        table = await rehearse(self._table, replace(self._command, partitions=self._changes), settings)
+        table = await rehearse(
+            self._table, replace(self._command, partitions=self._changes), self._catalog.settings(project)
+        )
         after = self._catalog.assuming(table, unstored)
         if not self._changes.sets:  # a set's keys never decide whether two families match
             await checks.refuse_unmatched_keys(after, {(project, name) for name in (*self._command.jobs, *changes)})
@@ -202,7 +204,8 @@ class Expansion:
 
     async def _find_tables(self, name: str, keys: list[str]) -> None:
         job = self._command.jobs.get(name) or self._applied[name].job
-        scope = scope_of(self._context, self._project, job.namespace, self._catalog.plugins(self._project))
+        plugins, settings = self._catalog.plugins(self._project), self._catalog.settings(self._project)
+        scope = scope_of(self._context, self._project, job.namespace, plugins, settings)
         found = await _tables_by_key(self._context, scope, await self._catalog.job_blob(job), keys)
         members = self._members(name)
         for key in keys:

@@ -1,0 +1,64 @@
+"""The handler of `Deploy`, which evaluates every refusal before its first change (docs/design/deployments.md)."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+
+from agent.runtable import commands as c
+from agent.runtable.handlers import catalog, family_commands
+from agent.runtable.indexes import families
+from agent.runtable.rows.catalog_rows import Job, Namespace, Project
+from agent.runtable.rows.model import TableImage
+from agent.runtable.table import Table
+
+
+def deploy(table: Table, cmd: c.Deploy) -> str:
+    """Store settings, plugins and jobs, and delete jobs, all or none."""
+    if code := _refuse(table, cmd):
+        return code
+    if cmd.settings is not None:
+        catalog.store_project(table, cmd.settings)
+    if cmd.plugins is not None:
+        catalog.store_plugins(table, cmd.plugins)
+    if cmd.jobs is not None:
+        family_commands.store_jobs(table, cmd.jobs)
+    for deletion in cmd.deletions:
+        family_commands.delete_job(table, deletion)
+    return "ok"
+
+
+def _refuse(table: Table, cmd: c.Deploy) -> str | None:
+    rows = table.rows
+    if cmd.settings is None and cmd.project not in rows.projects:
+        return "unknown_project"
+    seen = settings_hash(rows, cmd.project), jobs_hash(cmd, partial(families.definition, rows, cmd.project))
+    if seen != (cmd.settings_seen, cmd.jobs_seen):
+        return "deployed_meanwhile"
+    refusals = (
+        cmd.settings and catalog.refuse_project(table, cmd.settings),
+        cmd.plugins and catalog.refuse_if_full(table),
+        cmd.jobs and family_commands.refuse_jobs(table, cmd.jobs),
+    )
+    return next(filter(None, refusals), None)
+
+
+def settings_hash(rows: TableImage, project: str) -> bytes:
+    """Return the hash of a project's settings and plugins. A namespace without values counts as absent."""
+    row = rows.projects.get(project, Project())
+    namespaces = {name: values for name, values in row.namespaces.items() if values != Namespace()}
+    plugins = {name: plugin.yaml for name, plugin in rows.plugins.get(project, {}).items()}
+    return _hash((row.config, row.variables, row.presets, namespaces, plugins, rows.environments.get(project)))
+
+
+def jobs_hash(cmd: c.Deploy, applied: Callable[[str], Job | None]) -> bytes:
+    """Return the hash of the applied jobs that a command replaces or deletes."""
+    names = (*(cmd.jobs.jobs if cmd.jobs else ()), *(deletion.job for deletion in cmd.deletions))
+    return _hash({name: (job.namespace, job.spec) for name in names if (job := applied(name))})
+
+
+def _hash(value: object) -> bytes:
+    return hashlib.sha256(msgspec.msgpack.encode(value, order="deterministic")).digest()
