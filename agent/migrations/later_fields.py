@@ -14,8 +14,9 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Attempt, Instance, InstancePlan, Run
 from agent.runtable.rows.notification_rows import Announcement, Event, NotificationRule, ProblemFacts
 from agent.runtable.rows.replay_rows import Progress, RepairTerms, Replay, ReplayJob
-from agent.runtable.rows.schedule_rows import Schedule, ScheduleTerms
+from agent.runtable.rows.schedule_rows import Off, Schedule, ScheduleTerms
 from agent.runtable.rows.tick_rows import Doubt, FormerRevision, StaleBy, TickRecord
+from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.rows.workspace_rows import Workspace
 
 LAST_LEVEL: Final = 26
@@ -51,6 +52,7 @@ _REVISION: Final = _bytes_from(FormerRevision, "index")
 _PROBLEM: Final = _bytes_from(ProblemFacts, "exception")
 _EVENT: Final = _bytes_from(Event, "message_code")
 _ANNOUNCEMENT: Final = _bytes_from(Announcement, "told")
+_OFF: Final = _bytes_from(Off, "cause")
 _OF_FLAT_ROWS: Final[dict[type, int]] = {
     Job: _bytes_from(Job, "family"),
     Secret: _bytes_from(Secret, "key"),
@@ -75,7 +77,8 @@ def _of_row(row: object) -> int:
         return _PROBLEM + _ANNOUNCEMENT
     if isinstance(row, Event):
         return _EVENT + (0 if row.problem is None else _PROBLEM)
-    return _OF_FLAT_ROWS.get(type(row), 0)
+    is_off = isinstance(row, Schedule | Triggered) and row.off is not None
+    return _OF_FLAT_ROWS.get(type(row), 0) + (_OFF if is_off else 0)
 
 
 def _of_instances(instances: list[Instance]) -> int:

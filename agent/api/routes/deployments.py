@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Annotated, Any, Final
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
 
 from agent.api import views
 from agent.api.routes.catalog import job_file, plugin_files, settings_of
-from agent.api.schemas import catalog_schema as c
-from agent.api.schemas import schema as s
+from agent.api.schemas import deployment_schema as d
 from agent.api.server.auth import caller
 from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Routes, Within, catch_up, context_of
 from agent.runtable.rows.catalog_rows import Role
@@ -25,67 +24,17 @@ _WITH_JOBS: Final[dict[str, Any]] = {"refusals": (409, 422), "body_bytes_max": J
 ROUTES: Final = Routes()
 
 
-class DeployedFile(s.JobSpecFile, frozen=True, kw_only=True):
-    """A job file, with the namespace that it is applied to."""
-
-    namespace: str
-
-
-class DeploymentPartBody(s.Request, frozen=True):
-    """Jobs of a deployment that is too large for one request."""
-
-    specs: Annotated[list[DeployedFile], msgspec.Meta(max_length=10_000)] = []
-
-
-class ReceiptView(s.View, frozen=True):
-    """Proof that some jobs are stored. The same caller can pass it to `deploy` within 30 minutes."""
-
-    receipt: bytes
-
-
-class DeploymentBody(DeploymentPartBody, frozen=True):
-    """Changes to a project, which are stored together or not at all.
-
-    - `settings`: without the `user` role for the whole project, only `namespaces` and `environment`.
-    - `receipts`: further jobs, from `stageDeployment`.
-    - `unchanged`: by namespace, as in `applyJobs`.
-    - `deleted`: the namespace of each job to delete, by name.
-    - `skipped`: the `digest` of each job in the project's folder that this deployment leaves out, by name. If one was
-      edited and reads a variable that changes, the request is refused with `skipped_job`.
-    - `move`, `prune_partitions`, `accept_defaults`: as in `applyJobs`.
-    """
-
-    settings: c.ProjectBody | None = None
-    plugins: c.PluginFiles = []
-    receipts: Annotated[list[bytes], msgspec.Meta(max_length=1000)] = []
-    unchanged: dict[str, dict[str, str]] = {}
-    deleted: dict[str, str] = {}
-    skipped: dict[str, str] = {}
-    move: bool = False
-    prune_partitions: bool = False
-    accept_defaults: bool = False
-
-
-class DeployedView(c.JobsAppliedView, frozen=True):
-    """The result of a deployment.
-
-    - `deleted`: the notes about each deleted job, by name.
-    - `new_plugins`: the plugins that were added or changed.
-    """
-
-    deleted: dict[str, list[str]] = {}
-    new_plugins: list[str] = []
-
-
 @ROUTES.add("POST", _D, "deploy", Role.USER, Within.IN_PROJECT, **_WITH_JOBS)
-async def _deploy(request: web.Request, sent: DeploymentBody) -> DeployedView:
+async def _deploy(request: web.Request, sent: d.DeploymentBody) -> d.DeployedView:
     """Apply settings, plugins and jobs, and delete jobs, atomically."""
     service = context_of(request).service
     project = request.match_info["project"]
     who = caller(request)
     settings = sent.settings
     changes = Changes(
-        settings=settings and settings_of(settings, settings.environment, switch=settings.switch_environment),
+        settings=None
+        if settings is None
+        else settings_of(settings, settings.environment, switch=settings.switch_environment),
         plugins=plugin_files(sent.plugins),
         files=await asyncio.to_thread(_by_namespace, sent.specs),
         stored=sources.redeem(service.context, project, sent.receipts, who),
@@ -104,24 +53,26 @@ async def _deploy(request: web.Request, sent: DeploymentBody) -> DeployedView:
 
 
 @ROUTES.add("POST", f"{_D}/parts", "stageDeployment", Role.USER, Within.IN_PROJECT, **_WITH_JOBS)
-async def _stage(request: web.Request, sent: DeploymentPartBody) -> ReceiptView:
+async def _stage(request: web.Request, sent: d.DeploymentPartBody) -> d.ReceiptView:
     """Upload some jobs of a large deployment, without applying them."""
     service = context_of(request).service
     project = request.match_info["project"]
     files = await asyncio.to_thread(_by_namespace, sent.specs)
     Changes(files=files).require_roles(project, caller(request).rights)
-    return ReceiptView(await sources.stage(service.context, service.catalog.archives, project, files, caller(request)))
+    return d.ReceiptView(
+        await sources.stage(service.context, service.catalog.archives, project, files, caller(request))
+    )
 
 
-def _by_namespace(specs: list[DeployedFile]) -> dict[str, list[JobFile]]:
+def _by_namespace(specs: list[d.DeployedFile]) -> dict[str, list[JobFile]]:
     files: dict[str, list[JobFile]] = {}
     for spec in specs:
         files.setdefault(spec.namespace, []).append(job_file(spec))
     return files
 
 
-def _deployed(done: Accepted) -> DeployedView:
-    return DeployedView(
+def _deployed(done: Accepted) -> d.DeployedView:
+    return d.DeployedView(
         **msgspec.structs.asdict(views.jobs_applied(done)),
         deleted={name: list(notes) for name, notes in done.deleted.items()},
         new_plugins=list(done.new_plugins),

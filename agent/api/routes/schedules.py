@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import date
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
@@ -22,6 +22,7 @@ from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
 
 _P: Final = "/api/v1/projects/{project}"
+_WITH_NAMES: Final[dict[str, Any]] = {"refusals": (409, 422), "body_bytes_max": 8 * 1024 * 1024}
 ROUTES: Final = Routes()
 
 
@@ -90,21 +91,31 @@ async def _of_day(request: web.Request, days: JobWindows, day: date) -> list[c.D
     return found
 
 
-@ROUTES.operate(f"{_P}/schedules/enable", "enableSchedules", Within.JOBS, refusals=(409, 422))
+@ROUTES.operate(f"{_P}/schedules/enable", "enableSchedules", Within.JOBS, **_WITH_NAMES)
 async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:
     """Enable schedules atomically."""
     schedules = context_of(request).service.schedules
-    options = {"skip_paused": sent.skip_paused, "ignore_capture": sent.ignore_capture}
-    return views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request), **options))
+    accepted = await schedules.enable(
+        request.match_info["project"],
+        sent.jobs,
+        caller(request),
+        skip_paused=sent.skip_paused,
+        ignore_capture=sent.ignore_capture,
+        every=sent.all or sent.reason is not None,
+        reason=sent.reason,
+    )
+    return views.applied(accepted)
 
 
-@ROUTES.operate(f"{_P}/schedules/disable", "disableSchedules", Within.JOBS, refusals=(409, 422))
+@ROUTES.operate(f"{_P}/schedules/disable", "disableSchedules", Within.JOBS, **_WITH_NAMES)
 async def _disable(request: web.Request, sent: c.DisableBody) -> s.AppliedView:
     """Disable schedules atomically; existing runs continue."""
     schedules = context_of(request).service.schedules
     project = request.match_info["project"]
     who = caller(request)
-    accepted = await schedules.disable(project, sent.jobs, sent.reason, who, external=sent.external)
+    accepted = await schedules.disable(
+        project, sent.jobs, sent.reason, who, external=sent.external, every=sent.all, cancel_queued=sent.cancel_queued
+    )
     return views.applied(accepted)
 
 

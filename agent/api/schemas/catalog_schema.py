@@ -54,6 +54,35 @@ class UnchangedBody(Request, frozen=True):
     plugins: Annotated[list[str], msgspec.Meta(max_length=1000)] = []
 
 
+class NamespaceBody(Request, frozen=True):
+    """A namespace. Its values override the project's."""
+
+    config: Config = {}
+    variables: Config = {}
+
+
+class PresetBody(Request, frozen=True, omit_defaults=True):
+    """A window that jobs can refer to by name."""
+
+    size: str = ""
+    shift_by: str = ""
+    truncate_to: str = ""
+    location: str = ""
+    offset: str = ""
+
+
+PluginFiles = Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
+
+
+class SettingsBody(Request, frozen=True, kw_only=True):
+    """The settings of a project. Omitted ones stay unchanged."""
+
+    config: Config | None = None
+    variables: Config | None = None
+    presets: dict[str, PresetBody] | None = None
+    namespaces: dict[str, NamespaceBody] | None = None
+
+
 class PlanBody(SettingsBody, frozen=True):
     """Jobs to compare with the applied ones. The other fields are the settings and plugins of the same apply."""
 
@@ -97,39 +126,10 @@ class PluginsBody(Request, frozen=True):
     plugins: PluginFiles
 
 
-class NamespaceBody(Request, frozen=True):
-    """A namespace. Its values override the project's."""
-
-    config: Config = {}
-    variables: Config = {}
-
-
 class NamespaceSettingsBody(NamespaceBody, frozen=True):
     """The settings of one namespace. `environment` is the one that they are for, and must be that of the project."""
 
     environment: str = ""
-
-
-class PresetBody(Request, frozen=True, omit_defaults=True):
-    """A window that jobs can refer to by name."""
-
-    size: str = ""
-    shift_by: str = ""
-    truncate_to: str = ""
-    location: str = ""
-    offset: str = ""
-
-
-PluginFiles = Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
-
-
-class SettingsBody(Request, frozen=True, kw_only=True):
-    """The settings of a project. Omitted ones stay unchanged."""
-
-    config: Config | None = None
-    variables: Config | None = None
-    presets: dict[str, PresetBody] | None = None
-    namespaces: dict[str, NamespaceBody] | None = None
 
 
 class ProjectBody(SettingsBody, frozen=True):

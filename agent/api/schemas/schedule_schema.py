@@ -10,7 +10,7 @@ import msgspec
 from agent.api.schemas.schema import MetaView, Name, ReadQuery, Request, View, Words
 from agent.jobspec.data_windows import DataDays
 
-JobNames = Annotated[list[Name], msgspec.Meta(min_length=1, max_length=10_000)]
+JobNames = Annotated[list[Name], msgspec.Meta(min_length=1, max_length=200_000)]
 
 
 class EnableBody(Request, frozen=True):
@@ -18,22 +18,30 @@ class EnableBody(Request, frozen=True):
 
     - `skip_paused`: leave out the DAGs that were paused in every imported capture of Airflow.
     - `ignore_capture`: also take over the DAGs that the newest imported capture shows unpaused or running.
+    - `all`: enable only those of `jobs` that a request with `all` has disabled or, if there are none, those that were
+      never enabled. With `reason`, enable those that were disabled with that reason.
     """
 
     jobs: JobNames
     skip_paused: bool = False
     ignore_capture: bool = False
+    all: bool = False
+    reason: Words | None = None
 
 
 class DisableBody(Request, frozen=True):
     """Jobs that get no more runs by their schedules, all or none, and why.
 
     - `external`: another scheduler runs the jobs from now on. Jobs that depend on them wait for its reports.
+    - `all`: skip the jobs that are already disabled.
+    - `cancel_queued`: cancel the runs whose work has not begun.
     """
 
     jobs: JobNames
     reason: Words
     external: bool = False
+    all: bool = False
+    cancel_queued: bool = False
 
 
 class RenameBody(Request, frozen=True):

@@ -598,7 +598,7 @@ def graph(
 @project_option
 @online
 def delete(client: api.Client, name: str, namespace: str | None, project: str | None) -> None:
-    """Delete a job, keeping its runs and history."""
+    """Delete a job, keeping its history. Queued runs are cancelled, and others finish without retries."""
     project = project_name(project)
     if namespace is None:
         namespace = client.get(("projects", project, "jobs", name))["job"]["namespace"]

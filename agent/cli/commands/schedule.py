@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
-from itertools import starmap, zip_longest
+from itertools import batched, starmap, zip_longest
 from typing import Any, Final
 
 import click
@@ -205,6 +205,7 @@ def _ticks_of(tick: api.TickView | api.TickRangeView) -> str:
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
 @click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
 @click.option("--namespace", help="With --all: filter by namespace.")
+@click.option("--reason", help="With --all: enable the jobs that were disabled with this reason.", metavar="TEXT")
 @click.option("--ignore-capture", is_flag=True, help="Enable DAGs that the imported capture shows unpaused or running.")
 @partitions_option
 @project_option
@@ -215,26 +216,34 @@ def enable(
     *,
     every: bool,
     namespace: str | None,
+    reason: str | None,
     ignore_capture: bool,
     partitions: list[str],
     project: str | None,
 ) -> None:
     """Enable job schedules and unpause DAGs.
 
+    --all enables the jobs that `disable --all` stopped or, if there are none, those that were never enabled.
+
     This also takes over jobs from another scheduler. They start at their next tick or, with catch_up, after the last
     run that scheduler reported. A DAG without catchup first runs the latest tick since that run. --all leaves out DAGs
     that were paused in every imported capture of Airflow.
     """
+    if reason is not None and not every:
+        fail("--reason requires --all", USAGE)
     project = project_name(project)
     url: Final = ("projects", project, "schedules", "enable")
     names = _selected(client, project, names, namespace, partitions, every=every)
     body: api.EnableBody = {"jobs": (), "skip_paused": every, "ignore_capture": ignore_capture}
-    _change("enable", names, lambda jobs: client.post(url, {**body, "jobs": jobs}))
+    if reason is not None or (every and not client.has_older_agent()):
+        body |= {"all": True, "reason": reason}
+    _change("enable", names, lambda jobs: client.post(url, {**body, "jobs": jobs}), at_once="all" in body)
 
 
 @click.command(cls=Command)
 @click.argument("names", metavar="[JOB]...", nargs=-1, shell_complete=applied_jobs)
 @click.option("--reason", required=True, help="Why the schedules are stopped.", metavar="TEXT")
+@click.option("--cancel-queued", is_flag=True, help="Cancel the runs whose work has not begun.")
 @click.option("--external", is_flag=True, help="Another scheduler runs the jobs from now on.")
 @click.option("--all", "every", is_flag=True, help="All jobs in the project or --namespace.")
 @click.option("--namespace", help="With --all: filter by namespace.")
@@ -245,6 +254,7 @@ def disable(
     client: api.Client,
     names: tuple[str, ...],
     reason: str,
+    cancel_queued: bool,  # noqa: FBT001
     external: bool,  # noqa: FBT001
     every: bool,  # noqa: FBT001
     namespace: str | None,
@@ -254,7 +264,7 @@ def disable(
     """Disable job schedules. Existing runs continue, and you can still start manual runs and replays.
 
     DAGs are paused, even if unscheduled. A paused DAG ignores asset updates, and holds runs requested by tasks or the
-    Airflow API.
+    Airflow API. --all skips the jobs that are already disabled.
     """
     project = project_name(project)
     names = _selected(client, project, names, namespace, partitions, every=every)
@@ -262,7 +272,11 @@ def disable(
     body: api.DisableBody = {"jobs": (), "reason": reason}
     if external:
         body["external"] = True
-    _change("disable", names, lambda jobs: client.post(url, {**body, "jobs": jobs}))
+    if cancel_queued:
+        body["cancel_queued"] = True
+    if every and not client.has_older_agent():
+        body["all"] = True
+    _change("disable", names, lambda jobs: client.post(url, {**body, "jobs": jobs}), at_once="all" in body)
 
 
 def _selected(
@@ -283,10 +297,13 @@ def _selected(
     return tuple(job["name"] for job in switched if not job["watcher_of"])
 
 
-def _change(verb: str, names: Sequence[str], send: Callable[[Sequence[str]], api.AppliedView]) -> None:
+def _change(
+    verb: str, names: Sequence[str], send: Callable[[Sequence[str]], api.AppliedView], *, at_once: bool
+) -> None:
+    """Send the names. at_once: in one request, because the agent chooses among them."""
     changed = []
-    for first in range(0, len(names), BATCH):
-        response = send(names[first : first + BATCH])
+    for some in batched(names, len(names) + 1 if at_once else BATCH, strict=False):
+        response = send(some)
         show_applied(response)
         changed += response["names"]
     click.echo(f"{verb}d {count(len(changed), 'schedule')}" + (f": {listed(changed)}" if changed else ""))

@@ -85,13 +85,7 @@ def plan(client: api.Client, where: Path, capture: Path | None, leave: tuple[str
     refuse_ignored_keywords(client, selection.jobs)
     before = applied_settings(client, folder)
     refuse_other(before, folder, selection.own, switch=switches())
-    more: api.WarningPlanBody = {}
-    if plugins := plugin_bodies(selection):
-        more["plugins"] = plugins
-    if skipped := skipped_jobs(before, client, selection):
-        more["skipped"] = skipped
-    if more and client.has_older_agent():
-        more = {}
+    more = _newer_fields(client, selection, before)
     _check(client, selection, has_plugins="plugins" in more)
     show_unexpanded(folder)
     settings = changes_of(before, folder, selection.own)
@@ -148,6 +142,16 @@ def unused_state_in(
 ) -> list[api.UnusedStateView]:
     """Return the stored state that goes out of use."""
     return [one for response in responses for one in response["unused_state"]]
+
+
+def _newer_fields(client: api.Client, selection: Selection, before: api.ProjectView | None) -> api.WarningPlanBody:
+    """Return the parts of the planned apply that a 0.30.0 agent would reject, unless this is one."""
+    fields: api.WarningPlanBody = {}
+    if plugins := plugin_bodies(selection):
+        fields["plugins"] = plugins
+    if skipped := skipped_jobs(before, client, selection):
+        fields["skipped"] = skipped
+    return {} if fields and client.has_older_agent() else fields
 
 
 def _new_plugins(client: api.Client, selection: Selection) -> list[str]:

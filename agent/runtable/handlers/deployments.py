@@ -38,12 +38,14 @@ def _refuse(table: Table, cmd: c.Deploy) -> str | None:
     seen = settings_hash(rows, cmd.project), jobs_hash(cmd, partial(families.definition, rows, cmd.project))
     if seen != (cmd.settings_seen, cmd.jobs_seen):
         return "deployed_meanwhile"
-    refusals = (
-        cmd.settings and catalog.refuse_project(table, cmd.settings),
-        cmd.plugins and catalog.refuse_if_full(table),
-        cmd.jobs and family_commands.refuse_jobs(table, cmd.jobs),
-    )
-    return next(filter(None, refusals), None)
+    if cmd.settings is not None and (code := catalog.refuse_project(table, cmd.settings)):
+        return code
+    if cmd.plugins is not None and (code := catalog.refuse_if_full(table)):
+        return code
+    for deletion in cmd.deletions:
+        if code := family_commands.refuse_deletion(table, deletion):
+            return code
+    return None if cmd.jobs is None else family_commands.refuse_jobs(table, cmd.jobs)
 
 
 def settings_hash(rows: TableImage, project: str) -> bytes:

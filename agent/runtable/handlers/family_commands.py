@@ -17,6 +17,7 @@ from agent.runtable.rows.audit import ITSELF
 from agent.runtable.rows.catalog_rows import Job, JobResources, Namespace
 from agent.runtable.rows.partition_rows import Family, FamilyChange, KeyDates, PartitionChanges, PartitionSet
 from agent.runtable.rows.tick_rows import NAMES_MAX, TickRecord
+from agent.runtable.runs import withdrawal
 from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, codes, former_windows, key_history, schedules, stale_ticks, triggered
 from agent.util.text import listed
@@ -175,18 +176,30 @@ def _put_family(table: Table, cmd: c.PutScheduledJobs, name: str, change: Family
         table.put_schedule(path, replace(schedule, earlier=()))
 
 
-def delete_job(table: Table, cmd: c.DeleteJob) -> str:
-    """Delete a job, or a family with all its members. The family's set stays."""
-    path = f"{cmd.project}/{cmd.job}"
-    family = table.rows.families.get(path)
+def refuse_deletion(table: Table, cmd: c.DeleteJob) -> str | None:
+    """Return why a job or family cannot be deleted, or None."""
     if families.partition_of(table.rows, cmd.project, cmd.job):
         return "partition_member"
-    if family is None or family.job.namespace != cmd.namespace:
-        code = catalog.delete_job(table, cmd)
-        if code == "ok":
-            _delete_watcher(table, cmd.project, cmd.job)
+    job = families.definition(table.rows, cmd.project, cmd.job)
+    if job is None or job.namespace != cmd.namespace:
+        return "unknown_job"
+    names = families.expanded(table.rows, cmd.project, [cmd.job])
+    return "job_in_replay" if any((cmd.project, name) in table.replaying.of_jobs for name in names) else None
+
+
+def delete_job(table: Table, cmd: c.DeleteJob) -> str:
+    """Delete a job, or a family with all its members. The family's set stays."""
+    if code := refuse_deletion(table, cmd):
         return code
-    names = families.members(table.rows, cmd.project, cmd.job)
+    path = f"{cmd.project}/{cmd.job}"
+    family = table.rows.families.get(path)
+    names = families.expanded(table.rows, cmd.project, [cmd.job])
+    for name in names:
+        withdrawal.job_deleted(table, cmd.project, name, cmd.by)
+    if family is None:
+        catalog.delete_job(table, cmd)
+        _delete_watcher(table, cmd.project, cmd.job)
+        return "ok"
     for name in names:
         catalog.delete_job(table, replace(cmd, job=name, by=ITSELF))
     schedules.deleted(table, cmd.project, cmd.job, family.job)
@@ -200,6 +213,7 @@ def delete_job(table: Table, cmd: c.DeleteJob) -> str:
 def _delete_watcher(table: Table, project: str, job: str) -> None:
     """Delete a job's watcher, if it has one. Its running attempt notices that, and ends."""
     if name := triggered.watcher_of(table.rows, project, job):
+        withdrawal.cancel_queued(table, project, name, ITSELF, "its job was deleted")
         catalog.delete_job(table, c.DeleteJob(0, project, table.rows.jobs[project][name].namespace, name))
 
 

@@ -589,6 +589,7 @@ class Run(Row):
         rewrites: as in `SubmitRun`.
         file: as in `SubmitRun`.
         reported_ms: of a run from a capture of Airflow, when it started and finished there.
+        no_retries: its job was deleted after its work began (`runs/withdrawal.py`).
     """
 
     id: str
@@ -652,6 +653,7 @@ class Run(Row):
     rewrites: tuple[tuple[int, int], ...] = ()
     file: str = ""
     reported_ms: tuple[Count, Count] | None = None
+    no_retries: bool = False
 
     @property
     def is_passenger(self) -> bool:

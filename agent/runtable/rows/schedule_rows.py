@@ -146,6 +146,14 @@ class OffReason(StrEnum):
     NOT_TAKEN_OVER = "not_taken_over"  # another scheduler runs the job, until it is enabled here
 
 
+class OffCause(IntEnum):
+    """Which command has disabled a schedule. It decides which commands enable it again."""
+
+    OTHER = 0  # its first apply, its failures, or an earlier release
+    NAME = 1
+    ALL = 2  # `job disable --all`
+
+
 class Off(FrozenRow, frozen=True):
     """Since when a schedule is disabled, and why.
 
@@ -157,6 +165,7 @@ class Off(FrozenRow, frozen=True):
     at_ms: int
     who: str = ""
     text: str = ""
+    cause: OffCause = OffCause.OTHER
 
 
 class FormerDating(FrozenRow, frozen=True):

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays, data_of
 from agent.jobspec.errors import as_forecast
 from agent.jobspec.files.job_dump import plain_job
@@ -38,6 +39,7 @@ from agent.service.jobs.catalog import Catalog, check_name, parse_plugins
 from agent.service.jobs.changes import Settings
 from agent.service.jobs.code.changes import CodeChangeView
 from agent.service.jobs.code.comparison import CodeComparison
+from agent.service.jobs.deletions import refuse_replayed
 from agent.service.jobs.dependency_plans import (
     DependencyPlanView,
     PlannedDependencyView,
@@ -281,6 +283,11 @@ class JobPlans:
         unused = []
         for name in sorted(reach.jobs_of(table, project).keys() & families.expanded(table.rows, project, deleted)):
             unused += unused_state.of_deletion(table, project, name)
+        for name in sorted(reach.definitions_of(table, project).keys() & deleted if deleted else ()):
+            try:
+                refuse_replayed(table, project, name)
+            except Refusal as refusal:
+                warnings.append(f"the apply will be refused: {refusal.message}")
         return DependencyPlanView(plan.dependencies, [*plan.warnings, *warnings], unused_state=unused)
 
     async def _compare(

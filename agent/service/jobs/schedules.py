@@ -28,7 +28,7 @@ from agent.runtable.handlers.states import rows_of
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
-from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffReason, ScheduleTerms
+from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffCause, OffReason, ScheduleTerms
 from agent.runtable.rows.state_rows import Shelf
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.rows.triggered_rows import Triggered
@@ -48,8 +48,10 @@ from agent.service.jobs.job_commands import job_row
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.jobs.notes.followed_jobs import follower_notes, stranded
 from agent.service.jobs.notes.schedule_notes import NAMED_MAX, first_ticks
+from agent.service.jobs.notes.waiting_runs import unfinished_runs, withdrawal_notes
 from agent.service.jobs.partitions.checks import refuse_collisions
 from agent.service.queries import Queries
+from agent.service.schedules.all_jobs import enabled_by_all
 from agent.service.schedules.captured_status import refuse_obstacles, statuses_before_takeover
 from agent.service.schedules.recorded_ticks import TickRange, newest_ranges
 from agent.service.schedules.statistics import ScheduleStatistics
@@ -71,6 +73,7 @@ from prime._dag_assets import QUEUED
 
 LOOKED_AT_MAX: Final = 10_000  # schedules in one request of a list
 SLICE: Final = 100  # of them before other requests get their turn
+REASONS_MAX: Final = 20  # in the notes of one request
 SORTED_MAX: Final = 2000  # lists of names in memory (P12)
 _NOT_FOLLOWED: Final = frozenset({TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
 
@@ -135,6 +138,8 @@ class Schedules:
         *,
         skip_paused: bool = False,
         ignore_capture: bool = False,
+        every: bool = False,
+        reason: str | None = None,
     ) -> Accepted:
         """Let the schedules of jobs run, and end the pauses of DAGs, all or none. `EnableBody` describes the options.
 
@@ -142,6 +147,9 @@ class Schedules:
         """
         jobs = await self._switchable(project, names)
         replica = self._context.replica
+        left_off: list[str] = []
+        if every:
+            jobs, left_off = self._of_all(project, jobs, reason)
         captured = statuses_before_takeover(replica.table, project, jobs)
         skipped = [name for name, status in captured.items() if skip_paused and not status.was_active]
         for name in skipped:
@@ -162,7 +170,7 @@ class Schedules:
         if terms:
             by = caller.by(self._context.agent)
             holders = caller.rights.namespaces(Role.OPERATOR, project)
-            command = c.EnableSchedules(self._context.now_ms(), project, terms, by, holders, after_ms)
+            command = c.EnableSchedules(self._context.now_ms(), project, terms, by, holders, after_ms, exact=every)
             index = (await self._context.propose(command)).index
         notes = await first_ticks(replica.table, project, list(terms), self._ticks, self._catalog.windows)
         notes += take_over_notes(taken, reported_ms, continuing, self._context.now_ms())
@@ -171,10 +179,34 @@ class Schedules:
             notes = (*notes, f"{text}: {listed(skipped, len(skipped))}")
         if unchanged := [name for name in jobs if name not in terms]:
             notes = (*notes, f"already enabled: {listed(self._as_listed(project, unchanged), NAMED_MAX)}")
-        return Accepted(index, names=self._as_listed(project, terms), notes=notes)
+        return Accepted(index, names=self._as_listed(project, terms), notes=(*notes, *left_off))
+
+    def _of_all(self, project: str, jobs: dict[str, Job], reason: str | None) -> tuple[dict[str, Job], list[str]]:
+        """Return the jobs that `enable --all` enables, and a note for each reason why others stay disabled."""
+        disabled = {name: off for name in jobs if (off := self._off(project, name))}
+        chosen = enabled_by_all(disabled, None if reason is None else one_line(reason))
+        by_reason: dict[str, list[str]] = {}
+        for name, off in disabled.items():
+            if name not in chosen:
+                by_reason.setdefault(off.text or off.reason.replace("_", " "), []).append(name)
+        notes = [
+            f"still disabled ({text}): {listed(self._as_listed(project, names), NAMED_MAX)}"
+            for text, names in islice(by_reason.items(), REASONS_MAX)
+        ]
+        if notes:
+            notes.append("enable those jobs by name, or with `prime job enable --all --reason TEXT`")
+        return {name: job for name, job in jobs.items() if name in chosen}, notes
 
     async def disable(
-        self, project: str, names: Sequence[str], reason: str, caller: Caller = ANONYMOUS, *, external: bool = False
+        self,
+        project: str,
+        names: Sequence[str],
+        reason: str,
+        caller: Caller = ANONYMOUS,
+        *,
+        external: bool = False,
+        every: bool = False,
+        cancel_queued: bool = False,
     ) -> Accepted:
         """Give the jobs no more runs by their schedules, and pause DAGs, all or none. Their runs go on.
 
@@ -186,6 +218,8 @@ class Schedules:
             reason: the operator's words.
             caller: the operator.
             external: another scheduler runs the jobs from now on. Jobs that depend on them wait for its reports.
+            every: these are all jobs, so those that are already disabled keep their reason.
+            cancel_queued: cancel the runs whose work has not begun.
         """
         reason = one_line(reason)
         if not reason:
@@ -193,17 +227,28 @@ class Schedules:
         offs = {name: self._off(project, name) for name in await self._switchable(project, names)}
         elsewhere = [name for name, off in offs.items() if is_elsewhere(off)]
         here = {name: off for name, off in offs.items() if not is_elsewhere(off)}
-        reasons = {name: {off and off.text for off in self._offs(project, name)} for name in here}
-        changed = [name for name in here if external or reasons[name] != {reason}]
+        cause = OffCause.ALL if every else OffCause.NAME
+        if every:
+            changed = [name for name, off in here.items() if external or off is None]
+        else:
+            reasons = {name: {off and (off.text, off.cause) for off in self._offs(project, name)} for name in here}
+            changed = [name for name in here if external or reasons[name] != {(reason, cause)}]
+        table = self._context.replica.table
+        runs = unfinished_runs(table, project, self._as_listed(project, offs), Reach.of(caller.rights))
         index = self._context.replica.applied_index
-        if changed:
+        if cancel_queued:
+            self._context.replica.refuse_newer(levels.DEPLOYMENTS, "--cancel-queued")
+        if sent := tuple(offs if cancel_queued else changed):
             by = caller.by(self._context.agent)
             holders = caller.rights.namespaces(Role.OPERATOR, project)
-            command = c.DisableSchedules(self._context.now_ms(), project, tuple(changed), reason, by, external, holders)
+            now_ms = self._context.now_ms()
+            command = c.DisableSchedules(now_ms, project, sent, reason, by, external, holders, cause, cancel_queued)
             index = (await self._context.propose(command)).index
         notes = list(
             follower_notes(self._context.replica.table, project, changed, self._ticks, Reach.of(caller.rights))
         )
+        how = "" if cancel_queued else "; --cancel-queued cancels those that have not begun"
+        notes += withdrawal_notes(self._context.replica.table, runs, how)
         if elsewhere and not external:
             text = "already disabled, because another scheduler runs them"
             notes.append(f"{text}: {listed(elsewhere, NAMED_MAX)}")

@@ -1,4 +1,4 @@
-"""The notes about unfinished runs that keep an older spec, or still wait for a deleted job."""
+"""The notes about unfinished runs that keep an older spec, or whose job or upstream job is deleted or disabled."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from typing import Final
 
 from agent.jobspec.data_windows import DataWindows
 from agent.migrations.blobs import load_bundle
+from agent.runtable.indexes import families
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Run, RunState
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
 from agent.service.day_options import day_words
@@ -79,3 +80,23 @@ async def _named(run: Run, blobs: BlobStore, windows_of: WindowsOf) -> str:
             windows = await asyncio.to_thread(lambda: DataWindows.of(load_bundle(blobs.get(run.bundle))))
     day = day_words(windows or await windows_of(run.project, run.job), run.scheduled_at_ms)
     return f"{run.id} of {run.job} for {day}"
+
+
+def unfinished_runs(table: Table, project: str, names: Iterable[str], reach: Reach) -> list[str]:
+    """Return the IDs of the runs of some jobs and families that are not ending, and that the caller may read."""
+    jobs = dict.fromkeys(families.expanded(table.rows, project, names))
+    runs = (table.rows.runs[run_id] for job in jobs for run_id in sorted(table.listing.newest(project, job)))
+    return [run.id for run in runs if not run.ending and reach.has(project, run.namespace)]
+
+
+def withdrawal_notes(table: Table, run_ids: Sequence[str], how: str) -> Iterator[str]:
+    """Say which of the `unfinished_runs` a command has cancelled, and which continue. how: ends the second note."""
+    rows = table.rows
+    continuing = {run_id: None for run_id in run_ids if run_id in rows.runs and not rows.runs[run_id].ending}
+    ended_otherwise = {
+        one for one in run_ids if one in rows.finished and rows.finished[one].state != RunState.CANCELLED
+    }
+    if cancelled := [run_id for run_id in run_ids if run_id not in continuing and run_id not in ended_otherwise]:
+        yield f"cancelled these runs: {listed(cancelled, NAMED_MAX)}"
+    if continuing:
+        yield f"these runs continue: {listed(continuing, NAMED_MAX)}{how}"

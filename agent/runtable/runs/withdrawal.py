@@ -1,0 +1,58 @@
+"""What deleting or disabling a job does to its unfinished runs (docs/design/deployments.md)."""
+
+from __future__ import annotations
+
+from agent.runtable.rows.audit import Audit, By
+from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Reason, Run
+from agent.runtable.runs import lifecycle
+from agent.runtable.table import Table
+
+
+def cancel_queued(table: Table, project: str, job: str, by: By, why: str) -> None:
+    """Cancel the runs of a job whose work has not begun."""
+    for run in _runs(table, project, job):
+        if not _has_worked(run):
+            _cancel(table, run, by, why)
+
+
+def job_deleted(table: Table, project: str, job: str, by: By) -> None:
+    """Let only the runs whose work has begun finish, without retries. Half a load can be worse than a whole one."""
+    row = table.rows.triggered.get(f"{project}/{job}")
+    is_continuous = row is not None and row.starts.continuous
+    for run in _runs(table, project, job):
+        retries = [instance for instance in run.instances if _awaits_retry(instance)]
+        active = sum(not one.final and one.state is not InstanceState.PENDING for one in run.instances if not one.items)
+        if is_continuous or not _has_worked(run) or (retries and len(retries) == active):
+            _cancel(table, run, by, "its job was deleted")
+        else:
+            run.no_retries = True
+            lifecycle.stop(table, run, retries, Reason.CANCELLED)
+            table.woken.append(run.id)
+
+
+def _runs(table: Table, project: str, job: str) -> list[Run]:
+    """Return a job's runs that are not ending. A passenger follows the lead of its batch."""
+    runs = (table.rows.runs[run_id] for run_id in sorted(table.listing.newest(project, job)))
+    return [run for run in runs if not run.ending and not run.is_passenger]
+
+
+def _has_worked(run: Run) -> bool:
+    """Return whether a run has had an attempt that may have changed something, since an operator last cleared it."""
+    attempts = (attempt for instance in run.instances if _is_work(instance) for attempt in instance.current)
+    return any(not attempt.blocked and not attempt.waited for attempt in attempts)
+
+
+def _is_work(instance: Instance) -> bool:
+    return instance.plan.kind not in {InstanceKind.SENSOR, InstanceKind.APPROVAL} and not instance.plan.is_generated
+
+
+def _awaits_retry(instance: Instance) -> bool:
+    last = instance.current[-1] if instance.current else None
+    return not instance.final and last is not None and last.state is AttemptState.FAILED and last.counts
+
+
+def _cancel(table: Table, run: Run, by: By, why: str) -> None:
+    run.cancelled_by = by.who
+    run.audit.append(Audit(table.rows.time_ms, by.who, by.via, f"cancel: {why}", by.address))
+    lifecycle.end_early(table, run, Reason.CANCELLED, teardown=False, close_lost=False)
+    table.woken.append(run.id)
