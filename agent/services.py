@@ -32,6 +32,7 @@ from agent.service.jobs.job_applier import JobApplier
 from agent.service.jobs.job_plans import JobPlans
 from agent.service.jobs.partitions.sets import PartitionSets
 from agent.service.jobs.plain_projects import PlainProjects
+from agent.service.jobs.rollbacks import Rollbacks
 from agent.service.jobs.schedules import Schedules
 from agent.service.kept_files import KeptFiles
 from agent.service.notifications import Notifications
@@ -74,6 +75,7 @@ class Service:
         self.catalog = Catalog(context)
         self.queries = Queries(context)
         self.applier = JobApplier(context, self.catalog, self.queries)
+        self.rollbacks = Rollbacks(self.applier)
         self.partition_sets = PartitionSets(context, self.catalog)
         self.states = States(context, self.catalog)
         self.kept_files = KeptFiles(context, self.catalog)

@@ -33,6 +33,7 @@ from agent.service.jobs.schedules import ForeignTick, PastTicks, Schedules
 from agent.service.schedules.status import ScheduleStatus
 from agent.util.error_lines import ERROR_FACTS
 from agent.util.pacing import in_slices
+from agent.util.stamps import Stamp
 from agent.util.timestamps import moment
 from consensus.messages import NONE
 
@@ -223,6 +224,11 @@ def applied(done: Accepted) -> s.AppliedView:
     return s.AppliedView(
         index=done.index, names=list(done.names), warnings=problems(done.warnings), notes=list(done.notes)
     )
+
+
+def stamp(of: Stamp | None) -> s.StampView | None:
+    """Convert the stamp of a deployment."""
+    return None if of is None else s.StampView(of.number, of.by, moment(of.at_ms), of.commit, of.dirty)
 
 
 def jobs_applied(done: Accepted) -> c.JobsAppliedView:

@@ -25,7 +25,7 @@ from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table, TableLoader
 from agent.security.keyring import sealed_with
 from agent.service.context import Context
-from agent.store.blob_references import blob_references, manifests_in, named_by_run
+from agent.store.blob_references import blob_references, manifests_in, named_by_catalog, named_by_run
 from agent.store.errors import BlobError, HistoryError
 from agent.store.history.history import START, HistoryBatch, Position, end_of
 from agent.store.run_records import run_of
@@ -48,10 +48,7 @@ def secret_keys(rows: TableImage) -> tuple[str, ...]:
 
 def named_by_rows(rows: TableImage) -> Iterator[Root]:
     """Yield (kind, digest) of the blobs that a table references."""
-    for jobs in rows.jobs.values():
-        for job in jobs.values():
-            yield "job", job.spec
-    yield from (("job", family.job.spec) for family in rows.families.values())
+    yield from named_by_catalog(rows)
     for replay in rows.replays.values():
         yield from (("bundle", job.bundle) for job in replay.plan.jobs)
     yield from (("bundle", row.bundle) for row in rows.announced.values())

@@ -32,6 +32,7 @@ EXAMPLES: Final = {
         "prime job run load.yaml                 # without applying it",
     ),
     "job apply": ("prime job apply", "prime job apply jobs/load", "prime job apply --prune --environment production"),
+    "job rollback": ("prime job rollback", "prime job rollback 7 -p shop --yes"),
     "job state": ("prime job state load", """prime job state load --set '{"last": 0}' --reason "load all again\""""),
     "job code": ("prime job code", "prime job code load", "prime job code load --diff 1"),
     "job plan": ("prime job plan", "prime job plan --environment production -o markdown"),

@@ -36,6 +36,7 @@ from agent.jobspec.timeline import AddedTick, FormerWindow, Part, Timeline
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.window_lengths import with_window_rules
 from agent.jobspec.yaml_document import nearest
+from agent.util.stamps import Stamp
 from prime._contract import APPROVAL_OF
 
 DEFAULT_EXECUTOR: Final = "docker"
@@ -128,6 +129,7 @@ class Bundle:
         files_ms: the modification time of the job's `files`. Unset = the start of each attempt.
         trims_env: the values of `env` and `secrets` lose their outer spaces, like those of `config`. Never stored.
         keeps_host_zone: the job's time zone does not set TZ. Never stored.
+        deployment: the one that stored the job. It is not code. Unset, and missing in the blob, if none was recorded.
     """
 
     job: JobSpec
@@ -155,6 +157,7 @@ class Bundle:
     files_ms: int | msgspec.UnsetType = msgspec.UNSET
     trims_env: bool | msgspec.UnsetType = msgspec.UNSET
     keeps_host_zone: bool | msgspec.UnsetType = msgspec.UNSET
+    deployment: Stamp | msgspec.UnsetType = field(default=msgspec.UNSET, compare=False)
 
     @property
     def unbatched(self) -> Bundle:

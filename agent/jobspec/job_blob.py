@@ -9,6 +9,7 @@ import msgspec
 from agent.jobspec.errors import Position
 from agent.jobspec.files.job import JobSpec
 from agent.jobspec.partitions import member_spec
+from agent.util.stamps import Stamp
 
 
 class JobBlob(msgspec.Struct, frozen=True):
@@ -24,6 +25,7 @@ class JobBlob(msgspec.Struct, frozen=True):
         files_ms: when an apply last changed any of these files. Unset if an earlier release stored them.
         by_pattern: the pattern by which the job depends on each job that it does not name. Unset if there is none.
         param_order: the params as the file has them, because the blob sorts all keys. Unset if that is the same.
+        deployment: that of its row. Never stored, because a rollback stores the same blob again.
     """
 
     job: JobSpec
@@ -35,7 +37,7 @@ class JobBlob(msgspec.Struct, frozen=True):
     files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     by_pattern: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     param_order: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    files_ms: int | msgspec.UnsetType = msgspec.UNSET
+    deployment: Stamp | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def as_written(self) -> JobSpec:

@@ -18,7 +18,7 @@ from agent.maintenance.log_sweep import LogSweep
 from agent.replication.divergence import SKEW_MS
 from agent.replication.replica import Replica
 from agent.runtable.rows.audit import BY_WATCHER
-from agent.store.blob_references import blob_references, manifests_in, named_by_run
+from agent.store.blob_references import blob_references, manifests_in, named_by_catalog, named_by_run
 from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, LogsError, StoreError, is_full
 from agent.store.finished_blobs import FinishedBlobs, Root
@@ -310,13 +310,11 @@ class Housekeeper:
     def roots_of_table(self) -> Iterator[Root]:
         """Return the roots of the rows that the table has now. Use it on the event loop's thread, also in slices."""
         rows = self._replica.table.rows
-        jobs = [job for of_project in rows.jobs.values() for job in of_project.values()]
-        jobs += (family.job for family in rows.families.values())
         # An ended replay may be resumed. Most replays repeat the bundles of others.
         replayed = {job.bundle: None for replay in rows.replays.values() for job in replay.plan.jobs}
         events = [*rows.events.values(), *rows.given_up.values()]  # an abandoned event may be retried
         return chain(
-            (("job", job.spec) for job in jobs),
+            named_by_catalog(rows),
             (("bundle", bundle) for bundle in replayed),
             chain.from_iterable(list(named_by_run(run)) for run in self._replica.runs_not_in_history()),
             (("bundle", event.bundle) for event in events),

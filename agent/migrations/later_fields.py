@@ -13,6 +13,7 @@ from agent.runtable.rows.catalog_rows import Job, Secret
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Attempt, Instance, InstancePlan, Run
 from agent.runtable.rows.notification_rows import Announcement, Event, NotificationRule, ProblemFacts
+from agent.runtable.rows.partition_rows import Family
 from agent.runtable.rows.replay_rows import Progress, RepairTerms, Replay, ReplayJob
 from agent.runtable.rows.schedule_rows import Off, Schedule, ScheduleTerms
 from agent.runtable.rows.tick_rows import Doubt, FormerRevision, StaleBy, TickRecord
@@ -55,6 +56,7 @@ _ANNOUNCEMENT: Final = _bytes_from(Announcement, "told")
 _OFF: Final = _bytes_from(Off, "cause")
 _OF_FLAT_ROWS: Final[dict[type, int]] = {
     Job: _bytes_from(Job, "family"),
+    Family: _bytes_from(Job, "source"),
     Secret: _bytes_from(Secret, "key"),
     Schedule: _bytes_from(ScheduleTerms, "revision"),
 }

@@ -724,6 +724,8 @@ class Table:
             self.size(f"family/{path}", family)
         for path, keys in rows.partition_sets.items():
             self.size(f"partitions/{path}", keys)
+        for name, deployments in rows.deployments.items():
+            self.size(f"deployments/{name}", deployments)
         for replay in rows.replays.values():
             self._index_replay(replay)
         self._rebuild_events()

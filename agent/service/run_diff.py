@@ -140,6 +140,8 @@ def _facts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, An
     yield from (("state", run.state), ("reason", run.reason), ("origin", run.origin))
     yield "took_s", _seconds(run.started_at_ms, run.finished_at_ms)
     if side.bundle is not None and SPEC not in unavailable:
+        if stamp := side.bundle.deployment:
+            yield from (("deployment", stamp.number), ("deployment.commit", stamp.commit))
         yield from ((f"params.{name}", value) for name, value in side.bundle.params.items())
     for instance in run.instances:
         last = instance.last

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -24,6 +25,22 @@ class SealedManifest(msgspec.Struct, array_like=True, frozen=True):
 def manifests_in(rows: TableImage) -> list[Root]:
     """Return the manifests of all kept files and held changes."""
     return [(FILES, digest) for digest in (*rows.kept_files.values(), *rows.held_files.values())]
+
+
+class _Undo(msgspec.Struct):
+    blobs: list[str]
+
+
+def named_by_catalog(rows: TableImage) -> Iterator[Root]:
+    """Return the blobs of the applied jobs and the recorded deployments. The table may change while it is iterated."""
+    jobs = [job for of_project in rows.jobs.values() for job in of_project.values()]
+    jobs += (family.job for family in rows.families.values())
+    records = [record for deployments in rows.deployments.values() for record in deployments.records]
+    return chain(
+        (("job", job.spec) for job in jobs),
+        (("asset", job.source) for job in jobs if job.source),  # its spec references the same assets and archives
+        (("undo", record.undo) for record in records),
+    )
 
 
 def named_by_run(run: Run) -> Iterator[Root]:
@@ -48,6 +65,8 @@ def blob_references(kind: str, data: bytes) -> Iterable[str]:
         return load_bundle(data).blobs
     if kind == FILES:
         return msgspec.msgpack.decode(data, type=SealedManifest).blobs
+    if kind == "undo":
+        return msgspec.json.decode(data, type=_Undo).blobs
     if kind in ("outputs", "asset"):
         return ()
     manifest: dict[str, Any] = msgspec.json.decode(data)

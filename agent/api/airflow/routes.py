@@ -94,7 +94,7 @@ async def _pause(request: web.Request, sent: inputs.PauseBody) -> Item:
 async def _whole_run(request: web.Request, item: Item, fields: tuple[str, ...] = ()) -> Item:
     queries = context_of(request).service.queries
     run = await queries.run(item["prime_run_id"])
-    params, _window = await queries.inputs(run)
+    params, *_others = await queries.inputs(run)
     notes = (entry.parse().argument for entry in run.audit[:1] if entry.parse().action == Action.RUN)
     more = {"conf": (params or {}).get("conf") or {}, "note": next(notes, None)}
     return views.as_sent({**item, **more, "triggering_user_name": run.requested_by}, _version(request), fields)

@@ -215,6 +215,7 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
         schedule=views.schedule(status, service.context.now_ms()) if status is not None else None,
         peak_memory_bytes=await recent_peak_bytes(service.context.replica, project, name),
         memory_request=largest_request(blob.job) or None,
+        deployment=views.stamp(row.deployment),
     )
 
 

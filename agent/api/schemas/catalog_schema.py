@@ -16,6 +16,7 @@ from agent.api.schemas.schema import (
     ProblemView,
     Request,
     SpecFile,
+    StampView,
     View,
 )
 from agent.service.jobs.job_plans import PlannedJobView
@@ -256,6 +257,7 @@ class JobDetailView(View, frozen=True):
     - `schedule`: null if the job has none.
     - `files`: for each entry of the key `files`, the hash of its archive.
     - `peak_memory_bytes`: the highest peak of any attempt in its last 20 finished runs, null if unknown.
+    - `deployment`: the one that stored this version; null if none was recorded.
     """
 
     job: JobView
@@ -268,6 +270,7 @@ class JobDetailView(View, frozen=True):
     files: dict[str, str] = {}
     peak_memory_bytes: int | None = None
     memory_request: str | None = None
+    deployment: StampView | None = None
 
 
 class PluginView(View, frozen=True):

@@ -16,6 +16,7 @@ from agent.api.schemas.schema import (
     Moment,
     ReadQuery,
     Request,
+    StampView,
     View,
     When,
     Words,
@@ -430,6 +431,7 @@ class RunDetailAnswer(RunAnswer, frozen=True):
     - `events_forgotten`: whether there were notifications of its end that are no longer stored.
     - `replaced_by`: the newer run of its tick, null if there is none.
     - `children`: the active runs that its tasks started.
+    - `deployment`: the one that stored the job as this run has it; null if none was recorded.
     """
 
     params: dict[str, Any] | None
@@ -438,6 +440,7 @@ class RunDetailAnswer(RunAnswer, frozen=True):
     window: RunWindowView | None = None
     replaced_by: str | None = None
     children: list[ChildRunView] = []
+    deployment: StampView | None = None
 
 
 class AcceptedAnswer(View, frozen=True):

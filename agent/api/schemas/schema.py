@@ -244,3 +244,17 @@ class JobChoiceQuery(ReadQuery, frozen=True):
         return JobChoice(
             project=project, namespace=self.namespace, jobs=jobs, excepted=excepted, partitions=keys, **directions
         )
+
+
+class StampView(View, frozen=True):
+    """A deployment.
+
+    - `number`: it counts the deployments of a project.
+    - `commit`, `dirty`: the Git commit of the project's folder, and whether its files differed. Null without Git.
+    """
+
+    number: int
+    by: str
+    at: datetime
+    commit: str | None
+    dirty: bool | None

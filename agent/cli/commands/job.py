@@ -90,12 +90,14 @@ STDIN: Final = Path("-")
 SPECS: Final = frozenset({".yaml", ".yml"})  # an argument of `job run` that ends so is a file, if it exists
 _IMPORTED_ON_USE: Final = {
     "code": "agent.cli.commands.job_code:job_code",
+    "deployments": "agent.cli.commands.deployments:deployments",
     "disable": "agent.cli.commands.schedule:disable",
     "enable": "agent.cli.commands.schedule:enable",
     "exec": "agent.cli.commands.job_exec:exec_",
     "install": "agent.cli.commands.job_install:install",
     "plan": "agent.cli.project.plan:plan",
     "rename": "agent.cli.commands.schedule:rename",
+    "rollback": "agent.cli.commands.deployments:rollback",
     "state": "agent.cli.commands.job_state:job_state",
     "ticks": "agent.cli.commands.schedule:tick_record",
 }
@@ -433,6 +435,8 @@ def _show_job(client: api.Client, response: api.JobDetailView) -> None:
     click.echo(
         f"# {response['job']['project']}/{response['job']['namespace']}, applied {response['job']['updated_at']}"
     )
+    if deployment := response.get("deployment"):  # 0.30.0 sends none
+        click.echo(f"# {formatting.deployment(deployment)}")
     if status := response["schedule"]:
         data = status["next_data"]
         more = (
@@ -518,6 +522,7 @@ def apply(
         "move": move,
         "prune_partitions": prune,
         "accept_defaults": bool(defaults),
+        **applying.git_state(folder),
     }
     response = applying.deploy(client, selection, body)
     settings = applying.show_settings(before, folder, selection.own)
@@ -532,6 +537,7 @@ def apply(
             "jobs": applied,
             "settings": settings,
             "unused_state": unused,
+            "deployment": response["deployment"],
             **({"deleted": deleted} if prune else {}),
         },
         f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}",

@@ -259,7 +259,7 @@ def _show_children(run_id: str, children: list[api.ChildRunView]) -> None:
 
 
 def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
-    formatting.show_run(response["run"], response["params"], response["window"], show_usage)
+    formatting.show_run(response["run"], response["params"], response["window"], show_usage, response.get("deployment"))
     _show_reruns(client, response["run"])
     if response["run"]["state"] == "failed":
         _show_error(client, response["run"]["id"])

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from agent.project.sent_files import Packed
 
 APPLY_BATCH_BYTES: Final = 24 * 1024 * 1024  # size of one request
+GIT_S: Final = 60.0
 ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lacks all of them
 
 
@@ -202,10 +203,13 @@ def show_settings(before: api.ProjectView | None, folder: Folder, own: Own) -> l
     return changes
 
 
-def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:
+def apply_project(
+    client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False, record: bool = True
+) -> list[Change]:
     """Apply only the settings in the project file, and return those that have changed."""
     before = applied_settings(client, folder, consistent=True)
-    body: api.DeploymentBody = {"settings": settings_body(before, folder, own, switch=switch)}
+    body: api.DeploymentBody = {"settings": settings_body(before, folder, own, switch=switch), "record": record}
+    body |= git_state(folder) if record else {}
     response = _send(client, folder.valid_project.name, [], body)
     changes = show_settings(before, folder, own)
     show_applied(response)
@@ -241,3 +245,18 @@ def show_deployed(response: api.DeployedView, folder: Folder | None) -> None:
         notes.append(f"applied {count(len(plugins), 'plugin')}: {listed(plugins)}")
     show_applied(response, folder)
     show_applied({"notes": notes})
+
+
+def git_state(folder: Folder) -> api.DeploymentBody:
+    """Return the commit of a project's folder, and whether any file in it differs or is untracked. Git is optional."""
+    import subprocess
+
+    options = ("--no-optional-locks", "-c", "core.fsmonitor=false", "-C", folder.root)
+    command = ("git", *options, "status", "--porcelain=v2", "--branch", "--no-ahead-behind", "-unormal", "--", ".")
+    try:
+        lines = subprocess.run(command, capture_output=True, check=True, timeout=GIT_S).stdout.splitlines()
+    except OSError, subprocess.SubprocessError:
+        return {}
+    commit = lines[0].removeprefix(b"# branch.oid ").decode()
+    is_dirty = any(not line.startswith(b"#") for line in lines)
+    return {"commit": commit, "dirty": is_dirty} if commit.isalnum() else {}  # else `(initial)`

@@ -166,7 +166,7 @@ class Applier:
         if settings == self._applied.settings:
             return []
         try:
-            apply_project(self.client, folder, switch=True)  # the cluster is its own
+            apply_project(self.client, folder, switch=True, record=False)  # the cluster is its own
         except Refused as error:
             self._refuse(folder, folder.project_file, settings, _problems_of(error, folder.project_file))
             return []
@@ -316,7 +316,12 @@ class Applier:
     def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.DeployedView]:
         """Apply all jobs that have no errors, and return the responses. An agent accepts all of a request or none."""
         try:
-            body: api.DeploymentBody = {"move": True, "prune_partitions": True, "accept_defaults": True}
+            body: api.DeploymentBody = {
+                "move": True,
+                "prune_partitions": True,
+                "accept_defaults": True,
+                "record": False,
+            }
             responses = [deploy(self.client, Selection(folder, jobs), body)] if jobs else []
         except Refused as error:
             problems = _problems_of(error, jobs[0].file.path)
@@ -351,7 +356,9 @@ class Applier:
             if any(name in text for text in broken):
                 continue
             with suppress_refused("job_in_replay"):  # the next change tries again
-                response = deploy(self.client, Selection(folder, []), {"deleted": {name: applied.namespaces[name]}})
+                response = deploy(
+                    self.client, Selection(folder, []), {"deleted": {name: applied.namespaces[name]}, "record": False}
+                )
                 show_deployed(response, folder)
                 deleted += response["deleted"]
                 del applied.namespaces[name], self.warned[name]

@@ -64,4 +64,4 @@ def apply_in_parts(
         with suppress_refused("unknown_job"):
             deleted[name] = client.delete(("projects", project, "namespaces", namespace, "jobs", name))["notes"]
     lists = {key: [one for some in responses for one in some.get(key, ())] for key in _JOINED}
-    return cast("api.DeployedView", {**lists, "deleted": deleted})
+    return cast("api.DeployedView", {**lists, "deleted": deleted, "deployment": None})

@@ -326,11 +326,23 @@ def explained(response: api.ExplainAnswer) -> list[tuple[str | None, ...]]:
     ]
 
 
+def commit(of: api.StampView | api.DeploymentView) -> str | None:
+    """Return the short form of a deployment's commit, if it has one."""
+    return of["commit"] and of["commit"][:7] + (" (dirty)" if of["dirty"] else "")
+
+
+def deployment(one: api.StampView | api.DeploymentView) -> str:
+    """Return a deployment in one line."""
+    at_commit = f", commit {commit(one)}" if one["commit"] else ""
+    return f"deployment {one['number']} by {cell(one['by'])} at {cell(one['at'])}{at_commit}"
+
+
 def show_run(
     run: api.RunView,
     params: Mapping[str, Any] | None = None,
     window: api.RunWindowView | None = None,
     show_details: Callable[[api.RunView], None] = lambda _run: None,
+    deployed: api.StampView | None = None,
 ) -> None:
     """Print a run with its instances, their attempts and the audit entries."""
     reason = f" ({run['reason']})" if run["reason"] else ""
@@ -343,6 +355,8 @@ def show_run(
     took = duration(run["started_at"], run["finished_at"])
     data = f"data for {day(run)}, " if day(run) else ""
     sentence(f"{data}scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
+    if deployed:
+        sentence(f"from {deployment(deployed)}")
     if run["pipeline"]:
         click.echo(f"in pipeline {run['pipeline']}")
     if window and not hides_window(window):

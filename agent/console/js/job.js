@@ -3,6 +3,7 @@ import { openMany } from "./actions.js";
 import { Problem, get, getGrouped, getNewer, isPlain, part, post, postOnce, query } from "./api.js";
 import { callbackLines } from "./callbacks.js";
 import { codeView } from "./code.js";
+import { deployment } from "./deployment.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
 import { crown, draw, el, formField, linkButton, own, roving, sheet, svg, titledSection } from "./dom.js";
 import {
@@ -242,7 +243,7 @@ export const source = (code, detail) => [
   el(
     "details",
     { key: "spec" },
-    el("summary", {}, "Definition ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
+    el("summary", {}, "Definition ", el("span", { class: "quiet" }, deployment(detail.deployment) ?? ["applied ", time(detail.job.updated_at)])),
     el("pre", { tabindex: 0 }, detail.yaml),
   ),
 ];

@@ -5,6 +5,7 @@ import { decisions, runQuestions } from "./approvals.js";
 import { runArtifacts } from "./artifacts.js";
 import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
+import { deployment } from "./deployment.js";
 import { say } from "./dialogs.js";
 import { actionButton, crown, el, linkButton, own, sheet, titledSection } from "./dom.js";
 import {
@@ -389,6 +390,7 @@ function facts({ run, outlook }, detail, job) {
     detail.run.event_file && el("span", {}, "File ", el("b", {}, el("bdi", {}, detail.run.event_file))),
     detail.run.event_key && el("span", {}, "Event ", el("b", {}, el("bdi", {}, detail.run.event_key))),
     params && el("span", {}, params),
+    deployment(detail.deployment),
   );
 }
 

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
 import msgspec
+from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.handlers import catalog, family_commands
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
+from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployed, Deployments
 from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table
+from agent.runtable.ticks import awaited_ticks
+from agent.util.stamps import Stamp
 
 
 def deploy(table: Table, cmd: c.Deploy) -> str:
@@ -24,11 +29,40 @@ def deploy(table: Table, cmd: c.Deploy) -> str:
         catalog.store_project(table, cmd.settings)
     if cmd.plugins is not None:
         catalog.store_plugins(table, cmd.plugins)
+    for name in cmd.dropped_plugins:
+        table.rows.plugins.get(cmd.project, {}).pop(name, None)
+        table.size(f"plugin/{cmd.project}/{name}", None)
+    stamp = None if cmd.record is None else _record(table, cmd.project, cmd.record)
     if cmd.jobs is not None:
-        family_commands.store_jobs(table, cmd.jobs)
+        edited = set(cmd.edited)
+        jobs = {name: replace(job, deployment=stamp) if name in edited else job for name, job in cmd.jobs.jobs.items()}
+        family_commands.store_jobs(table, replace(cmd.jobs, jobs=jobs))
+    if cmd.switched_off is not None:
+        _switch(table, cmd.switched_off)
     for deletion in cmd.deletions:
         family_commands.delete_job(table, deletion)
     return "ok"
+
+
+def _switch(table: Table, cmd: c.DisableSchedules) -> None:
+    catalog.disable_schedules(table, cmd)
+    table.woken += awaited_ticks.waiting_runs(table, cmd)
+
+
+def _record(table: Table, project: str, record: Deployed) -> Stamp:
+    """Give a deployment the next number, and forget those that no namespace counts among its newest."""
+    rows = table.rows
+    earlier = rows.deployments.get(project, Deployments()).records
+    stamp = replace(record.stamp, number=earlier[0].stamp.number + 1 if earlier else 1, at_ms=rows.time_ms)
+    kept = [replace(record, stamp=stamp, index=rows.index)]
+    newer = Counter(record.namespaces)
+    for one in earlier:
+        if any(newer[namespace] < KEPT_PER_NAMESPACE for namespace in one.namespaces):
+            kept.append(one)
+        newer.update(one.namespaces)
+    rows.deployments[project] = Deployments(tuple(kept))
+    table.size(f"deployments/{project}", rows.deployments[project])
+    return stamp
 
 
 def _refuse(table: Table, cmd: c.Deploy) -> str | None:

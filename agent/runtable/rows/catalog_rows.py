@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 from agent.runtable.rows.base_row import Count, FrozenRow, Row
+from agent.util.stamps import Stamp
 
 SECRET_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
 SECRET_BYTES_MAX: Final = 64 * 1024
@@ -92,7 +93,8 @@ class Job(FrozenRow, frozen=True):
         dependencies: those of its spec, to find circles whenever jobs are applied (`dependencies.py`).
         verdict: the result of its checks, which only the service reads (`unchanged_jobs.py`); empty = there is none.
         family, partition: of a member, its family's name and its key. It shares `spec` with the family.
-        keep: that of its spec, to find the other jobs that save a path.
+        source: hash of the blob with its files, for a rollback; "" = they are unknown.
+        deployment: the one that stored this version; None = it was not recorded.
     """
 
     namespace: str
@@ -106,7 +108,8 @@ class Job(FrozenRow, frozen=True):
     verdict: bytes = b""
     family: str = ""
     partition: str = ""
-    keep: tuple[str, ...] = ()
+    source: str = ""
+    deployment: Stamp | None = None
 
 
 class TableRead(FrozenRow, frozen=True):

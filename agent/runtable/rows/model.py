@@ -29,6 +29,7 @@ from agent.runtable.rows.base_row import Seconds as Seconds
 from agent.runtable.rows.base_row import Weight as Weight
 from agent.runtable.rows.catalog_rows import Job, JobResources, Plugin, Project, Secret
 from agent.runtable.rows.data_hash import DataHash
+from agent.runtable.rows.deployment_rows import Deployments
 from agent.runtable.rows.gate_rows import FIRST_GATES, GateState
 from agent.runtable.rows.gate_rows import Gate as Gate
 from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
@@ -909,6 +910,7 @@ class TableImage(Row):
     kept_files: dict[str, str] = {}  # the hashes of manifests, by `project/namespace`
     held_files: dict[str, str] = {}  # the same, by `project/job`
     first_successes: dict[str, Count] = {}  # when each applied job first succeeded, by `project/job`
+    deployments: dict[str, Deployments] = {}  # by project
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

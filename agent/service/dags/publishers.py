@@ -96,7 +96,7 @@ class Publishers:
                 else:
                     await self._schedules.enable(project, [publisher], CALLER)
             if place not in served and self._is_idle(project, publisher, watcher):
-                await self._applier.delete_job(project, *place, CALLER)
+                await self._applier.delete_job(project, *place, CALLER, is_recorded=False)
 
     def _reading(self, project: str, watchers: Collection[str]) -> Iterator[tuple[str, str]]:
         """Yield the namespace and name of each publisher whose trigger may be running."""

@@ -43,6 +43,10 @@ class Changes:
         prune_partitions: end the keys that the fixed lists of the jobs no longer have.
         accept_defaults: jobs that an earlier release has stored may get this release's defaults.
         dry_run: only check the jobs.
+        is_recorded: it becomes a deployment. By default it does, except on the agent of `prime dev`.
+        commit, dirty: as in `Stamp`.
+        undoes: the deployment that it rolls back; 0 = none.
+        dropped_plugins: the project's plugins to delete.
     """
 
     settings: Settings | None = None
@@ -56,6 +60,11 @@ class Changes:
     prune_partitions: bool = False
     accept_defaults: bool = False
     dry_run: bool = False
+    is_recorded: bool | None = None
+    commit: str | None = None
+    dirty: bool | None = None
+    undoes: int = 0
+    dropped_plugins: Sequence[str] = ()
 
     def namespaces(self) -> Iterator[str]:
         """Yield the namespaces whose jobs or settings it names, some of them repeatedly."""
@@ -65,7 +74,7 @@ class Changes:
 
     def require_roles(self, project: str, rights: Rights) -> None:
         """Raise Refusal("not_allowed") unless a caller may make all these changes (P8)."""
-        if self.plugins or (self.settings is not None and self.settings.is_project_wide):
+        if self.plugins or self.dropped_plugins or (self.settings is not None and self.settings.is_project_wide):
             rights.require(Role.USER, project)
         for namespace in sorted(set(self.namespaces())):
             rights.require(Role.USER, project, namespace)

@@ -22,17 +22,19 @@ from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import (
     Role,
 )
+from agent.runtable.rows.deployment_rows import Deployments
 from agent.runtable.table import Table
 from agent.service import family_hints, unused_state
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Accepted, Context, JobFile, retry_on
-from agent.service.jobs import generated_watchers
+from agent.service.jobs import generated_watchers, sources
 from agent.service.jobs.catalog import Catalog, check_name, check_settings, parse_plugins
 from agent.service.jobs.changes import Changes, Settings
 from agent.service.jobs.code.changes import variables_in
 from agent.service.jobs.dag_datings import ending_datings
 from agent.service.jobs.deletions import Deletion, prepare_deletion
+from agent.service.jobs.environments import environment_of
 from agent.service.jobs.file_checks import keep_unchanged
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, Seen, job_row, put_command, store_jobs
@@ -53,6 +55,7 @@ from agent.service.jobs.old_defaults import OldDefaults
 from agent.service.jobs.plain_projects import choose_for_new_jobs
 from agent.service.jobs.skipped_jobs import refuse_skipped_readers
 from agent.service.jobs.unchanged_jobs import kept_warnings
+from agent.service.jobs.undo import Undo, flattened
 from agent.service.pools import size_notes
 from agent.service.queries import Queries
 from agent.service.schedules.changes import ScheduleChangeView, schedule_changes
@@ -60,6 +63,7 @@ from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
 from agent.service.unused_state import UnusedStateView
 from agent.util.pacing import in_slices
+from agent.util.stamps import Stamp
 
 
 class JobApplier:
@@ -88,10 +92,12 @@ class JobApplier:
         """Apply jobs of one namespace. options: further fields of `Changes`."""
         return await self.deploy(project, Changes(files={namespace: files}, **options), caller)
 
-    async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
-        """Delete a job. Its runs and their history are kept."""
+    async def delete_job(
+        self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS, *, is_recorded: bool | None = None
+    ) -> Accepted:
+        """Delete a job. Its history is kept. is_recorded: as in `Changes`."""
         self.catalog.definition(project, name)
-        done = await self.deploy(project, Changes(deleted={name: namespace}), caller)
+        done = await self.deploy(project, Changes(deleted={name: namespace}, is_recorded=is_recorded), caller)
         return dataclasses.replace(done, names=(name,), notes=done.deleted.get(name, ()))
 
 
@@ -102,6 +108,8 @@ class _Jobs:
     Attributes:
         stored: `rows` with the generated watchers.
         changed: the applied jobs that get another spec.
+        edited: those, the new jobs and the moved ones.
+        old_blobs: the content that they had, by `Job.spec`.
         closed: from `BatchReaders.closed_ticks`.
     """
 
@@ -109,6 +117,8 @@ class _Jobs:
     rows: JobRows
     stored: JobRows
     changed: dict[str, JobBlob]
+    edited: list[str]
+    old_blobs: dict[str, JobBlob]
     replaced: Replaced
     schedules_before: Before
     schedule_changes: Mapping[str, ScheduleChangeView]
@@ -145,12 +155,13 @@ class Apply:
         plugins, warnings = parse_plugins(changes.plugins, context.now_ms())
         applied_plugins = {name: row.yaml for name, row in self._catalog.plugin_rows(project).items()}
         new_plugins = {name: row for name, row in plugins.items() if row.yaml != applied_plugins.get(name)}
-        planning = self._catalog.planning(project, settings, new_plugins)
+        planning = self._catalog.planning(project, settings, new_plugins | dict.fromkeys(changes.dropped_plugins))
         checked = await self._check(planning, changes)
         warnings += checked.warnings
-        if changes.dry_run:
-            return Accepted(context.replica.applied_index, warnings=tuple(warnings))
         deletions = await self._deletions(changes, checked)
+        if changes.dry_run:
+            unused = tuple(one for deletion in deletions for one in deletion.unused)
+            return Accepted(context.replica.applied_index, warnings=tuple(warnings), unused_state=unused)
         kept = {name: namespace for namespace, digests in changes.unchanged.items() for name in digests}
         names = [*checked.blobs, *kept]
         jobs = await self._prepare_jobs(planning, checked, kept, move=changes.move)
@@ -163,6 +174,8 @@ class Apply:
             if new_plugins
             else None,
             deletions=tuple(deletion.command for deletion in deletions),
+            dropped_plugins=tuple(changes.dropped_plugins),
+            switched_off=self._without_state(jobs) if changes.undoes else None,
         )
         pruned = names if changes.prune_partitions else []
         if checked.blobs or family_hints.unlisted_notes(self._table.rows, project, pruned):
@@ -172,9 +185,11 @@ class Apply:
             replaced = {*(jobs.command.codes or ()), *changes.deleted}
             put, settings_notes = await planning.settings_command(project, settings, caller, replaced)
             command = replace(command, settings=put)
+        command = await self._with_record(command, planning, changes, jobs)
         index, key_notes = context.replica.applied_index, list[str]()
-        if any((command.settings, command.plugins, command.jobs, command.deletions)):
+        if any((command.settings, command.plugins, command.jobs, command.deletions, command.dropped_plugins)):
             index, key_notes = await store_jobs(context, planning, command, jobs.stored, pruned, self._seen)
+        records = self._table.rows.deployments.get(project, Deployments()).records if command.record else ()
         done = await self._report(jobs, names, kept, key_notes)
         first_notes = (*await self._settings_notes(command.settings), *settings_notes)
         deleted = {one.command.job: tuple(await one.notes(context, self._catalog, self._reach)) for one in deletions}
@@ -188,7 +203,56 @@ class Apply:
             deleted=deleted,
             plugins=tuple(plugins),
             new_plugins=tuple(new_plugins),
+            deployment=next((record.stamp for record in records if record.index == index), None),
         )
+
+    async def _with_record(self, command: c.Deploy, planning: Catalog, changes: Changes, jobs: _Jobs) -> c.Deploy:
+        """Return a command with the record of what it changes, and make the blob for its rollback durable."""
+        context, catalog, project = self._context, self._catalog, self._project
+        if not self._keeps_sources:
+            return command
+        seen = self._seen.jobs
+        before = environment_of(context, project)
+        new = None if command.settings is None else command.settings.environment
+        undo = Undo(before if new is None else new)
+        families = tuple(f"{name}." for name, blob in jobs.rows.blobs.items() if blob.job.partitions)
+        adopted = (name for name in seen if name.startswith(families) and name not in jobs.rows.jobs)
+        deleted = {deletion.job: seen[deletion.job] for deletion in command.deletions if deletion.job in seen}
+        old_blobs = jobs.old_blobs | (await catalog.job_blobs([*deleted.values()]) if deleted else {})
+        async for name in in_slices([*jobs.edited, *deleted]):
+            row = seen.get(name)
+            after = None if name in deleted else (jobs.rows.jobs[name].namespace, jobs.rows.blobs[name])
+            undo.add_job(name, row, None if row is None else old_blobs.get(row.spec), after)
+        undo.add_settings(*(flattened(one.settings(project), one.plugin_rows(project)) for one in (catalog, planning)))
+        if name := next(adopted, ""):
+            undo.obstacle = f"a partitioned job adopted {name}"
+        is_switched = undo.environment != before and project in catalog.projects()
+        if is_switched:
+            undo.obstacle = "it changed the project's environment"
+        edited = [one for name in undo.jobs for one in (name, name + SUFFIX) if one in jobs.stored.jobs]
+        command = replace(command, edited=tuple(edited))
+        is_recorded = not context.is_development if changes.is_recorded is None else changes.is_recorded
+        if not is_recorded or not (undo.jobs or undo.settings or is_switched):
+            return command
+        undo.blobs = sorted(set(undo.blobs))
+        (digest,) = await context.store([msgspec.json.encode(undo)])  # the applied jobs have kept its `blobs` so far
+        stamp = Stamp(0, self._caller.by(context.agent).who, 0, changes.commit, changes.dirty)
+        return replace(command, record=undo.record(stamp, digest, changes.undoes))
+
+    @property
+    def _keeps_sources(self) -> bool:
+        return self._table.rows.level >= levels.DEPLOYMENTS and not self._table.is_test(self._project)
+
+    def _without_state(self, jobs: _Jobs) -> c.DisableSchedules | None:
+        """Return the command that disables the restored jobs whose state was deleted with them."""
+        names = []
+        for name, blob in jobs.stored.blobs.items():
+            starts = jobs.stored.terms[name].starts
+            has_state = bool(blob.job.state) or (starts is not None and starts.has_cursor)
+            if has_state and name not in self._seen.jobs:
+                names += filter(jobs.stored.jobs.__contains__, (name, name + SUFFIX))
+        why = "restored by a rollback, without its state"
+        return c.DisableSchedules(0, self._project, tuple(names), why, jobs.command.by) if names else None
 
     async def _check(self, planning: Catalog, changes: Changes) -> CheckedJobs:
         """Check the jobs against the new settings and plugins. Raises Refusal."""
@@ -270,6 +334,8 @@ class Apply:
             rows=rows,
             stored=stored,
             changed=changed,
+            edited=list(replaced),
+            old_blobs=old_blobs,
             replaced=Replaced.of(self._table, project, rows.jobs),
             schedules_before=schedules_before(self._table, project, [*rows.jobs, *kept]),
             schedule_changes=schedules,
@@ -350,20 +416,27 @@ class Apply:
         if self._table.rows.level < levels.SAFE_DEFAULTS:
             blobs = {name: _as_of_previous_release(blob) for name, blob in blobs.items()}
 
+        with_source = [*checked.sources] if self._keeps_sources else []
+
         def encode() -> tuple[list[bytes], set[str]]:
-            specs = [msgspec.json.encode(blob, order="deterministic") for blob in blobs.values()]
-            return specs, {digest for blob in blobs.values() for digest in blob.blobs}
+            data = [msgspec.json.encode(blob, order="deterministic") for blob in blobs.values()]
+            data += (
+                sources.encoded(replace(checked.sources[one], files=blobs[one].files or {})) for one in with_source
+            )
+            return data, {digest for blob in blobs.values() for digest in blob.blobs}
 
         def rows(digests: Sequence[str], now_ms: int) -> JobRows:
-            jobs = {
-                name: job_row(project, checked.namespaces[name], digest, blob, now_ms, checked.verdicts.get(name, b""))
-                for (name, blob), digest in zip(blobs.items(), digests, strict=True)
-            }
+            stored = dict(zip(with_source, digests[len(blobs) :], strict=True))
+            jobs = {}
+            for (name, blob), digest in zip(blobs.items(), digests, strict=False):
+                row = job_row(project, checked.namespaces[name], digest, blob, now_ms, checked.verdicts.get(name, b""))
+                stamp = self._seen.jobs.get(name, row).deployment  # the table replaces it if the job is edited
+                jobs[name] = replace(row, source=stored.get(name, ""), deployment=stamp)
             terms = {name: terms_of(project, blob.job) for name, blob in blobs.items()}
             return JobRows(jobs, checked.resources, terms, blobs)
 
-        specs, referenced = await asyncio.to_thread(encode)
-        return await asyncio.to_thread(rows, await self._context.store(specs, also=referenced), self._context.now_ms())
+        data, referenced = await asyncio.to_thread(encode)
+        return await asyncio.to_thread(rows, await self._context.store(data, also=referenced), self._context.now_ms())
 
     async def _with_watchers(self, rows: JobRows) -> JobRows:
         """Make the generated watchers of these jobs durable, and return the rows of both."""

@@ -56,7 +56,7 @@ from agent.service.jobs.job_validation import (
 )
 from agent.service.jobs.linked_jobs import LinkedJobs
 from agent.service.jobs.shared_tables import family_resources, shared_table_errors
-from agent.service.jobs.sources import load_sources
+from agent.service.jobs.sources import Source, load_sources, source_of
 from agent.service.jobs.unchanged_jobs import surroundings_of, verdict_of, within_budget
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
@@ -90,6 +90,7 @@ class CheckedJobs:
     warnings: list[Problem] = field(default_factory=list)
     resources: dict[str, JobResources] = field(default_factory=dict)
     verdicts: dict[str, bytes] = field(default_factory=dict)
+    sources: dict[str, Source] = field(default_factory=dict)
 
 
 class JobChecker:
@@ -187,6 +188,7 @@ class JobChecker:
             name = blob.job.name
             into.blobs[name] = blob
             into.namespaces[name] = namespace
+            into.sources[name] = source_of(file, blob.assets)
             into.verdicts[name] = verdict_of(file, blob.job, surroundings, result.problems) if surroundings else b""
             if result.resources != JobResources():
                 into.resources[name] = result.resources

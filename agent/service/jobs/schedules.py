@@ -303,11 +303,11 @@ class Schedules:
             if len(new_name) > FAMILY_NAME_MAX:
                 raise Refusal("invalid_name", f"partitioned job names are limited to {FAMILY_NAME_MAX} characters", 422)
             refuse_collisions(new_name, families.definitions(table.rows, project))
-        blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
+        blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name), deployment=msgspec.UNSET)
         (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
         watcher = await self._renamed_watcher(project, name, blob)
         now_ms = context.now_ms()
-        new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms, verdict=b"")
+        new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms, verdict=b"", source="")
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.defined(project, name) is not row:

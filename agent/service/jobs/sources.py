@@ -38,10 +38,16 @@ class _Receipt(msgspec.Struct, frozen=True):
     sources: dict[str, list[str]]
 
 
-def encoded_source(file: JobFile, assets: Mapping[str, str]) -> bytes:
-    """Return the blob of a job's files. assets: their hashes, by path."""
-    parts = dict(assets), list(file.parents), sorted(file.executable), dict(file.files), list(file.matches)
-    return msgspec.json.encode(Source(file.path, file.text, *parts), order="deterministic")
+def source_of(file: JobFile, assets: dict[str, str]) -> Source:
+    """Return the stored form of a job's files. assets: their hashes, by path."""
+    return Source(
+        file.path, file.text, assets, [*file.parents], sorted(file.executable), {**file.files}, [*file.matches]
+    )
+
+
+def encoded(source: Source) -> bytes:
+    """Return the blob of a source."""
+    return msgspec.json.encode(source, order="deterministic")
 
 
 async def load_sources(context: Context, digests: Sequence[str]) -> AsyncIterator[list[JobFile]]:
@@ -80,7 +86,7 @@ async def stage(
     listings = await archives.receive(project, every, caller, store=True)
 
     def encode(some: Sequence[JobFile]) -> list[bytes]:
-        return [encoded_source(file, {path: name_of(data) for path, data in file.assets.items()}) for file in some]
+        return [encoded(source_of(file, {path: name_of(data) for path, data in file.assets.items()})) for file in some]
 
     await context.store([data for file in every for data in file.assets.values()], also=listings)
     sources = {name: await context.store(await asyncio.to_thread(encode, some)) for name, some in files.items()}

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.job_blob import JobBlob, member_blob
+from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.timeline import FOLLOWED_MAX, Timeline
 from agent.leader.schedules.scheduler import Tick, Unrunnable
 from agent.leader.schedules.tick_deadlines import without_superseded
@@ -31,7 +31,7 @@ from agent.runtable.rows.model import InstancePlan, Origin, Overlap
 from agent.runtable.ticks import job_names
 from agent.service.auth.caller import Caller
 from agent.service.context import Context, new_id
-from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.catalog import Catalog, own_blob
 from agent.service.jobs.job_validation import Scope
 from agent.service.notifications import with_deadlines
 from agent.service.submit.gates import gates_at, upstreams_of
@@ -188,10 +188,8 @@ class ScheduledRuns:
     async def _try(self, key: JobKey, origin: _Origin, blob: JobBlob | None) -> Prepared | Refusal:
         if blob is None:
             return Refusal("blob_missing", f"the definition of job {key[1]} is not on this agent", 503)
-        if origin.row.partition:
-            blob = member_blob(blob, origin.row.partition)
         try:
-            return await self._runs.prepare_scheduled(origin.scope, blob)
+            return await self._runs.prepare_scheduled(origin.scope, own_blob(origin.row, blob))
         except Refusal as refusal:
             return refusal
         except BlobError as error:

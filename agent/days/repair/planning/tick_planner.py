@@ -316,7 +316,7 @@ class TickPlanner:
         # The two hashes differ only if the plan adds config for dbt, which is no change of the job.
         if case.run.bundle in (case.job.applied_digest, prepared.digest):
             return False
-        if not (prepared.bundle.added_ticks or case.run.batch):
+        if not (prepared.bundle.added_ticks or case.run.batch or prepared.bundle.deployment):
             return True
         versions = case.run.bundle, prepared.digest
         if versions not in self._has_only_more_ticks:
@@ -324,13 +324,15 @@ class TickPlanner:
         return not self._has_only_more_ticks[versions]
 
     async def _differs_by_added_ticks(self, run: Run, bundle: Bundle) -> bool:
-        """Return whether a bundle is that of a run, apart from the ticks that backfills have added since."""
+        """Return whether a bundle is that of a run, apart from its deployment and the ticks added by backfills."""
         try:
             old = await self._earlier.bundle(run.bundle)
         except BlobError:  # nothing shows that the job is the same
             return False
         keeps_old_ticks = set(old.added_ticks or ()).issubset(bundle.added_ticks or ())
-        return keeps_old_ticks and encode(replace(old, added_ticks=bundle.added_ticks)) == encode(bundle)
+        return keeps_old_ticks and encode(
+            replace(old, added_ticks=bundle.added_ticks, deployment=bundle.deployment)
+        ) == encode(bundle)
 
     async def _words_on_edited_steps(self, case: Candidate) -> str:
         """Return a sentence that names the steps which have succeeded in a tick's run and were edited since, or ""."""
