@@ -42,6 +42,7 @@ class Environment:
         places: where the file sets each variable.
         secrets: for tests and `job exec`. No apply stores them.
         tests_allowed: whether tests may run on the host.
+        schedules: whether jobs start by themselves, and send notifications.
     """
 
     name: str = TEST
@@ -51,6 +52,7 @@ class Environment:
     places: Mapping[str, Position] = field(default_factory=dict, repr=False, compare=False)
     secrets: Mapping[str, Secret] = field(default_factory=dict, repr=False)
     tests_allowed: bool = False
+    schedules: bool = True
 
 
 def read_environments(folder: Folder) -> tuple[dict[str, Environment], tuple[Problem, ...]]:
@@ -77,6 +79,7 @@ def read_environment(name: str, reader: Reader) -> Environment:
         places={key: reader.child("variables").position(key) for key in variables},
         secrets=read_secrets(reader.child("secrets")),
         tests_allowed=reader.string("tests", "", pattern=_ALLOWED, expected=ALLOWED) == ALLOWED,
+        schedules=reader.boolean("schedules", default=True),
     )
     warn_of_unexpanded(reader, {"host": environment.host})
     texts = {name: secret for name, secret in environment.secrets.items() if isinstance(secret, str)}
@@ -105,6 +108,7 @@ def enter(folder: Folder, environment: Environment) -> None:
     """Give a folder the variables of an environment, for all that is then checked, rendered or applied."""
     folder.project = _with_variables(folder.valid_project, environment.variables)
     folder.environment = environment.name
+    folder.has_schedules = environment.schedules
 
 
 def _with_variables(project: ProjectConfig, variables: Mapping[str, str]) -> ProjectConfig:

@@ -117,6 +117,7 @@ class Folder(Reader):
         project: None outside a project, or if its project file has errors. `is_project` tells the two cases apart.
         project_file: the name of that file.
         environment: the one whose variables `project` has (`environments.enter`), "" = none.
+        has_schedules: the key `schedules` of that environment.
         broken_plugins: the likely names of plugins whose files have errors. No shipped plugin runs in their place.
         plugin_files: (path, text) of each plugin, with the content of its `program_files`.
         unread: the folders that could not be searched for jobs, and the jobs files and DAG files with errors.
@@ -136,6 +137,7 @@ class Folder(Reader):
     project: ProjectConfig | None = None
     project_file: str = OPTIMUS_FILE
     environment: str = ""
+    has_schedules: bool = True
     presets: dict[str, WindowPreset] = field(default_factory=dict)
     plugins: dict[str, Plugin] = field(default_factory=dict)
     broken_plugins: set[str] = field(default_factory=set)

@@ -79,7 +79,8 @@ def _project(request: web.Request, name: str, row: Project) -> c.ProjectView:
     who = caller(request)
     environment = environment_of(context_of(request).service.context, name)
     namespaces = {key: settings for key, settings in row.namespaces.items() if who.rights.sees(name, key)}
-    return views.project(name, msgspec.structs.replace(row, namespaces=namespaces), environment)
+    view = views.project(name, msgspec.structs.replace(row, namespaces=namespaces), environment)
+    return msgspec.structs.replace(view, schedules=not context_of(request).service.catalog.is_quiet(name))
 
 
 @ROUTES.read(_P, "showProject", Within.IN_PROJECT)
@@ -110,6 +111,7 @@ def settings_of(sent: c.SettingsBody, environment: str | None = None, *, switch:
         namespaces=_namespaces(sent.namespaces),
         environment=environment,
         switch=switch,
+        schedules=sent.schedules,
     )
 
 

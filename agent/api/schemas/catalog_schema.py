@@ -82,6 +82,7 @@ class SettingsBody(Request, frozen=True, kw_only=True):
     variables: Config | None = None
     presets: dict[str, PresetBody] | None = None
     namespaces: dict[str, NamespaceBody] | None = None
+    schedules: bool | None = None
 
 
 class PlanBody(SettingsBody, frozen=True):
@@ -137,6 +138,7 @@ class ProjectBody(SettingsBody, frozen=True):
     """Changes of a project. Omitted settings stay unchanged.
 
     - `environment`: the one that the settings are for. A project without one takes it.
+    - `schedules`: with false, each apply disables all jobs, and the project sends no notifications.
     - `switch_environment`: the project may have another one so far. Otherwise that is refused with
       `other_environment`, also if `environment` is omitted.
     """
@@ -191,7 +193,7 @@ class UnchangedView(View, frozen=True):
 
 
 class ProjectView(View, frozen=True):
-    """An applied project. `environment` is the one that it was applied with, or empty."""
+    """An applied project. `environment` is the one that it was applied with, or empty, and `schedules` is its key."""
 
     name: str
     config: Config
@@ -199,6 +201,7 @@ class ProjectView(View, frozen=True):
     presets: dict[str, Config]
     namespaces: dict[str, NamespaceBody]
     environment: str = ""
+    schedules: bool = True
 
 
 class ProjectsView(View, frozen=True):

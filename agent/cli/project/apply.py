@@ -190,6 +190,7 @@ def settings_body(before: api.ProjectView | None, folder: Folder, own: Own, *, s
     show_unexpanded(folder)
     note_kept(before, folder, own)
     body = own_settings(folder, own) | ({"environment": folder.environment} if folder.environment else {})
+    body["schedules"] = folder.has_schedules
     if before is not None and before["environment"] not in ("", folder.environment):
         body["switch_environment"] = True
     return cast("api.ProjectBody", body)

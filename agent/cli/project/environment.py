@@ -85,6 +85,9 @@ def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, s
     project = folder.valid_project.name
     theirs = applied["environment"] if applied else ""
     ours = folder.environment
+    had_schedules = applied is None or applied.get("schedules", True)  # 0.30.0 sends none
+    if own is not None and theirs == ours and had_schedules != folder.has_schedules:
+        fail(f"changing `schedules` of environment {ours!r} requires the grant user@{project}", REFUSED)
     if theirs == ours:
         return
     if own is not None:

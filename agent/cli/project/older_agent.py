@@ -41,6 +41,8 @@ def apply_in_parts(
     """Send the parts of a deployment one by one, and return their responses as one."""
     responses: list[Any] = []
     settings = body.get("settings")
+    if settings and not settings.pop("schedules"):
+        fail("this agent is older than 0.31.0, and cannot apply `schedules: false`", REFUSED, hint="finish the upgrade")
     if settings and "config" in settings:
         responses.append(client.put(("projects", project), settings))
     elif settings:

@@ -90,7 +90,7 @@ def plan(client: api.Client, where: Path, capture: Path | None, leave: tuple[str
     show_unexpanded(folder)
     settings = changes_of(before, folder, selection.own)
     note_kept(before, folder, selection.own)
-    planned = _planned(client, selection, more.get("plugins", ()))
+    planned = _planned(client, selection, more)
     new_plugins = _new_plugins(client, selection) if "plugins" in more else []
     removed = RemovedJobs(client, selection, where, leave)
     missing = removed.missing()
@@ -151,6 +151,8 @@ def _newer_fields(client: api.Client, selection: Selection, before: api.ProjectV
         fields["plugins"] = plugins
     if skipped := skipped_jobs(before, client, selection):
         fields["skipped"] = skipped
+    if not selection.folder.has_schedules or (before and not before.get("schedules", True)):
+        fields["schedules"] = selection.folder.has_schedules
     return {} if fields and client.has_older_agent() else fields
 
 
@@ -179,12 +181,12 @@ def _check(client: api.Client, selection: Selection, *, has_plugins: bool) -> No
     show_problems([{**problem, "severity": "warning"} for problem in unapplied], folder)
 
 
-def _planned(client: api.Client, selection: Selection, plugins: Sequence[api.SpecFile]) -> list[api.PlannedJobView]:
+def _planned(client: api.Client, selection: Selection, more: api.WarningPlanBody) -> list[api.PlannedJobView]:
     """Return what the agent says about each job that may have changed."""
     folder = selection.folder
     jobs = selection.changed
     project = folder.valid_project.name
-    settings = own_settings(folder, selection.own) | ({"plugins": plugins} if plugins else {})
+    settings = own_settings(folder, selection.own) | without(more, "skipped")
     found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
         for _namespace, batch in batches_of(jobs):

@@ -83,7 +83,10 @@ def changes_of(applied: Mapping[str, Any] | None, folder: Folder, own: Own = Non
     kept = before["namespaces"].keys() - after["namespaces"].keys()  # an apply removes no namespace
     before["namespaces"] = {name: scope for name, scope in before["namespaces"].items() if name not in kept}
     environments = ((applied or {}).get("environment") or None, folder.environment or None)
-    return [*_changes(("environment",), *environments), *_changes((), before, after)]
+    had_schedules = (applied or {}).get("schedules", True)
+    quiet = [Change(what="schedules", before=had_schedules, after=folder.has_schedules)]
+    switch = quiet if had_schedules != folder.has_schedules else []
+    return [*_changes(("environment",), *environments), *switch, *_changes((), before, after)]
 
 
 def _changes(key: tuple[str, ...], before: Any, after: Any) -> Iterator[Change]:

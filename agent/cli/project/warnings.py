@@ -23,7 +23,7 @@ _REJECTIONS: Final = (409, 422)  # the statuses with which an agent rejects the 
 def planned_warnings(
     client: api.Client, selection: Selection, planned: Sequence[api.PlannedJobView], more: api.WarningPlanBody
 ) -> tuple[list[api.ProblemView], list[str]]:
-    """Return the warnings and notes that applying the planned jobs would print. more: its plugins and skipped jobs."""
+    """Return the warnings and notes that applying the planned jobs would print. more: further fields of the request."""
     from agent.cli.project.plugin_files import with_plugin_advice
 
     warnings = disk_warnings(selection)

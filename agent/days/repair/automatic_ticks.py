@@ -105,8 +105,8 @@ class AutomaticJobs:
         return [key async for key in in_slices(jobs) if not self.may_run(key)]
 
     def _enabled_schedule(self, key: JobKey) -> Schedule | None:
-        """Return the schedule of an applied job if its ticks get runs now, or else None."""
-        if applied_job(self._table, key) is None:
+        """Return the schedule of an applied job if its ticks get runs now, and its project allows repairs."""
+        if applied_job(self._table, key) is None or key[0] in self._table.rows.quiet:
             return None
         schedule = schedule_of(self._table, key)
         return schedule if schedule is not None and schedule.runs else None

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -13,12 +14,16 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.handlers import catalog, family_commands
 from agent.runtable.indexes import families
+from agent.runtable.rows.audit import BY_APPLY, By
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployed, Deployments
 from agent.runtable.rows.model import TableImage
+from agent.runtable.rows.schedule_rows import OffCause, ScheduleTerms, Timetable
 from agent.runtable.table import Table
-from agent.runtable.ticks import awaited_ticks
+from agent.runtable.ticks import awaited_ticks, schedules
 from agent.util.stamps import Stamp
+
+QUIET: Final = "the environment has `schedules: false`"
 
 
 def deploy(table: Table, cmd: c.Deploy) -> str:
@@ -41,11 +46,45 @@ def deploy(table: Table, cmd: c.Deploy) -> str:
         _switch(table, cmd.switched_off)
     for deletion in cmd.deletions:
         family_commands.delete_job(table, deletion)
+    if cmd.schedules is False:
+        table.rows.quiet.setdefault(cmd.project, table.rows.time_ms)
+    elif cmd.schedules and table.rows.quiet.pop(cmd.project, None) is not None:
+        _end_quiet(table, cmd.project)
+    if cmd.project in table.rows.quiet and (cmd.settings or cmd.jobs):
+        _keep_quiet(table, cmd.project, cmd.holders)
     return "ok"
 
 
+def _keep_quiet(table: Table, project: str, holders: Collection[str]) -> None:
+    """Disable the enabled jobs in some namespaces, or in all. The leader has not seen the new ones yet."""
+    rows = table.rows
+    jobs = rows.jobs.get(project, {}) | families.definitions(rows, project)
+    switches = {name: schedules.switch_of(rows, f"{project}/{name}") for name in jobs}
+    enabled = [name for name, switch in switches.items() if switch is not None and switch.off is None]
+    names = tuple(name for name in enabled if not holders or jobs[name].namespace in holders)
+    _switch(table, c.DisableSchedules(0, project, names, QUIET, By(BY_APPLY), cause=OffCause.ENVIRONMENT))
+
+
+def _end_quiet(table: Table, project: str) -> None:
+    """Enable only what `schedules: false` has disabled, including the schedules that deleted jobs have left."""
+    rows = table.rows
+    jobs = {}
+    for key in [key for key in (*rows.schedules, *rows.dags, *rows.triggered) if key.startswith(f"{project}/")]:
+        switch = schedules.switch_of(rows, key)
+        name = key.partition("/")[2]
+        if switch is None or switch.off is None or switch.off.cause is not OffCause.ENVIRONMENT:
+            continue
+        if families.definition(rows, project, name) is None:
+            table.put_schedule(key, replace(rows.schedules[key], off=None))
+        else:
+            jobs[name] = ScheduleTerms(Timetable(""))  # it counts only for a takeover
+    command = c.EnableSchedules(0, project, jobs, exact=True)
+    schedules.enable(table, command)
+    table.woken += awaited_ticks.waiting_runs(table, command)
+
+
 def _switch(table: Table, cmd: c.DisableSchedules) -> None:
-    catalog.disable_schedules(table, cmd)
+    schedules.disable(table, cmd)
     table.woken += awaited_ticks.waiting_runs(table, cmd)
 
 
@@ -87,7 +126,8 @@ def settings_hash(rows: TableImage, project: str) -> bytes:
     row = rows.projects.get(project, Project())
     namespaces = {name: values for name, values in row.namespaces.items() if values != Namespace()}
     plugins = {name: plugin.yaml for name, plugin in rows.plugins.get(project, {}).items()}
-    return _hash((row.config, row.variables, row.presets, namespaces, plugins, rows.environments.get(project)))
+    environment = rows.environments.get(project), project in rows.quiet
+    return _hash((row.config, row.variables, row.presets, namespaces, plugins, environment))
 
 
 def jobs_hash(cmd: c.Deploy, applied: Callable[[str], Job | None]) -> bytes:

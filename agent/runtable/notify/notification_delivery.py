@@ -116,6 +116,8 @@ def backoff_ms(tries: int) -> int:
 def add(table: Table, event: Event) -> None:
     """Add a notification. If too many wait, the least important one is given up, which may be the new one."""
     rows = table.rows
+    if event.project in rows.quiet:  # its environment has `schedules: false`
+        return
     table.add_event(event)
     here = table.outbox[event.endpoint]
     if len(here) > ENDPOINT_EVENTS_MAX:

@@ -911,6 +911,7 @@ class TableImage(Row):
     held_files: dict[str, str] = {}  # the same, by `project/job`
     first_successes: dict[str, Count] = {}  # when each applied job first succeeded, by `project/job`
     deployments: dict[str, Deployments] = {}  # by project
+    quiet: dict[str, Count] = {}  # by project with `schedules: false`: since when
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

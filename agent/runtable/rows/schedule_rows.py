@@ -152,6 +152,7 @@ class OffCause(IntEnum):
     OTHER = 0  # its first apply, its failures, or an earlier release
     NAME = 1
     ALL = 2  # `job disable --all`
+    ENVIRONMENT = 3  # an apply with `schedules: false`
 
 
 class Off(FrozenRow, frozen=True):

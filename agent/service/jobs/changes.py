@@ -12,7 +12,7 @@ from agent.service.context import JobFile
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """New settings of a project. Parts that are None stay unchanged. See `PutProject`."""
+    """New settings of a project. Parts that are None stay unchanged. See `PutProject` and `Deploy`."""
 
     config: dict[str, str] | None = None
     variables: dict[str, str] | None = None
@@ -20,6 +20,7 @@ class Settings:
     namespaces: dict[str, Namespace] | None = None
     environment: str | None = None
     switch: bool = False
+    schedules: bool | None = None
 
     @property
     def is_project_wide(self) -> bool:

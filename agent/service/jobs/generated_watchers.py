@@ -120,9 +120,8 @@ async def _ended(context: Context, catalog: Catalog, project: str, jobs: Sequenc
 
 def _stays_disabled(catalog: Catalog, project: str, name: str) -> bool:
     """Return whether a job's new watcher starts disabled, because the job is or another scheduler runs its project."""
-    return runs_elsewhere(catalog.settings(project).config) or name in disabled_jobs(
-        catalog.table.rows, project, [name]
-    )
+    is_elsewhere = runs_elsewhere(catalog.settings(project).config)
+    return is_elsewhere or catalog.is_quiet(project) or name in disabled_jobs(catalog.table.rows, project, [name])
 
 
 def _notes(

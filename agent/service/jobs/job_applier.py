@@ -19,6 +19,7 @@ from agent.jobspec.python_calls import is_from_airflow
 from agent.jobspec.watchers import SUFFIX
 from agent.runtable import commands as c
 from agent.runtable import levels
+from agent.runtable.handlers.deployments import QUIET
 from agent.runtable.rows.catalog_rows import (
     Role,
 )
@@ -152,6 +153,7 @@ class Apply:
         context, project, caller = self._context, self._project, self._caller
         settings = changes.settings or (None if project in self._catalog.projects() else Settings())
         check_settings(project, settings or Settings())
+        schedules = self._new_schedules(settings)
         plugins, warnings = parse_plugins(changes.plugins, context.now_ms())
         applied_plugins = {name: row.yaml for name, row in self._catalog.plugin_rows(project).items()}
         new_plugins = {name: row for name, row in plugins.items() if row.yaml != applied_plugins.get(name)}
@@ -175,6 +177,8 @@ class Apply:
             else None,
             deletions=tuple(deletion.command for deletion in deletions),
             dropped_plugins=tuple(changes.dropped_plugins),
+            schedules=schedules,
+            holders=caller.rights.namespaces(Role.USER, project),
             switched_off=self._without_state(jobs) if changes.undoes else None,
         )
         pruned = names if changes.prune_partitions else []
@@ -206,6 +210,15 @@ class Apply:
             deployment=next((record.stamp for record in records if record.index == index), None),
         )
 
+    def _new_schedules(self, settings: Settings | None) -> bool | None:
+        """Return the key `schedules` of the project's environment if it changes. Raises Refusal if it may not."""
+        has_schedules = self._project not in self._table.rows.quiet
+        if settings is None or settings.schedules in (None, has_schedules):
+            return None
+        self._caller.rights.require(Role.USER, self._project)
+        self._context.replica.refuse_newer(levels.DEPLOYMENTS, "`schedules: false`")
+        return settings.schedules
+
     async def _with_record(self, command: c.Deploy, planning: Catalog, changes: Changes, jobs: _Jobs) -> c.Deploy:
         """Return a command with the record of what it changes, and make the blob for its rollback durable."""
         context, catalog, project = self._context, self._catalog, self._project
@@ -214,7 +227,8 @@ class Apply:
         seen = self._seen.jobs
         before = environment_of(context, project)
         new = None if command.settings is None else command.settings.environment
-        undo = Undo(before if new is None else new)
+        has_schedules = project not in self._table.rows.quiet if command.schedules is None else command.schedules
+        undo = Undo(before if new is None else new, has_schedules)
         families = tuple(f"{name}." for name, blob in jobs.rows.blobs.items() if blob.job.partitions)
         adopted = (name for name in seen if name.startswith(families) and name not in jobs.rows.jobs)
         deleted = {deletion.job: seen[deletion.job] for deletion in command.deletions if deletion.job in seen}
@@ -226,9 +240,9 @@ class Apply:
         undo.add_settings(*(flattened(one.settings(project), one.plugin_rows(project)) for one in (catalog, planning)))
         if name := next(adopted, ""):
             undo.obstacle = f"a partitioned job adopted {name}"
-        is_switched = undo.environment != before and project in catalog.projects()
+        is_switched = (undo.environment != before or command.schedules is not None) and project in catalog.projects()
         if is_switched:
-            undo.obstacle = "it changed the project's environment"
+            undo.obstacle = "it changed the project's environment, or its `schedules`"
         edited = [one for name in undo.jobs for one in (name, name + SUFFIX) if one in jobs.stored.jobs]
         command = replace(command, edited=tuple(edited))
         is_recorded = not context.is_development if changes.is_recorded is None else changes.is_recorded
@@ -394,6 +408,8 @@ class Apply:
         if stored is None:
             return []
         notes = [*size_notes(self._catalog.project(self._project))] if stored.pools else []
+        if self._project in self._table.rows.quiet:
+            notes.append(f"{QUIET}, so jobs run only on request, and send no notifications")
         zones = await self._catalog.zone_warnings(self._project, stored.windows)
         return notes + [f"warning: {job}: {text}" for job, text in zones.items()]
 

@@ -237,7 +237,7 @@ class JobChecker:
             now=moment(self._context.now_ms()),
             secrets=scope.secrets,
             executor_of=scope.executor_of,
-            check_channel=partial(_check_secret, secrets),
+            check_channel=partial(_check_secret, secrets, is_quiet=self._catalog.is_quiet(project)),
             check_cluster=partial(_cluster_problems, scope),
         )
 
@@ -330,8 +330,10 @@ def parser_of(table: Table, project: str, files: Sequence[JobFile], caller: Call
     return parse
 
 
-def _check_secret(secrets: Mapping[str, str], target: NotificationTarget) -> None:
+def _check_secret(secrets: Mapping[str, str], target: NotificationTarget, *, is_quiet: bool) -> None:
     """Raise NotificationError if the current secret of a channel cannot work. Send nothing, and quote no value."""
+    if is_quiet:
+        return
     try:
         name, value = notifications.secret_of(target, secrets)
     except SecretUnread:  # an apply does not wait for the files and commands of external secrets

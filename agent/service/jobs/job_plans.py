@@ -189,7 +189,7 @@ class JobPlans:
             project, await asyncio.to_thread(CodeComparison, self._context, archives, files, received)
         )
         settings = planning.settings(project)
-        external = runs_elsewhere(settings.config)
+        external = runs_elsewhere(settings.config) or planning.is_quiet(project)
         scope = scope_of(self._context, project, namespace, planning.plugins(project), settings)
         now = moment(self._context.now_ms())
         models = ModelChanges(self._context, self._catalog, project, Reach.of(caller.rights))

@@ -95,8 +95,9 @@ class Rollbacks:
         apply = Apply(self._applier, project, caller)
         if undo.obstacle:
             raise _impossible(target, undo.obstacle)
-        if undo.environment != environment_of(self._context, project):
-            raise _impossible(target, "the project's environment has changed since")
+        has_schedules = project not in self._catalog.table.rows.quiet
+        if (undo.environment, undo.schedules) != (environment_of(self._context, project), has_schedules):
+            raise _impossible(target, "the project's environment or its `schedules` has changed since")
         jobs = await self._jobs_to_undo(project, target, undo)
         present = flattened(self._catalog.settings(project), self._catalog.plugin_rows(project))
         values = _values_to_undo(target, undo, present)

@@ -24,6 +24,7 @@ from agent.lineage import partitions
 from agent.lineage.job_keys import relative_name
 from agent.runtable import commands as c
 from agent.runtable import levels
+from agent.runtable.handlers.deployments import QUIET
 from agent.runtable.handlers.states import rows_of
 from agent.runtable.indexes import families
 from agent.runtable.rows.catalog_rows import Job, JobResources, Role
@@ -185,6 +186,8 @@ class Schedules:
         """Return the jobs that `enable --all` enables, and a note for each reason why others stay disabled."""
         disabled = {name: off for name in jobs if (off := self._off(project, name))}
         chosen = enabled_by_all(disabled, None if reason is None else one_line(reason))
+        if project in self._catalog.table.rows.quiet:
+            return {}, [f"--all enables nothing here, because {QUIET}; enable a job by name"]
         by_reason: dict[str, list[str]] = {}
         for name, off in disabled.items():
             if name not in chosen:

@@ -92,7 +92,7 @@ def surroundings_of(context: Context, catalog: Catalog, project: str, namespace:
         {name: sealed if isinstance(sealed, tuple) else None for name, sealed in secrets.items()},  # None: external
         sorted(context.keyring.ids),  # the values of the secrets of channels are checked
         (known_executors(table), known_queues(table), pod_templates.offered(table), dict(context.fallback)),
-        (table.rows.access.policy(project, namespace), table.claims.reserved),
+        (table.rows.access.policy(project, namespace), table.claims.reserved, catalog.is_quiet(project)),
     )
     return text_digest(msgspec.json.encode(parts, order="deterministic").decode())
 

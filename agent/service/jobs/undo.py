@@ -51,12 +51,13 @@ class Undo(msgspec.Struct):
     """The blob that `Deployed.undo` names.
 
     Attributes:
-        environment: that of the project after the deployment.
+        environment, schedules: those of the project after the deployment.
         obstacle: why it can never be rolled back; "" = nothing.
         blobs: the replaced sources with their assets and archives. Retention keeps them (`blob_references`).
     """
 
     environment: str
+    schedules: bool
     obstacle: str = ""
     jobs: dict[str, JobUndo] = {}
     settings: list[SettingUndo] = []

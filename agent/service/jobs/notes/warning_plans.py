@@ -18,6 +18,7 @@ from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
 from agent.runtable.rows.catalog_rows import JobResources, Project, Role
 from agent.runtable.rows.model import TableImage
+from agent.runtable.rows.schedule_rows import OffCause
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
@@ -41,6 +42,7 @@ from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
 from agent.util.pacing import paced
+from agent.util.text import listed
 from prime._dbt_contract import LISTING
 
 
@@ -135,8 +137,19 @@ class WarningPlan:
         warnings += await cross_job_warnings(deployment, kept)
         warnings += await edit_warnings(deployment)
         notes = await self._agent_notes(planned, parsed, settings)
-        notes += watching.notes
+        notes += (*watching.notes, *self._catch_up_notes())
         return PlannedWarnings(list(dict.fromkeys(warnings)), notes)
+
+    def _catch_up_notes(self) -> list[str]:
+        """Warn that dropping `schedules: false` lets jobs with `catch_up` run all ticks that they have missed."""
+        table, project = self._catalog.table, self._project
+        if project not in table.rows.quiet or self._catalog.is_quiet(project):
+            return []
+        rows = {name: table.rows.schedules.get(f"{project}/{name}") for name in self._reach.jobs_of(table, project)}
+        offs = {name: row.off for name, row in rows.items() if row is not None and row.catches_up}
+        names = sorted(name for name, off in offs.items() if off is not None and off.cause is OffCause.ENVIRONMENT)
+        text = "without `schedules: false`, these jobs with `catch_up` will run every tick that they have missed"
+        return [f"{text}: {listed(names)}"] if names else []
 
     async def _agent_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:
         by_namespace: dict[str, list[JobBlob]] = {}
