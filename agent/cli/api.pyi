@@ -524,6 +524,64 @@ class DependencyPlanView(TypedDict, closed=True):
     restates: list[RestatedView]
     unused_state: list[UnusedStateView]
 
+class DeployedFile(TypedDict):
+    path: str
+    yaml: str
+    assets: NotRequired[Mapping[str, str]]
+    parents: NotRequired[Sequence[SpecFile]]
+    executable: NotRequired[Sequence[str]]
+    files: NotRequired[Mapping[str, str]]
+    archives: NotRequired[Mapping[str, str]]
+    matches: NotRequired[Sequence[str]]
+    namespace: str
+
+class DeployedView(TypedDict, closed=True):
+    index: int
+    names: list[str]
+    warnings: list[ProblemView]
+    notes: list[str]
+    jobs: list[str]
+    unused_state: list[UnusedStateView]
+    cross_job_warnings: list[ProblemView]
+    grouped_notes: list[str]
+    deleted: dict[str, list[str]]
+    new_plugins: list[str]
+    deployment: StampView | None
+
+class DeploymentBody(TypedDict):
+    specs: NotRequired[Sequence[DeployedFile]]
+    settings: NotRequired[ProjectBody | None]
+    plugins: NotRequired[Sequence[SpecFile]]
+    receipts: NotRequired[Sequence[str]]
+    unchanged: NotRequired[Mapping[str, Mapping[str, str]]]
+    deleted: NotRequired[Mapping[str, str]]
+    skipped: NotRequired[Mapping[str, str]]
+    move: NotRequired[bool]
+    prune_partitions: NotRequired[bool]
+    accept_defaults: NotRequired[bool]
+    commit: NotRequired[str | None]
+    dirty: NotRequired[bool | None]
+    record: NotRequired[bool]
+
+class DeploymentPartBody(TypedDict):
+    specs: NotRequired[Sequence[DeployedFile]]
+
+class DeploymentView(TypedDict, closed=True):
+    number: int
+    by: str
+    at: str
+    commit: str | None
+    dirty: bool | None
+    namespaces: list[str]
+    jobs: int
+    variables: int
+    settings: int
+    plugins: int
+    undoes: int | None
+
+class DeploymentsView(TypedDict, closed=True):
+    deployments: list[DeploymentView]
+
 class DiffAnswer(TypedDict, closed=True):
     run: str
     against: str
@@ -535,6 +593,8 @@ class DisableBody(TypedDict):
     jobs: Sequence[str]
     reason: str
     external: NotRequired[bool]
+    all: NotRequired[bool]
+    cancel_queued: NotRequired[bool]
 
 DismissBody = TypedDict("DismissBody", {
     "reason": NotRequired[str],
@@ -608,6 +668,8 @@ class EnableBody(TypedDict):
     jobs: Sequence[str]
     skip_paused: NotRequired[bool]
     ignore_capture: NotRequired[bool]
+    all: NotRequired[bool]
+    reason: NotRequired[str | None]
 
 class EndingScheduleView(TypedDict, closed=True):
     project: str
@@ -952,6 +1014,7 @@ class JobDetailView(TypedDict, closed=True):
     files: dict[str, str]
     peak_memory_bytes: int | None
     memory_request: str | None
+    deployment: StampView | None
 
 class JobGroup(TypedDict, closed=True):
     project: str
@@ -1544,10 +1607,12 @@ class PlanAnswer(TypedDict, closed=True):
 
 class PlanBody(TypedDict):
     specs: Sequence[JobSpecFile]
+    plugins: NotRequired[Sequence[SpecFile]]
     config: NotRequired[Mapping[str, str] | None]
     variables: NotRequired[Mapping[str, str] | None]
     presets: NotRequired[Mapping[str, PresetBody] | None]
     namespaces: NotRequired[Mapping[str, NamespaceBody] | None]
+    schedules: NotRequired[bool | None]
 
 class PlanView(TypedDict, closed=True):
     jobs: list[PlannedJobView]
@@ -1620,6 +1685,7 @@ class PluginView(TypedDict, closed=True):
     image: str
     built_in: bool
     shipped: bool
+    digest: str
 
 class PluginsBody(TypedDict):
     plugins: Sequence[SpecFile]
@@ -1774,12 +1840,13 @@ class ProblemsAnswer(TypedDict, closed=True):
 Progress: TypeAlias = Literal["approval", "late", "queued", "running", "waiting"]
 
 class ProjectBody(TypedDict):
+    environment: NotRequired[str]
+    switch_environment: NotRequired[bool]
     config: NotRequired[Mapping[str, str] | None]
     variables: NotRequired[Mapping[str, str] | None]
     presets: NotRequired[Mapping[str, PresetBody] | None]
     namespaces: NotRequired[Mapping[str, NamespaceBody] | None]
-    environment: NotRequired[str]
-    switch_environment: NotRequired[bool]
+    schedules: NotRequired[bool | None]
 
 class ProjectView(TypedDict, closed=True):
     name: str
@@ -1788,9 +1855,13 @@ class ProjectView(TypedDict, closed=True):
     presets: dict[str, dict[str, str]]
     namespaces: dict[str, NamespaceBody]
     environment: str
+    schedules: bool
 
 class ProjectsView(TypedDict, closed=True):
     projects: list[ProjectView]
+
+class ReceiptView(TypedDict, closed=True):
+    receipt: str
 
 class RecentRunView(TypedDict, closed=True):
     id: str
@@ -2066,6 +2137,17 @@ class RiskView(TypedDict, closed=True):
 
 Role: TypeAlias = Literal["admin", "operator", "user", "viewer"]
 
+class RollbackBody(TypedDict):
+    number: NotRequired[int | None]
+    dry_run: NotRequired[bool]
+
+class RolledBackView(TypedDict, closed=True):
+    undone: DeploymentView
+    restored: list[str]
+    deleted: list[str]
+    settings: list[str]
+    applied: DeployedView
+
 class RootCauseView(TypedDict, closed=True):
     ticks: JobTicksView
     why: str
@@ -2099,6 +2181,7 @@ class RunDetailAnswer(TypedDict, closed=True):
     window: RunWindowView | None
     replaced_by: str | None
     children: list[ChildRunView]
+    deployment: StampView | None
 
 class RunEndEvent(TypedDict, closed=True):
     state: str
@@ -2305,6 +2388,13 @@ class StaleGroupView(TypedDict, closed=True):
     revised_job_count: int
     grouped_roots: list[JobGroup]
     grouped_jobs: list[JobGroup]
+
+class StampView(TypedDict, closed=True):
+    number: int
+    by: str
+    at: str
+    commit: str | None
+    dirty: bool | None
 
 class StartedRepairAnswer(TypedDict, closed=True):
     plan: RepairPlanView
@@ -2646,11 +2736,16 @@ Verb: TypeAlias = Literal["backfill", "problems dismiss", "repair", "replay crea
 
 class WarningPlanBody(TypedDict):
     previews: NotRequired[Sequence[str]]
-    config: NotRequired[Mapping[str, str] | None]
-    presets: NotRequired[Mapping[str, PresetBody] | None]
+    plugins: NotRequired[Sequence[SpecFile]]
+    skipped: NotRequired[Mapping[str, str]]
     applied: NotRequired[Sequence[str]]
     unchanged: NotRequired[Sequence[str]]
     downstream_of: NotRequired[Sequence[str]]
+    config: NotRequired[Mapping[str, str] | None]
+    variables: NotRequired[Mapping[str, str] | None]
+    presets: NotRequired[Mapping[str, PresetBody] | None]
+    namespaces: NotRequired[Mapping[str, NamespaceBody] | None]
+    schedules: NotRequired[bool | None]
 
 class WarningPlanView(TypedDict, closed=True):
     warnings: list[ProblemView]
@@ -3062,6 +3157,8 @@ class Client(client.Client):
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["code-diff"]], **query: Unpack[DiffJobCodeQuery]) -> CodeDiffAnswer: ...
     @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["deployments"]], **query: Unpack[ReadQuery]) -> DeploymentsView: ...
+    @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["new-defaults"]], **query: Unpack[ReadQuery]) -> NewDefaultsAnswer: ...
     @overload
     def get(self, path: tuple[Literal["approvals"]], **query: Unpack[ListApprovalsQuery]) -> ApprovalsAnswer: ...
@@ -3175,6 +3272,12 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-assets"]], body: AssetImportBody, *, key: str = ..., read_s: float | None = ...) -> AssetImportAnswer: ...
     @overload
     def post(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["imported-runs"]], body: RunImportBody, *, key: str = ..., read_s: float | None = ...) -> RunImportAnswer: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["deployments"]], body: DeploymentBody, *, key: str = ..., read_s: float | None = ...) -> DeployedView: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["deployments"], Literal["parts"]], body: DeploymentPartBody, *, key: str = ..., read_s: float | None = ...) -> ReceiptView: ...
+    @overload
+    def post(self, path: tuple[Literal["projects"], str, Literal["deployments"], Literal["rollback"]], body: RollbackBody, *, key: str = ..., read_s: float | None = ...) -> RolledBackView: ...
     @overload
     def post(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["decision"]], body: DecisionBody, *, key: str = ..., read_s: float | None = ...) -> AcceptedAnswer: ...
     @overload

@@ -168,10 +168,13 @@ def make_client() -> api.Client:
         client = _client(lambda options: target.of_environment(options, environment.name, environment.host))
     else:
         client = _client(lambda options: target.find(options, _host_of_folder))
+    meta = click.get_current_context().meta
     if folder is not None and environment is not None:
-        click.get_current_context().meta[REPEATED] = _repeated(folder)
+        meta[REPEATED] = _repeated(folder)
         if not environment.host:
             _check_environment(client, folder, environment.name)
+    elif context := meta.get(SHARED["--context"]):
+        meta[REPEATED] = {"--context": context}
     return client
 
 

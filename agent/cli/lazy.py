@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -16,6 +17,7 @@ CA: Final = "prime.ca"
 ENVIRONMENT: Final = "prime.environment"
 IMAGE: Final = "prime.image"
 SHARED: Final = {"--environment": ENVIRONMENT, "--host": HOST, "--context": CONTEXT, "--ca": CA}
+_IN_PROJECT: Final = re.compile(r"(\w[\w.-]*)/[^/,]+")
 
 
 class SharedOption(click.Option):
@@ -51,8 +53,31 @@ def _write_examples(ctx: click.Context, formatter: click.HelpFormatter) -> None:
                 formatter.write(f"{'':{formatter.current_indent}}{example}\n")
 
 
+def _take_project(ctx: click.Context) -> None:
+    from agent.cli.completion import applied_jobs
+
+    of_jobs = (one.name or "" for one in ctx.command.params if one._custom_shell_complete is applied_jobs)  # noqa: SLF001  click has no accessor
+    values = {key: value for key in of_jobs if (value := ctx.params.get(key))}
+    texts = [text for value in values.values() for text in ([value] if isinstance(value, str) else value)]
+    found = [_IN_PROJECT.fullmatch(text) for text in texts if not text.endswith((".yaml", ".yml"))]
+    projects = {match and match[1] for match in found}
+    if len(projects) != 1 or not (project := projects.pop()) or ctx.params["project"] not in (None, project):
+        return
+    ctx.params["project"] = project
+    for key, value in values.items():
+        is_single = isinstance(value, str)
+        names = tuple(text.removeprefix(f"{project}/") for text in ([value] if is_single else value))
+        ctx.params[key] = names[0] if is_single else names
+
+
 class Command(click.Command):
-    """A command whose help has examples."""
+    """A command whose help has examples, and whose jobs can be named as PROJECT/JOB."""
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command. If all its job names start with the same project, that becomes its --project."""
+        if "project" in ctx.params:
+            _take_project(ctx)
+        return super().invoke(ctx)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the examples, then the epilog."""

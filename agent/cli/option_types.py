@@ -23,9 +23,13 @@ _END_OF_DAY: Final = time(23, 59, 59, 999_000)
 
 @dataclass(frozen=True, slots=True)
 class RelativeDay:
-    """`today`, `yesterday` or `3 days ago`. Its date depends on a time zone, so a command passes it to `resolved`."""
+    """`today`, `yesterday` or `3 days ago`. Its date depends on a time zone, so a command passes it to `resolved`.
+
+    clock: the time of day in `yesterday 18:00`.
+    """
 
     word: str
+    clock: time | None = None
 
 
 type Day = date | RelativeDay
@@ -76,6 +80,11 @@ def _time(text: str) -> Time:
 
     if text.lower() in dates.DAYS_AGO:
         return _day(text)
+    word, _space, rest = text.lower().partition(" ")
+    if word in dates.DAYS_AGO:
+        with suppress(dates.NoDate):
+            return RelativeDay(word, dates.beginning(dates.parse(f"2000-01-01 {rest.strip()}")).timetz())
+        raise ValueError(f"expected a time of day after {word}, such as '{word} 18:00'")
     if text.lower() == "now":
         return now()
     with suppress(dates.NoDate):
@@ -141,7 +150,8 @@ def resolved[T: "date | None"](value: T | RelativeDay, zones: Zones = tuple) -> 
     if meaning not in noted:
         noted.add(meaning)
         formatting.note(meaning)
-    return next(iter(zone_by_day))
+    day = next(iter(zone_by_day))
+    return day if value.clock is None else datetime.combine(day, value.clock)
 
 
 def read_moment(value: Time) -> datetime:

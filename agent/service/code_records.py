@@ -158,7 +158,11 @@ class CodeRecords:
         """
         key = project, name
         row = self._catalog.job(*key)
-        codes = Codes.unpacked(record_of(self._catalog.table, key).codes)
+        packed = record_of(self._catalog.table, key).codes
+        if not packed and not await is_recorded_job(self._catalog, key, row):
+            hint = "compare two of its runs with `prime run diff RUN`"
+            raise Refusal("unknown_code", f"{name} has no code versions, because it loads no days", 404, hint=hint)
+        codes = Codes.unpacked(packed)
         if number == EARLIER or number > codes.highest:
             known = ", ".join(map(str, sorted(code.number for code in codes.known)))
             what = "version 0 covers several older versions" if number == EARLIER else f"{name} has no version {number}"

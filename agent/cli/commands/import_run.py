@@ -13,12 +13,13 @@ from agent.cli.commands.days import applied_time, day_option
 from agent.cli.common import USAGE, fail, format_option, online, project_name, project_option
 from agent.cli.completion import applied_jobs
 from agent.cli.families import member_option
+from agent.cli.lazy import Command
 from agent.cli.option_types import TIME, Day, Time
 from agent.cli.project.captures import capture_option
 from agent.cli.terminal import formatting
 
 
-@click.command("import")
+@click.command("import", cls=Command)
 @click.argument("job", required=False, shell_complete=applied_jobs)
 @member_option("job")
 @click.option("--at", help="The run's scheduled time (RFC 3339).", type=TIME)

@@ -11,9 +11,10 @@ import click
 from agent.cli import api
 from agent.cli.common import USAGE, fail, online
 from agent.cli.completion import applied_jobs
+from agent.cli.lazy import Command
 
 
-@click.command("open")
+@click.command("open", cls=Command)
 @click.argument("name", default="", shell_complete=applied_jobs)
 @click.option("-p", "--project", help="The job's project. Default: search all projects.")
 @click.option("--print", "print_only", is_flag=True, help="Only print the URL.")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import uuid
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -146,10 +145,6 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
         formatting.note(f"note: {_reach(searched)}")
     if not response["runs"] and selection["project"] and selection["job"] and not formatting.wants_document():
         triggers.note_missing_event(client, selection["project"], selection["job"], selection["param"])
-        with suppress(Refused):  # the job is deleted
-            record = client.get(("projects", selection["project"], "jobs", selection["job"], "record"), limit=1)
-            for name in dict.fromkeys(former["name"] for former in record["former_names"]):
-                formatting.note(f"note: runs from before the rename are under {name}: `prime run list {name}`")
 
 
 def _search(client: api.Client, query: Any) -> api.RunsAnswer:

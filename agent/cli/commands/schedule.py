@@ -315,6 +315,6 @@ def _change(
 @project_option
 @online
 def rename(client: api.Client, old: str, new: str, project: str | None) -> None:
-    """Rename an applied job. Its schedule continues, and earlier runs keep the old name."""
+    """Rename an applied job. Its schedule continues, and `run list` includes its earlier runs."""
     show_applied(client.post(("projects", project_name(project), "jobs", old, "rename"), {"name": new}))
     click.echo(f"renamed {old} to {new}")

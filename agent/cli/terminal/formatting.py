@@ -243,7 +243,7 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
     Warnings that differ only in their place are printed once: a folder may have hundreds, with errors among them.
     """
     groups: dict[object, list[api.ProblemView]] = {}
-    for number, problem in enumerate(items):
+    for number, problem in enumerate(_with_secrets_listed([*items])):
         alone = problem["severity"] == "error" or not problem["file"]
         groups.setdefault(number if alone else _cause_of(problem), []).append(problem)
     for problem, *repeated in groups.values():
@@ -261,6 +261,20 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
             places = [*dict.fromkeys(f"{one['file']}:{one['line']}" for one in repeated)]
             more = f" and {len(places) - PLACES_MAX} more" if len(places) > PLACES_MAX else ""
             note(f"    also in {', '.join(places[:PLACES_MAX])}{more} ({len(repeated) + 1} times in total)")
+
+
+def _with_secrets_listed(items: Sequence[api.ProblemView]) -> list[api.ProblemView]:
+    """Return the problems with one list in place of those about several missing secrets."""
+    missing = [problem for problem in items if problem.get("code") == "no_secret"]
+    names = sorted({problem["name"] for problem in missing})
+    if len(names) < 2:
+        return list(items)
+    first = min(missing, key=lambda problem: problem["severity"] != "error")
+    advice = first["hint"] or first["message"].partition("; ")[2]
+    hint = re.sub(rf"\b{re.escape(first['name'])}\b", "NAME", advice)
+    message = f"{len(names)} secrets are missing: {', '.join(names)}"
+    listed: api.ProblemView = {**first, "file": "", "key": "", "message": message, "hint": hint and f"for each, {hint}"}
+    return [*(problem for problem in items if problem.get("code") != "no_secret"), listed]
 
 
 def _cause_of(warning: api.ProblemView) -> tuple[str, str]:
@@ -337,6 +351,13 @@ def deployment(one: api.StampView | api.DeploymentView) -> str:
     return f"deployment {one['number']} by {cell(one['by'])} at {cell(one['at'])}{at_commit}"
 
 
+def _show_context(run: api.RunView, deployed: api.StampView | None) -> None:
+    if deployed:
+        sentence(f"from {deployment(deployed)}")
+    if run["pipeline"]:
+        click.echo(f"in pipeline {run['pipeline']}")
+
+
 def show_run(
     run: api.RunView,
     params: Mapping[str, Any] | None = None,
@@ -355,10 +376,7 @@ def show_run(
     took = duration(run["started_at"], run["finished_at"])
     data = f"data for {day(run)}, " if day(run) else ""
     sentence(f"{data}scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
-    if deployed:
-        sentence(f"from {deployment(deployed)}")
-    if run["pipeline"]:
-        click.echo(f"in pipeline {run['pipeline']}")
+    _show_context(run, deployed)
     if window and not hides_window(window):
         click.echo(f"window {cell(window['start'])} to {cell(window['end'])}")
     if run["batch_size"]:

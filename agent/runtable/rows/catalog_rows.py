@@ -95,6 +95,7 @@ class Job(FrozenRow, frozen=True):
         family, partition: of a member, its family's name and its key. It shares `spec` with the family.
         source: hash of the blob with its files, for a rollback; "" = they are unknown.
         deployment: the one that stored this version; None = it was not recorded.
+        former_names: each with the time until which it had it, for lists of runs. Even a job without ticks has them.
     """
 
     namespace: str
@@ -110,6 +111,7 @@ class Job(FrozenRow, frozen=True):
     partition: str = ""
     source: str = ""
     deployment: Stamp | None = None
+    former_names: tuple[tuple[str, int], ...] = ()
 
 
 class TableRead(FrozenRow, frozen=True):

@@ -446,8 +446,10 @@ class Apply:
             jobs = {}
             for (name, blob), digest in zip(blobs.items(), digests, strict=False):
                 row = job_row(project, checked.namespaces[name], digest, blob, now_ms, checked.verdicts.get(name, b""))
-                stamp = self._seen.jobs.get(name, row).deployment  # the table replaces it if the job is edited
-                jobs[name] = replace(row, source=stored.get(name, ""), deployment=stamp)
+                old = self._seen.jobs.get(name, row)  # the table replaces its stamp if the job is edited
+                jobs[name] = replace(
+                    row, source=stored.get(name, ""), deployment=old.deployment, former_names=old.former_names
+                )
             terms = {name: terms_of(project, blob.job) for name, blob in blobs.items()}
             return JobRows(jobs, checked.resources, terms, blobs)
 

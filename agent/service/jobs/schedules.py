@@ -31,7 +31,7 @@ from agent.runtable.rows.catalog_rows import Job, JobResources, Role
 from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.schedule_rows import ALL_TICKS, Missed, Off, OffCause, OffReason, ScheduleTerms
 from agent.runtable.rows.state_rows import Shelf
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import NAMES_MAX, TickState
 from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
@@ -311,6 +311,8 @@ class Schedules:
         watcher = await self._renamed_watcher(project, name, blob)
         now_ms = context.now_ms()
         new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms, verdict=b"", source="")
+        if table.rows.level >= levels.DEPLOYMENTS:
+            new_row = msgspec.structs.replace(new_row, former_names=(*row.former_names, (name, now_ms))[-NAMES_MAX:])
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.defined(project, name) is not row:
