@@ -15,6 +15,7 @@ from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
 from agent.service.context import RunRequest
+from agent.service.jobs.changes import Changes
 from agent.service.run_diff import ChangeView
 from agent.service.schedules.terms import limits_of
 from agent.store.blobs import name_of
@@ -322,7 +323,7 @@ async def test_one_note_tells_of_all_disabled_schedules(tmp_path: Path) -> None:
 async def test_of_two_plugins_of_one_name_none_is_taken(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         text = "name: mine\ndescription: x\nplugintype: task\nimage: none\n"
-        no = await refused(agent.service.catalog.put_plugins("p", [("a.yaml", text), ("b.yaml", text)]))
+        no = await refused(agent.service.applier.deploy("p", Changes(plugins=[("a.yaml", text), ("b.yaml", text)])))
         assert (no.code, no.status) == ("spec_invalid", 422)
         assert "mine" in no.message
         assert "p" not in agent.service.catalog.projects()

@@ -259,7 +259,7 @@ class Apply:
 
     def _without_state(self, jobs: _Jobs) -> c.DisableSchedules | None:
         """Return the command that disables the restored jobs whose state was deleted with them."""
-        names = []
+        names: list[str] = []
         for name, blob in jobs.stored.blobs.items():
             starts = jobs.stored.terms[name].starts
             has_state = bool(blob.job.state) or (starts is not None and starts.has_cursor)

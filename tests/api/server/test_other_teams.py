@@ -9,6 +9,7 @@ import pytest
 
 from agent.runtable import commands as c
 from agent.runtable.handlers import projects_for_tests
+from agent.service.jobs.job_checker import JobChecker
 from tests.api.harness import in_loop
 from tests.api.teams import MARKER, SHOP, TICK, marked, spec, teams
 from tests.api.tokens import RUNS, TOKENS, bearer
@@ -150,13 +151,13 @@ async def test_p8_the_project_of_an_ended_test_does_not_become_an_ordinary_one(
     async with teams(tmp_path) as world:
         agent, token = world.agent, await world.token("user@shop/pay")
         name = (await agent.ok("POST", TESTS, {"project": "shop"}, headers=token))["project"]
-        check = agent.service.applier.checker.check
+        check = JobChecker.check_changes
 
         async def ended_meanwhile(*args: Any) -> Any:
             await agent.ok("DELETE", f"{TESTS}/{name}")
             return await check(*args)
 
-        monkeypatch.setattr(agent.service.applier.checker, "check", ended_meanwhile)
+        monkeypatch.setattr(JobChecker, "check_changes", ended_meanwhile)
         path, sent = f"/api/v1/projects/{name}/namespaces/pay/jobs", {"specs": [spec("refunds")]}
         assert await agent.refused("POST", path, sent, headers=token) == (404, "unknown_project")
 

@@ -63,6 +63,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "submitAssetEventV2": {"asset_id": int(names.get("asset", "").replace("any", "") or 0)},
         "applyPlugins": {"plugins": []},
         "applyJobs": {"specs": [spec(job)], "dry_run": True},
+        "rollBack": {"dry_run": True},
         "planJobs": {"specs": [spec(job)]},
         "findUnchangedJobs": {"digests": []},
         "planWarnings": {"applied": [job], "unchanged": [job]},

@@ -168,6 +168,10 @@ class Tour:
         self.call("planDependencies", {"drafts": [job["draft"] for job in planned], "deleted": [HUB]})
         self.call("findUnchangedJobs", {"digests": [f"{n:064}" for n in range(len(self._jobs))]}, namespace="mart")
         self.call("applyJobs", {"specs": [spec]}, namespace="extra")
+        edited = {**spec, "namespace": "extra", "yaml": f"{spec['yaml']}description: edited\n"}
+        self.call("deploy", {"receipts": [self.call("stageDeployment", {"specs": [edited]})["receipt"]]})
+        self.call("listDeployments")
+        self.call("rollBack", {})
         self.call("listOldCode")
         self.call("listJobCodes", job=HUB)
         self.call("diffJobCode", job=HUB, code=1)
