@@ -1,4 +1,4 @@
-"""People who apply scheduled jobs, change their intervals, and disable and enable them, while leaders change."""
+"""People who deploy scheduled jobs, roll that back, and disable and enable them, while leaders change."""
 
 from __future__ import annotations
 
@@ -7,6 +7,9 @@ from typing import Any, Final
 
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
+from agent.runtable.rows.catalog_rows import Namespace
+from agent.service.auth.rights import ALL
+from agent.service.jobs.changes import Changes, Settings
 from agent.service.schedules.terms import terms_of
 from agent.services import Service
 from tests.chaos.cluster import ChaosCluster
@@ -19,6 +22,7 @@ EVERY_S: Final = (5, 7, 11, 19)
 PEACE_MS: Final = 300_000  # after which every schedule has caught up, though some runs hang until their time is over
 LATE_MS: Final = 3000
 HANG_MS: Final = 90_000  # more than the time-out of a run
+EVERY: Final = "every"
 BY: Final = By("somebody", "a1")
 
 
@@ -42,8 +46,9 @@ class Schedulers:
         name = self._rng.choice(list(SCHEDULED))
         table = self._cluster.checks.newest
         applied = table is not None and name in table.rows.jobs.get(PROJECT, {})
-        ways = [self._apply, self._apply, self._disable, self._enable, self._enable] if applied else [self._apply]
-        self._rng.choice(ways)(name)
+        ways = [self._apply, self._apply, self._disable, self._enable, self._enable, self._roll_back]
+        self._check_whole()
+        self._rng.choice(ways if applied else [self._apply])(name)
         self._cluster.agenda.after(PAUSE_MS * self._rng.expovariate(1) if applied else 1000, self._next)
 
     def _ask(self, ask: Callable[[Service], Awaitable[Answer]]) -> None:
@@ -55,10 +60,37 @@ class Schedulers:
     def _apply(self, name: str) -> None:
         every_s = self._rng.choice(EVERY_S)
 
+        settings = Settings(namespaces={name: Namespace(variables={EVERY: f"@every {every_s}s"})})
+        changes = Changes(settings=settings, files={"n": [scheduled(name, every_s)]}, is_recorded=True)
+
         async def apply(service: Service) -> Answer:
-            return (await service.applier.put_jobs(PROJECT, "n", [scheduled(name, every_s)])).index, ""
+            return (await service.applier.deploy(PROJECT, changes)).index, ""
 
         self._ask(apply)
+
+    def _roll_back(self, name: str) -> None:
+        """Undo one of the job's deployments, which may be a rollback, but not the one that added the job."""
+        pick = self._rng.choice((0, 0, 0, 1, 2))
+
+        async def roll_back(service: Service) -> Answer:
+            own = [one for one in service.rollbacks.deployments(PROJECT, ALL) if name in one.namespaces][:-1]
+            if not own:
+                return service.context.replica.applied_index, ""
+            back = await service.rollbacks.roll_back(PROJECT, own[pick % len(own)].stamp.number)
+            self._cluster.counts["rollbacks"] += back.done.deployment is not None
+            return back.done.index, ""
+
+        self._ask(roll_back)
+
+    def _check_whole(self) -> None:
+        """Each deployment sets a job's interval and a variable to the same value."""
+        table = self._cluster.checks.newest
+        project = None if table is None else table.rows.projects.get(PROJECT)
+        for name in SCHEDULED if table is not None and project is not None else ():
+            job = table.rows.jobs.get(PROJECT, {}).get(name)
+            every = project.namespaces.get(name, Namespace()).variables.get(EVERY)
+            if every != (job and job.interval):
+                raise Violation(f"a deployment stores everything or nothing: {name} is {job}, but its variable {every}")
 
     def _disable(self, name: str) -> None:
         async def disable(service: Service) -> Answer:
@@ -81,6 +113,7 @@ class Schedulers:
         cluster = self._cluster
         if not (cluster.chaos.schedules and cluster.chaos.users):
             return
+        self._check_whole()
         until = cluster.agenda.now + PEACE_MS
         while cluster.agenda.now < until and self._behind():
             cluster.run(cluster.agenda.now + 1000)

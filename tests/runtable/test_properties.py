@@ -14,6 +14,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, MultipleResults, RuleBasedStateMachine, initialize, invariant, multiple, rule
+from msgspec.structs import replace
 
 from agent.runtable import codec
 from agent.runtable import commands as c
@@ -22,13 +23,14 @@ from agent.runtable.assignment.placement import may_run
 from agent.runtable.assignment.planner import plan
 from agent.runtable.assignment.pools import PoolCapacity
 from agent.runtable.assignment.suspects import is_delayed
+from agent.runtable.handlers import deployments
 from agent.runtable.handlers.ledgers import version_of
 from agent.runtable.rows.access_rows import Issuer
 from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.audit import BY_WATCHER, By
 from agent.runtable.rows.catalog_rows import Job, Secret
 from agent.runtable.rows.code_rows import CodeChange
-from agent.runtable.rows.file_rows import Manifests
+from agent.runtable.rows.deployment_rows import Deployed
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.messages import Message, MessageCode
@@ -59,6 +61,7 @@ from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_gates import explain_gates
 from agent.runtable.views.explain_replay import explain_replay
+from agent.util.stamps import Stamp
 from tests.framework.effort import examples
 from tests.runtable.announcing import announcement
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, sensor, task
@@ -219,6 +222,22 @@ class RunTableMachine(RuleBasedStateMachine):
             file=file if is_event else "",
             by=by if is_event else "me",
         ).run_id
+
+    @rule(schedules=st.sampled_from([None, False, True, True]), is_outdated=st.booleans())
+    def deploy(self, schedules: bool | None, is_outdated: bool) -> None:
+        """A deployment that another one has overtaken changes nothing."""
+        rows, now_ms = self.driver.table.rows, self.driver.now_ms
+        self.count += 1
+        settings = c.PutProject(now_ms, "p", variables={"v": str(self.count)})
+        record = Deployed(Stamp(0, "me", 0), ("",), "undo")
+        seen = b"" if is_outdated else deployments.settings_hash(rows, "p")
+        command = c.Deploy(now_ms, "p", seen, b"", settings, record=record, schedules=schedules)
+        is_stored = self.driver.say(replace(command, jobs_seen=deployments.jobs_hash(command, {}.get))).ok
+        assert is_stored == (rows.projects["p"].variables == settings.variables)
+        assert not (is_stored and is_outdated)
+        if is_stored and schedules is False:  # the other rules expect notifications and enabled jobs
+            command = c.Deploy(now_ms, "p", deployments.settings_hash(rows, "p"), b"", schedules=True)
+            assert self.driver.say(replace(command, jobs_seen=deployments.jobs_hash(command, {}.get))).ok
 
     @rule(request=st.sampled_from(["k1", "k2"]), hours=st.integers(0, 3))
     def renew_a_request(self, request: str, hours: int) -> None:

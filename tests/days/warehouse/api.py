@@ -75,8 +75,9 @@ class Api:
         digest = job_digest(JobFile(file["path"], file["yaml"]), {})
         found = (await self("findUnchangedJobs", {"digests": [digest]}, namespace=namespace))["jobs"]
         self._counts["unchanged jobs"] += len(found)
-        sent = {"specs": [] if found else [file], "unchanged": {job["name"]: digest for job in found}, "move": True}
-        await self("applyJobs", sent, namespace=namespace)
+        specs = [] if found else [{**file, "namespace": namespace}]
+        unchanged = {namespace: {job["name"]: digest for job in found}}
+        await self("deploy", {"specs": specs, "unchanged": unchanged, "move": True})
 
     async def runs(self, **query: object) -> list[Any]:
         """Return runs of the project, newest first."""

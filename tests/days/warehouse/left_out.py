@@ -68,6 +68,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
 }
 ROUTES: Final = {
     "applyPlugins": _PLUGINS,
+    "applyJobs": "it calls the use case of deploy",
     "stageDeployment": "it only stores files, which `deploy` applies",
     "putSecret": "secrets change the values of a task, and not whether or when it runs",
     "putNamespace": "it proposes the command of putProject",

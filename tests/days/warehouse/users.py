@@ -34,6 +34,7 @@ class Users:
         self._has_steps = seed % 4 == 2  # then every second job has them
         self._backfills = random.Random(f"{seed} backfills")  # apart, so that a seed keeps its other choices
         self._revisions, self._revised = random.Random(f"{seed} revisions"), 0.15 if revisions else 0
+        self._rollbacks = random.Random(f"{seed} rollbacks")
         self.repeated: list[Any] = []
         self._weights = [
             weight * random.Random(f"{seed} {action.__name__}").choice([0, 1, 1, 3])
@@ -153,16 +154,25 @@ class Users:
             await self._apply(Job(spec.table, [f"{spec.table}-a"], self._rng.choice(NAMESPACES)), spec)
 
     async def change(self) -> None:
-        """Apply another version of a job."""
+        """Apply another version of a job, and sometimes roll that back."""
         job = self._job()
-        await self._apply(job, self._author.changed(job.spec))
+        before = job.spec
+        await self._apply(job, replace(self._author.changed(before), version=self._next_version(job)))
+        if self._rollbacks.random() < 0.15:
+            await asyncio.sleep(2)
+            asked = self._model.now()
+            if (back := await self._ask(job, "rollBack", {})) and back["restored"] == [job.name]:
+                self._model.applied(job, before, asked)
+
+    def _next_version(self, job: Job) -> int:
+        return 1 + max(version for table, version in self._model.specs if table == job.table)
 
     async def _revise(self) -> None:
         """Perhaps declare the past ticks of a job wrong."""
         if self._revisions.random() < self._revised:
             await asyncio.sleep(2)  # the checks of the action before see the job as it was
             job = self._revisions.choice([job for job in self._model.jobs.values() if self._is_applied(job)])
-            spec = replace(job.spec, version=job.spec.version + 1)
+            spec = replace(job.spec, version=self._next_version(job))
             await self._apply(job, self._author.revised(spec, moment(self._model.now()).date()))
             self._model.counts["revisions"] += 1
 
@@ -444,9 +454,9 @@ def _told(file: dict[str, Any]) -> dict[str, str]:
 
 
 ACTIONS: Final[dict[Callable[[Users], Awaitable[None]], tuple[int, tuple[str, ...]]]] = {
-    Users.add: (1, ("putProject", "applyJobs")),
-    Users.change: (8, ("applyJobs",)),
-    Users.move: (1, ("applyJobs",)),
+    Users.add: (1, ("putProject", "deploy")),
+    Users.change: (8, ("deploy", "rollBack")),
+    Users.move: (1, ("deploy",)),
     Users.rename: (3, ("renameJob",)),
     Users.delete: (1, ("deleteJob",)),
     Users.disable: (2, ("disableSchedules",)),

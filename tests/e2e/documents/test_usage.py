@@ -29,6 +29,7 @@ IN_AN_EMPTY_FOLDER = [
     "docs/notifications.md",
     "docs/testing.md",
     "docs/failed.md",
+    "docs/deployments.md",
     "docs/gaps.md",
     "docs/from-other-tools.md",
     "docs/partitions.md",
