@@ -8,6 +8,8 @@ SUMMARIES: Final[dict[str, dict[str, str]]] = {
     "job": {
         "apply": "Deploy the project's jobs to the cluster",
         "plan": "Preview a deployment",
+        "deployments": "List who deployed which commit",
+        "rollback": "Undo a deployment",
         "run": "Run a job on demand, alone or in a pipeline",
         "validate": "Check the project's files, without a cluster",
         "list": "List the applied jobs",

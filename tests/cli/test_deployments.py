@@ -37,7 +37,9 @@ def write(folder: Path, variables: dict[str, str] | None = None, project: str = 
     for name, keys in jobs.items():
         (folder / "jobs" / name).mkdir(parents=True, exist_ok=True)
         work = {} if "task" in keys else {"run": f"echo {folder.parent.name}"}
-        (folder / "jobs" / name / "job.yaml").write_text(json.dumps({"name": name, "owner": "me", **work, **keys}))
+        (folder / "jobs" / name / "job.yaml").write_text(
+            json.dumps({"version": 3, "name": name, "owner": "me", **work, **keys})
+        )
 
 
 def ok(ask: Prime, *words: str) -> Any:
@@ -68,7 +70,7 @@ def test_a_rejected_apply_stores_nothing(ask, folder, monkeypatch, jobs_per_requ
     assert deploy(ask) == 1
     (folder / "plugins").mkdir()
     (folder / "plugins/say.yaml").write_text(PLUGIN)
-    write(folder, {"table": "new"}, added={}, load={"pool": "unknown"})
+    write(folder, {"table": "new"}, added={}, load={"task": {"name": "only_an_agent_knows_it_is_missing"}})
     assert ask("job", "apply", "--prune", "--yes").code == REFUSED
     assert (ok(ask, "project", "show")["variables"], set(states(ask))) == ({"table": "old"}, {"load", "gone"})
     assert "say" not in {plugin["name"] for plugin in ok(ask, "plugin", "list")["plugins"]}
@@ -129,7 +131,7 @@ def test_enable_all_resumes_only_what_disable_all_stopped(ask, folder):
 
 
 def test_enable_all_leaves_a_disabled_partition_key_off(ask, folder):
-    write(folder, load={**LATER, "partitions": ["eu", "us"], "run": "echo {{ .partition }}"})
+    write(folder, load={**LATER, "partitions": ["eu", "us"], "run": f"echo {folder.parent.name} {{{{ .partition }}}}"})
     deploy(ask)
     ask("job", "disable", "load", "--partition", "eu", "--reason", "closed")
     ask("job", "disable", "--all", "--reason", "maintenance")
@@ -138,8 +140,15 @@ def test_enable_all_leaves_a_disabled_partition_key_off(ask, folder):
 
 
 def test_deleting_and_disabling_name_the_runs_that_they_cancel_or_leave(ask, folder):
-    nowhere = {"queue": "nowhere"}
-    write(folder, load={**LATER, **nowhere, "partitions": ["eu"], "run": "echo {{ .partition }}"})
+    write(
+        folder,
+        load={
+            **LATER,
+            "metadata": {"scheduler": {"queue": "nowhere"}},
+            "partitions": ["eu"],
+            "run": f"echo {folder.parent.name} {{{{ .partition }}}}",
+        },
+    )
     deploy(ask)
     first, second = (ok(ask, "job", "run", "load.eu")["run"]["id"] for _ in range(2))
     assert f"these runs continue: {min(first, second)}" in ask("job", "disable", "load", "--reason", "why").err
@@ -198,7 +207,7 @@ def test_a_rollback_undoes_one_deployment_and_is_harmless_to_repeat(ask, folder)
 
 def test_a_rollback_restores_files_plugins_and_the_code_version(ask, folder):
     def version(word: str) -> None:
-        write(folder, load={**LATER, "window": "1d", "task": {"name": "say"}, "files": ["/lib"]})
+        write(folder, load={**LATER, "window": "1d", "task": {"name": "say"}, "files": ["lib"]})
         for path, text in {"lib/words.txt": word, "plugins/say.yaml": plugin.replace("WORD", word)}.items():
             (folder / path).parent.mkdir(exist_ok=True)
             (folder / path).write_text(text)
@@ -236,7 +245,7 @@ def test_a_rollback_is_refused_over_a_later_change_or_across_a_revision(ask, fol
 
 def test_schedules_false_keeps_staging_quiet_until_it_is_removed(ask, folder):
     def with_keys(*keys: str) -> dict[str, dict[str, Any]]:
-        family = {**LATER, "partitions": keys, "run": "echo {{ .partition }}"}
+        family = {**LATER, "partitions": keys, "run": f"echo {folder.parent.name} {{{{ .partition }}}}"}
         return {"load": family, "past": {**LATER, "behavior": {"catch_up": True}}, "retired": LATER}
 
     staging = ("--environment", "staging")
@@ -272,8 +281,8 @@ def test_a_job_is_named_with_its_project_and_keeps_its_runs_after_a_rename(ask, 
     runs.append(ok(outside, "job", "run", f"{project}/new", "--wait")["run"]["id"])
     listed = ok(outside, "run", "list", f"{project}/new", "--since", "yesterday 18:00")["runs"]
     assert [run["id"] for run in listed] == runs[::-1]
-    page = agent.client.get(["runs"], project=project, job="new", limit=2)
-    rest = agent.client.get(["runs"], project=project, job="new", limit=2, cursor=page["next_cursor"])
+    page = agent.client().get(["runs"], project=project, job="new", limit=2)
+    rest = agent.client().get(["runs"], project=project, job="new", limit=2, cursor=page["next_cursor"])
     assert [run["id"] for run in (*page["runs"], *rest["runs"])] == runs[::-1]
     diff = outside("job", "code", f"{project}/new", "--diff", "1")
     assert (diff.code, "has no code versions" in diff.err) == (REFUSED, True)

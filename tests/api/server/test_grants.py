@@ -89,7 +89,7 @@ async def test_p8_a_move_does_not_take_a_job_that_was_applied_after_its_checks(
         propose = agent.replica.propose
 
         async def overtaken(command: Any) -> Any:
-            if getattr(command, "move", False):
+            if command.jobs.move:
                 await world.apply("ads", marked())
             return await propose(command)
 

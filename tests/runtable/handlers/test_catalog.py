@@ -68,7 +68,7 @@ def test_jobs_are_put_all_or_none_and_make_their_namespace(driver: Driver) -> No
 def test_a_full_table_takes_no_jobs_p12(driver: Driver) -> None:
     driver.say(c.SetLimits(START_MS, Limits(bytes_max=1)))
     assert driver.say(c.PutJobs(START_MS, "p", {"j": JOB})).code == "table_full"
-    assert driver.table.rows.jobs["p"] == {}
+    assert not driver.table.rows.jobs
 
 
 def test_plugins_and_secrets_belong_to_a_project(driver: Driver) -> None:

@@ -190,6 +190,6 @@ def test_schedules_false_disables_jobs_at_each_apply_and_later_enables_only_thos
 @pytest.mark.parametrize("schedules", [False, True])
 def test_schedules_false_silences_notifications(driver: Scheduling, schedules: bool) -> None:
     deploy(driver, settings=SETTINGS, schedules=schedules)
-    driver.submit(wants=(NotificationRule(EventKind.FAILURE, "slack", 0),))
+    driver.submit(wants=(NotificationRule(EventKind.FAILURE, "hook", "failure"),))
     driver.go("bq2bq", Reason.EXIT_CODE)
     assert bool(driver.table.rows.events) == schedules
