@@ -14,6 +14,7 @@ from agent.jobspec import limits
 from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
+from agent.service.auth.caller import ANONYMOUS
 from agent.service.context import RunRequest
 from agent.service.jobs.changes import Changes
 from agent.service.run_diff import ChangeView
@@ -266,8 +267,10 @@ async def test_p9_applying_a_job_again_mends_its_damaged_blobs(tmp_path: Path) -
     async with prime(tmp_path) as agent:
         one = replace(file(), assets={"query.sql": b"select 1"})
         await agent.service.applier.put_jobs("p", "n", [one])
+        (deployed,) = agent.service.rollbacks.deployments("p", ANONYMOUS.rights)
         for digest, data in stored(tmp_path / "blobs").items():
-            damage(tmp_path / "blobs", digest, b"?" * len(data))
+            if digest != deployed.undo:  # it is no part of the job
+                damage(tmp_path / "blobs", digest, b"?" * len(data))
         await agent.service.applier.put_jobs("p", "n", [one])
         assert (await agent.ended((await agent.submit())["id"]))["state"] == "success"
         assert all(name_of(data) == digest for digest, data in stored(tmp_path / "blobs").items())

@@ -191,13 +191,13 @@ async def unchanged_jobs(
 
     def search() -> list[UnchangedJobView]:
         wanted = set(digests)
-        sound = set[str]()
+        sound = {""}  # the source of a job that has none
         found = []
         for name, job in jobs.items():
             verdict = _verdict(job, surroundings) if job.namespace == namespace else None
             if verdict is None or verdict.digest not in wanted:
                 continue
-            if (stored := _read(context.blobs, job.spec, sound)) is not None:
+            if (stored := _read(context.blobs, job, sound)) is not None:
                 upstreams = [upstream for owner, upstream in awaited_jobs(job) if owner == project]
                 lacks_retry = bool(job.interval) and stored.project_retry
                 found.append(UnchangedJobView(verdict.digest, name, upstreams, lacks_retry, verdict.lacks_inputs))
@@ -206,11 +206,11 @@ async def unchanged_jobs(
     return await asyncio.to_thread(search)
 
 
-def _read(blobs: BlobStore, spec: str, sound: set[str]) -> _Stored | None:
+def _read(blobs: BlobStore, job: Job, sound: set[str]) -> _Stored | None:
     """Return a stored job, None unless all its blobs can be read. sound: the blobs that were read before."""
     try:
-        stored = _stored.decode(blobs.get(spec))
-        for digest in {*stored.assets.values(), *stored.files.values()} - sound:
+        stored = _stored.decode(blobs.get(job.spec))
+        for digest in {*stored.assets.values(), *stored.files.values(), job.source} - sound:
             blobs.get(digest)
             sound.add(digest)
     except BlobError:

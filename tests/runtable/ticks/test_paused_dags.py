@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.runtable import commands as c
+from agent.runtable.handlers import catalog
 from agent.runtable.handlers.external_runs import DATINGS_MAX
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
@@ -118,8 +119,16 @@ def test_a_pause_follows_a_rename_and_a_deletion_starts_no_run(driver: Schedulin
     assert driver.say(c.RenameJob(driver.now_ms, "p", "d", "e", row, JobResources(), terms)).ok
     assert (reason(driver, "d"), reason(driver, "e"), driver.run().behind) == (None, OffReason.OPERATOR, True)
     assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "e")).ok
+    assert driver.run().cancelled_by is not None
+    assert not driver.table.rows.runs
+
+
+def test_a_run_that_an_earlier_release_left_behind_a_deleted_dag_waits_for_its_job(driver: Scheduling) -> None:
+    driver.put_dag(disabled=True)
+    request(driver)
+    catalog.delete_job(driver.table, c.DeleteJob(driver.now_ms, "p", "n", "d"))  # without ending its runs
     assert "deleted" in driver.why()
-    driver.put_dag("e", dag=False)
+    driver.put_dag(dag=False)
     assert driver.run().begun
 
 

@@ -10,6 +10,7 @@ import pytest
 from agent.errors import Refusal
 from agent.service.auth.caller import Caller
 from agent.service.context import JobFile
+from agent.service.jobs.changes import Settings
 from agent.service.jobs.job_plans import PlannedJobView, PlannedValueView
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.framework.blobs import lose, stored
@@ -63,7 +64,10 @@ async def test_schedules_that_begin_change_or_end_are_told_with_their_next_ticks
         assert ticks(await plan(agent, file())) is None
         before, after = ticks(await plan(agent, file(DAILY))) or ()
         assert (before, after is not None) == (None, True)
-        assert ticks(await plan(agent, file(DAILY), config={"scheduler": "external"})) == (None, None)
+        assert ticks(await plan(agent, file(DAILY), new_settings=Settings(config={"scheduler": "external"}))) == (
+            None,
+            None,
+        )
         catches_up = DAILY + "behavior: {catch_up: true}\n"
         assert ticks(await plan(agent, file(catches_up))) == (None, "2024-01-02")
         assert ticks(await plan(agent, file(DAILY + "params: {day: {}}\n"))) == (None, None), "no run can be made"

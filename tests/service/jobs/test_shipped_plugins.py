@@ -54,7 +54,8 @@ async def test_a_majority_has_all_blobs_of_a_job_and_of_a_run_before_they_are_ac
             "job.yaml", f"{TASK}files: [lib]", {"main.py": b"2"}, (), (), {"lib": name_of(archive)}, archives
         )
         await service.applier.put_jobs("p", "n", [file])
-        assert held == {service.catalog.job("p", "hello").spec, name_of(b"2"), *archives}
+        job, (deployed,) = service.catalog.job("p", "hello"), service.rollbacks.deployments("p", ANONYMOUS.rights)
+        assert held == {job.spec, job.source, deployed.undo, name_of(b"2"), *archives}
         held.clear()
         await service.runs.submit("p", "hello", RunRequest(), ANONYMOUS)
         assert held > {name_of(b"2"), *archives, *(shipped()["python"].sources or ())}
