@@ -162,7 +162,7 @@ class Applier:
 
     def _settings(self, folder: Folder) -> list[str]:
         """Apply the project file and the presets if they have changed. Return what to call that."""
-        settings = {**project_body(folder), "environment": folder.environment}
+        settings = {**project_body(folder), "environment": folder.environment, "schedules": folder.has_schedules}
         if settings == self._applied.settings:
             return []
         try:

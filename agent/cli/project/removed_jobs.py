@@ -153,8 +153,7 @@ class RemovedJobs:
         yield from (one["family"] or one["job"] for one in _live_schedules(self._client, self._project))
         for job in self._jobs or ():
             trigger = job["trigger"]
-            is_triggered = trigger is not None and not trigger["continuous"] and not trigger["disabled"]
-            if is_triggered or (job["dag"] and not job["interval"] and not job["paused"]):
+            if trigger is not None and not trigger["continuous"] and not trigger["disabled"]:
                 yield job["name"]
 
     def _of_new_project(self) -> Objection | None:

@@ -198,7 +198,7 @@ def test_p2_a_watcher_follows_its_job_through_a_rename_and_goes_with_the_trigger
     assert "needs the name clock--watch" in shop("job", "rename", "ship", "clock", code=4)
 
     shop.define(ONE_JOB.replace("def ship", "def clock"))
-    assert "needs the name clock--watch" in shop("job", "apply", code=4)
+    assert "needs the name clock--watch" in shop("job", "apply", "--leave", "ship", code=4)
 
     shop("job", "rename", "ship", "deliver")
     renamed = ONE_JOB.replace("def ship", "def deliver")
@@ -208,7 +208,7 @@ def test_p2_a_watcher_follows_its_job_through_a_rename_and_goes_with_the_trigger
     shop.send("orders", "a", 1)
     shop.send("orders", "b", 2)
     until(lambda: shop.queued("orders") == 0, "both messages are acknowledged")
-    assert len(shop.runs("deliver")) == 1
+    assert [run["job"] for run in shop.runs("deliver")] == ["ship", "deliver"]
     assert shop.wait_written("ship", 2) == [[1], [2]]
 
     running = shop.watchers()["deliver"]["run"]
