@@ -251,7 +251,7 @@ class GapPlayer:
     def delete(self, event: Event) -> None:
         """Both jobs are deleted, and applied again later."""
         for name in ("report", "load"):
-            self.simulation.call("deleteJob", {}, job=name, namespace="main")
+            self.simulation.delete_job(name, "main")
         self._wait(event.hours)
         self._apply()
 

@@ -238,7 +238,7 @@ class Player:
         self._warehouse.pruned |= {job.name for job in jobs}
         self.simulation.apply(files_of(self._story, self._warehouse))
         for job in reversed(jobs):
-            self.simulation.call("deleteJob", {}, job=job.name, namespace=job.namespace)
+            self.simulation.delete_job(job.name, job.namespace)
             self.simulation.record("pruned", job.name)
 
     def event(self, action: Action) -> None:
