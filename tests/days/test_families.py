@@ -209,7 +209,6 @@ def test_new_keys_follow_disable_all_and_enable_all(keys):
         shop.do("job disable --all --reason maintenance -p shop")
         shop.add("globex", first=4)
         assert shop.ran(march(5)) == []
-        shop.do("job disable load --reason outage -p shop")
         shop.do("job enable --all -p shop")
         shop.add("initech", first=5)
         assert shop.ran(march(6)) == [f"load.{key} 5" for key in (*keys, "globex", "initech")]

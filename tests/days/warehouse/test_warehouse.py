@@ -48,7 +48,8 @@ def test_the_warehouse_agrees_with_prime_whatever_users_do() -> None:
     assert counts["tasks"] > 50 * len(SEEDS)
     often = (
         "deaths",
-        "applyJobs",
+        "deploy",
+        "rollBack",
         "unchanged jobs",
         "renameJob",
         "retryRun",
