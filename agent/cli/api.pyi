@@ -533,6 +533,7 @@ class DeployedFile(TypedDict):
     files: NotRequired[Mapping[str, str]]
     archives: NotRequired[Mapping[str, str]]
     matches: NotRequired[Sequence[str]]
+    ignored: NotRequired[Sequence[str]]
     namespace: str
 
 class DeployedView(TypedDict, closed=True):

@@ -37,6 +37,7 @@ class JobBlob(msgspec.Struct, frozen=True):
     files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     by_pattern: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     param_order: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    files_ms: int | msgspec.UnsetType = msgspec.UNSET
     deployment: Stamp | msgspec.UnsetType = msgspec.UNSET
 
     @property

@@ -56,7 +56,7 @@ _ANNOUNCEMENT: Final = _bytes_from(Announcement, "told")
 _OFF: Final = _bytes_from(Off, "cause")
 _OF_FLAT_ROWS: Final[dict[type, int]] = {
     Job: _bytes_from(Job, "family"),
-    Family: _bytes_from(Job, "source"),
+    Family: _bytes_from(Job, "keep"),
     Secret: _bytes_from(Secret, "key"),
     Schedule: _bytes_from(ScheduleTerms, "revision"),
 }

@@ -25,6 +25,7 @@ class ScheduleChecks:
 
     def look(self, table: Table, command: codec.AnyCommand | None) -> None:
         """After each entry. command: None = it was refused."""
+        command = command.jobs if isinstance(command, c.Deploy) else command
         if isinstance(command, c.PutScheduledJobs):
             for name in SCHEDULED.keys() & command.jobs.keys():
                 interval = command.schedules[name].timetable.interval

@@ -31,6 +31,7 @@ from agent.runtable.rows.audit import BY_WATCHER, By
 from agent.runtable.rows.catalog_rows import Job, Secret
 from agent.runtable.rows.code_rows import CodeChange
 from agent.runtable.rows.deployment_rows import Deployed
+from agent.runtable.rows.file_rows import Manifests
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.messages import Message, MessageCode

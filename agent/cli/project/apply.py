@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from agent.cli.common import count, listed, show_applied
 from agent.cli.families import applied_families
 from agent.cli.project.environment import refuse_other, show_unexpanded
+from agent.cli.project.older_agent import apply_in_parts, refuse_newer_files
 from agent.cli.project.project_settings import Change, applied_settings, changes_of, lines_of, note_kept, own_settings
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.client.errors import Refused, suppress_refused
-from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, digest_of, job_body, send_jobs
+from agent.project.requests import APPLY_S, JOBS_MAX, archives_of, digest_of, ignored_paths, job_body, send_jobs
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -63,11 +64,10 @@ def _deploy_changed(client: api.Client, selection: Selection, body: api.Deployme
 
 def _send(client: api.Client, project: str, jobs: Sequence[FolderJob], body: api.DeploymentBody) -> api.DeployedView:
     """Upload the jobs that do not fit into one request, and then apply everything with the last one."""
-    from agent.cli.project.older_agent import apply_in_parts
 
     def post(last: tuple[str, ...], batch: Sequence[FolderJob], rest: Mapping[str, object]) -> Any:
         url: Any = ("projects", project, "deployments", *last)
-        specs = [job_body(job) | {"namespace": job.namespace} for job in batch]
+        specs = [spec | {"namespace": job.namespace} for job, spec in zip(batch, _specs(client, batch), strict=True)]
         return send_jobs(lambda sent: client.post(url, sent, read_s=APPLY_S), {"specs": specs, **rest})
 
     *earlier, last = _batches(jobs)
@@ -84,6 +84,15 @@ def _send(client: api.Client, project: str, jobs: Sequence[FolderJob], body: api
     return apply_in_parts(client, project, batches_of(jobs), body)
 
 
+def _specs(client: api.Client, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
+    """Return jobs for a request, with the paths that Git ignores, so that the agent can refuse to drop one of them."""
+    specs = list(map(job_body, jobs))
+    refuse_newer_files(client, specs)
+    if ignored := ignored_paths(specs):
+        specs[0]["ignored"] = ignored
+    return specs
+
+
 def skipped_job_notes(selection: Selection) -> list[str]:
     """Return a note that names the stored jobs, if others were skipped as unchanged."""
     skipped = selection.unchanged
@@ -96,10 +105,10 @@ def skipped_job_notes(selection: Selection) -> list[str]:
 
 
 def plan_jobs(
-    client: api.Client, project: str, jobs: Sequence[FolderJob], settings: Mapping[str, object]
+    client: api.Client, project: str, namespace: str, jobs: Sequence[FolderJob], settings: Mapping[str, object]
 ) -> list[api.PlannedJobView]:
     """Return what an apply would change about some jobs of one namespace, in a project with these settings."""
-    url: Final = ("projects", project, "namespaces", jobs[0].namespace, "plan")
+    url: Final = ("projects", project, "namespaces", namespace, "plan")
     specs = _specs(client, jobs)
     return send_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **settings})["jobs"]
 

@@ -17,6 +17,7 @@ from agent.cli.project.dev_renames import renames
 from agent.cli.project.job_selection import Selection, import_with
 from agent.cli.terminal import formatting
 from agent.client.errors import Refused, suppress_refused
+from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
 from agent.project.checks.between.names import duplicate_names

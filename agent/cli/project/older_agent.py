@@ -1,14 +1,15 @@
-"""Applying through a 0.30.0 agent during a rolling upgrade. It has no deployments, and ignores some keywords."""
+"""Applying through a 0.30.0 agent during a rolling upgrade. It has no deployments, and misreads some jobs."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from agent.cli.common import REFUSED, fail
-from agent.client.errors import suppress_refused
-from agent.project.requests import APPLY_S, job_body, send_jobs
+from agent.cli.common import REFUSED, fail, listed
+from agent.client.errors import Refused, suppress_refused
+from agent.project.requests import APPLY_S, FILES, job_body, send_jobs
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -67,3 +68,23 @@ def apply_in_parts(
             deleted[name] = client.delete(("projects", project, "namespaces", namespace, "jobs", name))["notes"]
     lists = {key: [one for some in responses for one in some.get(key, ())] for key in _JOINED}
     return cast("api.DeployedView", {**lists, "deleted": deleted, "deployment": None})
+
+
+def refuse_newer_files(client: api.Client, specs: Sequence[dict[str, Any]]) -> None:
+    """Raise Refused if the agent is older than this release, and cannot take the files of these `job_body` results."""
+    reason = next((reason for spec in specs if FILES in spec for reason in _newer_files(spec)), "")
+    if reason and client.has_older_agent():
+        text = f"this agent is older than 0.31.0, and {reason}, or finish the upgrade first"
+        raise Refused(HTTPStatus.CONFLICT, "feature_level", text)
+
+
+def _newer_files(spec: dict[str, Any]) -> Iterator[str]:
+    from agent.jobspec.file_entries import IMPLIED_PROJECT
+
+    for entry, archive in spec[FILES].items():
+        if entry == IMPLIED_PROJECT:
+            yield f"{spec['path']} needs the project's files; list them in `files`"
+        if archive.ignored:
+            yield f"cannot check whether a job would lose {listed(archive.ignored)}; list them in .primeignore"
+        if folders := sorted(archive.listing.empty_folders):
+            yield f"cannot receive the empty folder {folders[0]}; list it in .primeignore"

@@ -189,8 +189,8 @@ def _planned(client: api.Client, selection: Selection, more: api.WarningPlanBody
     settings = own_settings(folder, selection.own) | without(more, "skipped")
     found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
-        for _namespace, batch in batches_of(jobs):
-            found += plan_jobs(client, project, batch, settings)
+        for namespace, batch in batches_of(jobs):
+            found += plan_jobs(client, project, namespace, batch, settings)
             progress.done += len(batch)
     return found
 

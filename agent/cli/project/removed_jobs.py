@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import cached_property
+from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob
 
 _PAGE_MAX: Final = 1000  # schedules in one response
-_CODE_KEYS: Final = ("schedule", "task", "steps", "env", "params")
 
 leave_option: Final = click.option(
     "--leave",
@@ -160,41 +159,31 @@ class RemovedJobs:
         """Object to a new project that is another one under a new name."""
         specs = ((job, job.file.parsed.job) for job in self._selection.jobs)
         ours = {spec.name: job for job, spec in specs if spec is not None and spec.schedule.text}
-        live = _live_schedules(self._client, None) if ours else ()
-        for project, name in dict.fromkeys((one["project"], one["family"] or one["job"]) for one in live):
-            if name in ours and not self._is_left(project, name) and self._is_same(project, ours[name], name):
+        suspects: dict[tuple[str, str], dict[str, FolderJob]] = {}
+        for one in _live_schedules(self._client, None) if ours else ():
+            name = one["family"] or one["job"]
+            if name in ours and not self._is_left(one["project"], name):
+                suspects.setdefault((one["project"], one["namespace"]), {})[name] = ours[name]
+        for (project, namespace), jobs in suspects.items():
+            if same := list(self._same_jobs(project, namespace, list(jobs.values()))):
                 return Objection(
-                    f"the new project {self._project} would run {name} a second time, because project {project} "
-                    "has the same job",
+                    f"the new project {self._project} would run {listed(same)} a second time, beside project {project}",
                     f"keep the project's name, run `prime job disable --all -p {project} --reason TEXT`, "
                     f"or use --leave '{project}/*' to run both",
                 )
         return None
 
-    def _is_same(self, project: str, job: FolderJob, name: str) -> bool:
-        """Return whether another project's job has the same schedule and code, including the variables in it."""
-        import msgspec
+    def _same_jobs(self, project: str, namespace: str, jobs: Sequence[FolderJob]) -> Iterator[str]:
+        """Yield the jobs that would keep their schedule and code if they were applied to another project instead."""
+        from agent.cli.project.apply import batches_of, plan_jobs
+        from agent.project.requests import project_body
 
-        from agent.project.requests import archives_of, project_body
-        from agent.store.blobs import name_of
-
-        theirs = self._client.get(("projects", project, "jobs", name))
-        spec = json.loads(msgspec.json.encode(job.file.parsed.job))
-        code = [spec.get(key) for key in _CODE_KEYS]
-        assets = {path: name_of(data) for path, data in job.file.assets.items()}
-        files = {entry: archive.digest for entry, archive in archives_of(job).items()}
-        if code != [theirs["spec"].get(key) for key in _CODE_KEYS] or files != theirs["files"]:
-            return False
-        own = _variables(project_body(self._folder), job.namespace)
-        other = _variables(self._client.get(("projects", project)), theirs["job"]["namespace"])
-        text = b" ".join((json.dumps(code).encode(), *job.file.assets.values())).lower()
-        reads_other = any(key.lower().encode() in text for key, _value in own.items() ^ other.items())
-        return assets.items() <= theirs["assets"].items() and not reads_other
-
-
-def _variables(settings: Mapping[str, Any], namespace: str) -> dict[str, str]:
-    own = settings["namespaces"].get(namespace, {})
-    return {**settings["config"], **own.get("config", {}), **settings["variables"], **own.get("variables", {})}
+        settings = project_body(self._folder)
+        for own, batch in batches_of(jobs):
+            moved = {**settings, "namespaces": {namespace: settings["namespaces"][own]}}
+            with suppress_refused(HTTPStatus.UNPROCESSABLE_ENTITY):  # the apply reports their errors
+                plans = plan_jobs(self._client, project, namespace, batch, moved)
+                yield from (plan["name"] for plan in plans if plan["keeps_code"] and plan["next_tick"] is None)
 
 
 def _live_schedules(client: api.Client, project: str | None) -> Iterator[api.ScheduleView]:

@@ -67,7 +67,7 @@ def note_difference(client: api.Client, project: str, name: str) -> None:
     job = with_implied_keys(folder, job)
     file = folder.shown(job.file.path)
     try:
-        [plan] = plan_jobs(client, project, [replace(job, folder=None)], {})  # runs no dbt
+        [plan] = plan_jobs(client, project, job.namespace, [replace(job, folder=None)], {})  # runs no dbt
     except Refused as error:
         if error.problems:
             formatting.note(f"note: ignoring {file} because it has errors; see `prime job validate`")

@@ -93,6 +93,7 @@ class Job(FrozenRow, frozen=True):
         dependencies: those of its spec, to find circles whenever jobs are applied (`dependencies.py`).
         verdict: the result of its checks, which only the service reads (`unchanged_jobs.py`); empty = there is none.
         family, partition: of a member, its family's name and its key. It shares `spec` with the family.
+        keep: that of its spec, to find the other jobs that save a path.
         source: hash of the blob with its files, for a rollback; "" = they are unknown.
         deployment: the one that stored this version; None = it was not recorded.
         former_names: each with the time until which it had it, for lists of runs. Even a job without ticks has them.
@@ -109,6 +110,7 @@ class Job(FrozenRow, frozen=True):
     verdict: bytes = b""
     family: str = ""
     partition: str = ""
+    keep: tuple[str, ...] = ()
     source: str = ""
     deployment: Stamp | None = None
     former_names: tuple[tuple[str, int], ...] = ()

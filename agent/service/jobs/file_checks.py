@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -61,11 +61,10 @@ async def dropped_files(
 
 
 async def refuse_dropped_files(
-    archives: FileArchives, files: Sequence[JobFile], blobs: Sequence[JobBlob], applied: Mapping[str, JobBlob]
+    archives: FileArchives, ignored: Collection[str], blobs: Iterable[JobBlob], applied: Mapping[str, JobBlob]
 ) -> None:
     """Raise Refusal("spec_invalid") with the `dropped_files` of a request's jobs. applied: by name."""
     comparison = Comparison(archives)
-    ignored = {path for file in files for path in file.ignored}
     problems = []
     for blob in blobs:
         problems += await dropped_files(comparison, ignored, blob, applied.get(blob.job.name))

@@ -36,7 +36,7 @@ from agent.service.jobs.code.changes import variables_in
 from agent.service.jobs.dag_datings import ending_datings
 from agent.service.jobs.deletions import Deletion, prepare_deletion
 from agent.service.jobs.environments import environment_of
-from agent.service.jobs.file_checks import keep_unchanged
+from agent.service.jobs.file_checks import keep_unchanged, refuse_dropped_files
 from agent.service.jobs.job_checker import CheckedJobs, JobChecker
 from agent.service.jobs.job_commands import JobRows, Seen, job_row, put_command, store_jobs
 from agent.service.jobs.job_validation import scope_of
@@ -279,6 +279,11 @@ class Apply:
         if twice := sorted(name for digests in changes.unchanged.values() for name in digests.keys() & checked.blobs):
             raise Refusal("invalid", f"unchanged: job {twice[0]!r} is also in `specs`; list it only once", 422)
         refuse_foreign_names(self._table, project, checked.blobs, self._caller.rights, Role.USER)
+        if checked.ignored:
+            applied = await planning.blobs_by_name(
+                project, [name for name, blob in checked.blobs.items() if blob.files]
+            )
+            await refuse_dropped_files(planning.archives, checked.ignored, checked.blobs.values(), applied)
         if changes.dry_run:
             return checked
         await self._applier.old_defaults.refuse_changes(project, () if changes.accept_defaults else checked.blobs)
@@ -306,7 +311,7 @@ class Apply:
         context, catalog, project, caller = self._context, self._catalog, self._project, self._caller
         settings = planning.settings(project)
         applied = await catalog.blobs_by_name(project, [name for name, blob in checked.blobs.items() if blob.files])
-        blobs, file_notes = await keep_unchanged(catalog.archives, [*checked.blobs.values()], applied)
+        blobs, file_notes = await keep_unchanged(catalog.archives, [*checked.blobs.values()], applied, context.now_ms())
         checked.blobs.update((blob.job.name, blob) for blob in blobs)
         rows = await self._store_specs(checked)
         specs = [blob.job for blob in blobs]

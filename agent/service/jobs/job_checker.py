@@ -83,6 +83,7 @@ class CheckedJobs:
     Attributes:
         resources: what they read and write. A job without any has no entry.
         verdicts: the `Job.verdict` of each.
+        ignored: the `JobFile.ignored` of all.
     """
 
     blobs: dict[str, JobBlob] = field(default_factory=dict)
@@ -91,6 +92,7 @@ class CheckedJobs:
     resources: dict[str, JobResources] = field(default_factory=dict)
     verdicts: dict[str, bytes] = field(default_factory=dict)
     sources: dict[str, Source] = field(default_factory=dict)
+    ignored: set[str] = field(default_factory=set)
 
 
 class JobChecker:
@@ -188,6 +190,7 @@ class JobChecker:
             name = blob.job.name
             into.blobs[name] = blob
             into.namespaces[name] = namespace
+            into.ignored.update(file.ignored)
             into.sources[name] = source_of(file, blob.assets)
             into.verdicts[name] = verdict_of(file, blob.job, surroundings, result.problems) if surroundings else b""
             if result.resources != JobResources():

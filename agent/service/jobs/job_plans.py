@@ -197,8 +197,7 @@ class JobPlans:
         jobs: list[JobSpec] = []
         ignored = {path for file in files for path in file.ignored}
         parse = parser_of(self._catalog.table, project, files, caller)
-        checker = JobChecker(self._context, planning)
-        check = checker.file_check(project, namespace, files, received, parse)
+        check = JobChecker(self._context, planning).file_check(project, namespace, files, received, parse)
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
             blobs, previews = await self._context.renderer.in_thread(project, _read, namespace, batch, check)

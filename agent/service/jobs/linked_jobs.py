@@ -76,7 +76,7 @@ class LinkedJobs:
         if any(blob.job.keep for blob in blobs):
             related |= {(project, name) for name, row in self._table.rows.jobs.get(project, {}).items() if row.keep}
         await self._load([*checked, *sorted(related)], lambda key: filter(None, [self._jobs[key].followed]))
-        pools = self._table.rows.projects.get(project, Project()).pools
+        pools = self._catalog.settings(project).pools
         return JobSet(project, checked, self._jobs, moment(self._table.rows.time_ms), pools)
 
     async def warnings(self, blobs: Mapping[str, JobBlob], now: datetime) -> list[Problem]:

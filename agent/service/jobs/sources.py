@@ -31,6 +31,7 @@ class Source(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     executable: list[str] = []
     files: dict[str, str] = {}
     matches: list[str] = []
+    ignored: list[str] = []  # only while it is staged
 
 
 class _Receipt(msgspec.Struct, frozen=True):
@@ -71,7 +72,14 @@ async def load_sources(context: Context, digests: Sequence[str]) -> AsyncIterato
 def _file(context: Context, source: Source) -> JobFile:
     assets = {path: context.blobs.get(digest) for path, digest in source.assets.items()}
     return JobFile(
-        source.path, source.text, assets, source.parents, source.executable, source.files, matches=source.matches
+        source.path,
+        source.text,
+        assets,
+        source.parents,
+        source.executable,
+        source.files,
+        matches=source.matches,
+        ignored=source.ignored,
     )
 
 
@@ -85,8 +93,13 @@ async def stage(
     every = [file for some in files.values() for file in some]
     listings = await archives.receive(project, every, caller, store=True)
 
+    def hashes(file: JobFile) -> dict[str, str]:
+        return {path: name_of(data) for path, data in file.assets.items()}
+
     def encode(some: Sequence[JobFile]) -> list[bytes]:
-        return [encoded(source_of(file, {path: name_of(data) for path, data in file.assets.items()})) for file in some]
+        return [
+            encoded(msgspec.structs.replace(source_of(file, hashes(file)), ignored=[*file.ignored])) for file in some
+        ]
 
     await context.store([data for file in every for data in file.assets.values()], also=listings)
     sources = {name: await context.store(await asyncio.to_thread(encode, some)) for name, some in files.items()}

@@ -101,8 +101,8 @@ class Undo(msgspec.Struct):
 
 
 def content_of(namespace: str, blob: JobBlob) -> str:
-    """Return the hash of a job without its place in the project's files."""
-    unplaced = replace(blob, path="", positions={}, deployment=msgspec.UNSET)
+    """Return the hash of a job without its place in the project's files, or the time of its upload."""
+    unplaced = replace(blob, path="", positions={}, files_ms=msgspec.UNSET, deployment=msgspec.UNSET)
     return text_digest(msgspec.json.encode((namespace, unplaced), order="deterministic").decode())
 
 
