@@ -191,7 +191,7 @@ async def unchanged_jobs(
 
     def search() -> list[UnchangedJobView]:
         wanted = set(digests)
-        sound = {""}  # the source of a job that has none
+        sound = set[str]()
         found = []
         for name, job in jobs.items():
             verdict = _verdict(job, surroundings) if job.namespace == namespace else None
@@ -207,15 +207,15 @@ async def unchanged_jobs(
 
 
 def _read(blobs: BlobStore, job: Job, sound: set[str]) -> _Stored | None:
-    """Return a stored job, None unless all its blobs can be read. sound: the blobs that were read before."""
+    """Return a stored job, None unless its blobs can be read and its source exists. sound: the blobs that were read before."""
     try:
         stored = _stored.decode(blobs.get(job.spec))
-        for digest in {*stored.assets.values(), *stored.files.values(), job.source} - sound:
+        for digest in {*stored.assets.values(), *stored.files.values()} - sound:
             blobs.get(digest)
             sound.add(digest)
     except BlobError:
         return None
-    return stored
+    return stored if not job.source or blobs.has(job.source) else None
 
 
 async def kept_warnings(
