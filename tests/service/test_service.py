@@ -14,7 +14,9 @@ from agent.jobspec import limits
 from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
+from agent.service.auth.caller import ANONYMOUS
 from agent.service.context import RunRequest
+from agent.service.jobs.changes import Changes
 from agent.service.run_diff import ChangeView
 from agent.service.schedules.terms import limits_of
 from agent.store.blobs import name_of
@@ -265,8 +267,10 @@ async def test_p9_applying_a_job_again_mends_its_damaged_blobs(tmp_path: Path) -
     async with prime(tmp_path) as agent:
         one = replace(file(), assets={"query.sql": b"select 1"})
         await agent.service.applier.put_jobs("p", "n", [one])
+        (deployed,) = agent.service.rollbacks.deployments("p", ANONYMOUS.rights)
         for digest, data in stored(tmp_path / "blobs").items():
-            damage(tmp_path / "blobs", digest, b"?" * len(data))
+            if digest != deployed.undo:  # it is no part of the job
+                damage(tmp_path / "blobs", digest, b"?" * len(data))
         await agent.service.applier.put_jobs("p", "n", [one])
         assert (await agent.ended((await agent.submit())["id"]))["state"] == "success"
         assert all(name_of(data) == digest for digest, data in stored(tmp_path / "blobs").items())
@@ -322,7 +326,7 @@ async def test_one_note_tells_of_all_disabled_schedules(tmp_path: Path) -> None:
 async def test_of_two_plugins_of_one_name_none_is_taken(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         text = "name: mine\ndescription: x\nplugintype: task\nimage: none\n"
-        no = await refused(agent.service.catalog.put_plugins("p", [("a.yaml", text), ("b.yaml", text)]))
+        no = await refused(agent.service.applier.deploy("p", Changes(plugins=[("a.yaml", text), ("b.yaml", text)])))
         assert (no.code, no.status) == ("spec_invalid", 422)
         assert "mine" in no.message
         assert "p" not in agent.service.catalog.projects()

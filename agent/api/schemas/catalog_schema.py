@@ -16,6 +16,7 @@ from agent.api.schemas.schema import (
     ProblemView,
     Request,
     SpecFile,
+    StampView,
     View,
 )
 from agent.service.jobs.job_plans import PlannedJobView
@@ -54,14 +55,41 @@ class UnchangedBody(Request, frozen=True):
     plugins: Annotated[list[str], msgspec.Meta(max_length=1000)] = []
 
 
-class PlanBody(Request, frozen=True):
-    """Jobs to compare with the applied ones. The other fields are the project's settings, if they change as well."""
+class NamespaceBody(Request, frozen=True):
+    """A namespace. Its values override the project's."""
 
-    specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
+    config: Config = {}
+    variables: Config = {}
+
+
+class PresetBody(Request, frozen=True, omit_defaults=True):
+    """A window that jobs can refer to by name."""
+
+    size: str = ""
+    shift_by: str = ""
+    truncate_to: str = ""
+    location: str = ""
+    offset: str = ""
+
+
+PluginFiles = Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
+
+
+class SettingsBody(Request, frozen=True, kw_only=True):
+    """The settings of a project. Omitted ones stay unchanged."""
+
     config: Config | None = None
     variables: Config | None = None
     presets: dict[str, PresetBody] | None = None
     namespaces: dict[str, NamespaceBody] | None = None
+    schedules: bool | None = None
+
+
+class PlanBody(SettingsBody, frozen=True):
+    """Jobs to compare with the applied ones. The other fields are the settings and plugins of the same apply."""
+
+    specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
+    plugins: PluginFiles = []
 
 
 class DependencyPlanBody(Request, frozen=True):
@@ -75,19 +103,20 @@ class DependencyPlanBody(Request, frozen=True):
     deleted: list[str] = []
 
 
-class WarningPlanBody(Request, frozen=True):
+class WarningPlanBody(SettingsBody, frozen=True):
     """Jobs to check together, from any number of plan or apply requests.
 
     - `previews`: the `preview` of each planned job.
-    - `config`, `presets`: the project's planned settings; null keeps the applied ones.
+    - `config`, `variables`, `presets`, `namespaces`, `plugins`: the planned ones; null keeps the applied ones.
+    - `skipped`: as in `deploy`.
     - `applied`: the names of jobs that were just applied.
     - `unchanged`: the names of jobs that `findUnchangedJobs` returned.
     - `downstream_of`: ignored. The 0.30.0 CLI sends it.
     """
 
     previews: list[bytes] = []
-    config: Config | None = None
-    presets: dict[str, PresetBody] | None = None
+    plugins: PluginFiles = []
+    skipped: dict[str, str] = {}
     applied: list[str] = []
     unchanged: list[str] = []
     downstream_of: list[str] = []
@@ -96,14 +125,7 @@ class WarningPlanBody(Request, frozen=True):
 class PluginsBody(Request, frozen=True):
     """Plugins to apply, all or none."""
 
-    plugins: Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
-
-
-class NamespaceBody(Request, frozen=True):
-    """A namespace. Its values override the project's."""
-
-    config: Config = {}
-    variables: Config = {}
+    plugins: PluginFiles
 
 
 class NamespaceSettingsBody(NamespaceBody, frozen=True):
@@ -112,28 +134,15 @@ class NamespaceSettingsBody(NamespaceBody, frozen=True):
     environment: str = ""
 
 
-class PresetBody(Request, frozen=True, omit_defaults=True):
-    """A window that jobs can refer to by name."""
-
-    size: str = ""
-    shift_by: str = ""
-    truncate_to: str = ""
-    location: str = ""
-    offset: str = ""
-
-
-class ProjectBody(Request, frozen=True):
+class ProjectBody(SettingsBody, frozen=True):
     """Changes of a project. Omitted settings stay unchanged.
 
     - `environment`: the one that the settings are for. A project without one takes it.
+    - `schedules`: with false, each apply disables all jobs, and the project sends no notifications.
     - `switch_environment`: the project may have another one so far. Otherwise that is refused with
       `other_environment`, also if `environment` is omitted.
     """
 
-    config: Config | None = None
-    variables: Config | None = None
-    presets: dict[str, PresetBody] | None = None
-    namespaces: dict[str, NamespaceBody] | None = None
     environment: str = ""
     switch_environment: bool = False
 
@@ -184,7 +193,7 @@ class UnchangedView(View, frozen=True):
 
 
 class ProjectView(View, frozen=True):
-    """An applied project. `environment` is the one that it was applied with, or empty."""
+    """An applied project. `environment` is the one that it was applied with, or empty, and `schedules` is its key."""
 
     name: str
     config: Config
@@ -192,6 +201,7 @@ class ProjectView(View, frozen=True):
     presets: dict[str, Config]
     namespaces: dict[str, NamespaceBody]
     environment: str = ""
+    schedules: bool = True
 
 
 class ProjectsView(View, frozen=True):
@@ -250,6 +260,7 @@ class JobDetailView(View, frozen=True):
     - `schedule`: null if the job has none.
     - `files`: for each entry of the key `files`, the hash of its archive.
     - `peak_memory_bytes`: the highest peak of any attempt in its last 20 finished runs, null if unknown.
+    - `deployment`: the one that stored this version; null if none was recorded.
     """
 
     job: JobView
@@ -262,10 +273,15 @@ class JobDetailView(View, frozen=True):
     files: dict[str, str] = {}
     peak_memory_bytes: int | None = None
     memory_request: str | None = None
+    deployment: StampView | None = None
 
 
 class PluginView(View, frozen=True):
-    """A plugin that jobs of the project can name. shipped: it comes with prime, and the project may replace it."""
+    """A plugin that jobs of the project can name.
+
+    - `shipped`: it comes with prime, and the project may replace it.
+    - `digest`: for a plugin of the project, the hash of its file. Its form is not specified.
+    """
 
     name: str
     kind: str
@@ -275,6 +291,7 @@ class PluginView(View, frozen=True):
     image: str
     built_in: bool
     shipped: bool
+    digest: str = ""
 
 
 class PluginsView(View, frozen=True):

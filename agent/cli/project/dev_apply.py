@@ -12,12 +12,11 @@ import click
 
 from agent.cli.common import listed, no_environment, problem_view, show_applied, show_problems
 from agent.cli.families import applied_families
-from agent.cli.project.apply import apply_jobs, apply_project, drop_settled_warnings
+from agent.cli.project.apply import apply_project, deploy, show_deployed
 from agent.cli.project.dev_renames import renames
 from agent.cli.project.job_selection import Selection, import_with
-from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
-from agent.client.errors import Refused
+from agent.client.errors import Refused, suppress_refused
 from agent.jobspec.checks.review import review
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.jobspec.project_files import OPTIMUS_FILE, PRIME_FILE, is_inline
@@ -164,11 +163,11 @@ class Applier:
 
     def _settings(self, folder: Folder) -> list[str]:
         """Apply the project file and the presets if they have changed. Return what to call that."""
-        settings = {**project_body(folder), "environment": folder.environment}
+        settings = {**project_body(folder), "environment": folder.environment, "schedules": folder.has_schedules}
         if settings == self._applied.settings:
             return []
         try:
-            apply_project(self.client, folder, switch=True)  # the cluster is its own
+            apply_project(self.client, folder, switch=True, record=False)  # the cluster is its own
         except Refused as error:
             self._refuse(folder, folder.project_file, settings, _problems_of(error, folder.project_file))
             return []
@@ -239,7 +238,6 @@ class Applier:
         self._find_renames(sent, owners)
         sent = [job for job in sent if read[job.file.path].name not in self.renamed.values()]
         responses = self._send(folder, sent, read)
-        drop_settled_warnings(responses, folder, sent)
         for response in responses:
             if changed.intersection(response["jobs"]) or response["warnings"]:
                 show_applied(response, folder)
@@ -316,10 +314,16 @@ class Applier:
         self._entries = entries
         return read
 
-    def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.JobsAppliedView]:
+    def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.DeployedView]:
         """Apply all jobs that have no errors, and return the responses. An agent accepts all of a request or none."""
         try:
-            responses = apply_jobs(self.client, Selection(folder, jobs), move=True, prune=True, accept_defaults=True)
+            body: api.DeploymentBody = {
+                "move": True,
+                "prune_partitions": True,
+                "accept_defaults": True,
+                "record": False,
+            }
+            responses = [deploy(self.client, Selection(folder, jobs), body)] if jobs else []
         except Refused as error:
             problems = _problems_of(error, jobs[0].file.path)
             if len(jobs) == 1:
@@ -350,8 +354,14 @@ class Applier:
         broken = [job.file.text for path, job in jobs.items() if path in self.refused]
         deleted: list[str] = []
         for name in sorted(applied.namespaces.keys() - kept):
-            if not any(name in text for text in broken):
-                deleted += delete_jobs(self.client, self.project, {applied.namespaces[name]: [name]})
+            if any(name in text for text in broken):
+                continue
+            with suppress_refused("job_in_replay"):  # the next change tries again
+                response = deploy(
+                    self.client, Selection(folder, []), {"deleted": {name: applied.namespaces[name]}, "record": False}
+                )
+                show_deployed(response, folder)
+                deleted += response["deleted"]
                 del applied.namespaces[name], self.warned[name]
         return deleted
 

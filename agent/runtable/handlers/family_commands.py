@@ -17,6 +17,7 @@ from agent.runtable.rows.audit import ITSELF
 from agent.runtable.rows.catalog_rows import Job, JobResources, Namespace
 from agent.runtable.rows.partition_rows import Family, FamilyChange, KeyDates, PartitionChanges, PartitionSet
 from agent.runtable.rows.tick_rows import NAMES_MAX, TickRecord
+from agent.runtable.runs import withdrawal
 from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, codes, former_windows, key_history, schedules, stale_ticks, triggered
 from agent.util.text import listed
@@ -24,10 +25,20 @@ from agent.util.text import listed
 
 def put_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
     """Store jobs, families and keys, all or none."""
+    if cmd.project not in table.rows.projects:
+        return "unknown_project"
+    return refuse_jobs(table, cmd) or store_jobs(table, cmd)
+
+
+def refuse_jobs(table: Table, cmd: c.PutScheduledJobs) -> str | None:
+    """Return why a command's jobs, families and keys cannot be stored, or None."""
     changes = cmd.partitions or PartitionChanges(table.rows.index)
-    code = _refuse(table, cmd, changes) or catalog.refuse_jobs(table, cmd, _new_members(table, cmd, changes))
-    if code is not None:
-        return code
+    return _refuse(table, cmd, changes) or catalog.refuse_jobs(table, cmd, _new_members(table, cmd, changes))
+
+
+def store_jobs(table: Table, cmd: c.PutScheduledJobs) -> str:
+    """Store what `refuse_jobs` has accepted."""
+    changes = cmd.partitions or PartitionChanges(table.rows.index)
     _release_names(table, cmd.project, cmd.jobs)
     disabled = schedules.disabled_jobs(table.rows, cmd.project, cmd.jobs)
     for name in cmd.jobs if cmd.ended_watchers else ():
@@ -113,7 +124,7 @@ def _drop_other_kind(table: Table, cmd: c.PutScheduledJobs, name: str, change: F
         for member in families.members(table.rows, project, name):
             members.forget(table, project, member, cmd.by)
         table.put_family(project, name, None)
-    if change is not None and name in table.rows.jobs[project]:
+    if change is not None and name in table.rows.jobs.get(project, ()):
         members.forget(table, project, name, cmd.by)
     schedule = table.rows.schedules.get(path)
     if schedule is not None and schedule.terms.of_family != (change is not None):
@@ -165,18 +176,30 @@ def _put_family(table: Table, cmd: c.PutScheduledJobs, name: str, change: Family
         table.put_schedule(path, replace(schedule, earlier=()))
 
 
-def delete_job(table: Table, cmd: c.DeleteJob) -> str:
-    """Delete a job, or a family with all its members. The family's set stays."""
-    path = f"{cmd.project}/{cmd.job}"
-    family = table.rows.families.get(path)
+def refuse_deletion(table: Table, cmd: c.DeleteJob) -> str | None:
+    """Return why a job or family cannot be deleted, or None."""
     if families.partition_of(table.rows, cmd.project, cmd.job):
         return "partition_member"
-    if family is None or family.job.namespace != cmd.namespace:
-        code = catalog.delete_job(table, cmd)
-        if code == "ok":
-            _delete_watcher(table, cmd.project, cmd.job)
+    job = families.definition(table.rows, cmd.project, cmd.job)
+    if job is None or job.namespace != cmd.namespace:
+        return "unknown_job"
+    names = families.expanded(table.rows, cmd.project, [cmd.job])
+    return "job_in_replay" if any((cmd.project, name) in table.replaying.of_jobs for name in names) else None
+
+
+def delete_job(table: Table, cmd: c.DeleteJob) -> str:
+    """Delete a job, or a family with all its members. The family's set stays."""
+    if code := refuse_deletion(table, cmd):
         return code
-    names = families.members(table.rows, cmd.project, cmd.job)
+    path = f"{cmd.project}/{cmd.job}"
+    family = table.rows.families.get(path)
+    names = families.expanded(table.rows, cmd.project, [cmd.job])
+    for name in names:
+        withdrawal.job_deleted(table, cmd.project, name, cmd.by)
+    if family is None:
+        catalog.delete_job(table, cmd)
+        _delete_watcher(table, cmd.project, cmd.job)
+        return "ok"
     for name in names:
         catalog.delete_job(table, replace(cmd, job=name, by=ITSELF))
     schedules.deleted(table, cmd.project, cmd.job, family.job)
@@ -190,6 +213,7 @@ def delete_job(table: Table, cmd: c.DeleteJob) -> str:
 def _delete_watcher(table: Table, project: str, job: str) -> None:
     """Delete a job's watcher, if it has one. Its running attempt notices that, and ends."""
     if name := triggered.watcher_of(table.rows, project, job):
+        withdrawal.cancel_queued(table, project, name, ITSELF, "its job was deleted")
         catalog.delete_job(table, c.DeleteJob(0, project, table.rows.jobs[project][name].namespace, name))
 
 

@@ -7,7 +7,7 @@ all of them to a scratch copy of the run table.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -18,6 +18,7 @@ from agent.jobspec.errors import Problem, as_forecast
 from agent.jobspec.job_blob import JobBlob
 from agent.runtable.rows.catalog_rows import JobResources, Project, Role
 from agent.runtable.rows.model import TableImage
+from agent.runtable.rows.schedule_rows import OffCause
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, JobFile
@@ -36,10 +37,12 @@ from agent.service.jobs.notes.rejections import foreseen_rejections
 from agent.service.jobs.notes.volume_notes import volume_notes
 from agent.service.jobs.partitions.expansion import Expansion
 from agent.service.jobs.rehearsal import rehearse
+from agent.service.jobs.skipped_jobs import refuse_skipped_readers
 from agent.service.jobs.unchanged_jobs import stored_warnings
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
 from agent.util.pacing import paced
+from agent.util.text import listed
 from prime._dbt_contract import LISTING
 
 
@@ -79,7 +82,10 @@ def with_warnings(preview: bytes, warnings: Sequence[Problem]) -> bytes:
 
 
 class WarningPlan:
-    """One request for warnings. It stores nothing, and skips jobs that the caller may not see."""
+    """One request for warnings. It stores nothing, and skips jobs that the caller may not see.
+
+    Its catalog is from `Catalog.planning`.
+    """
 
     def __init__(self, context: Context, catalog: Catalog, project: str, caller: Caller) -> None:
         check_name(project)
@@ -92,21 +98,23 @@ class WarningPlan:
     async def warnings(
         self,
         previews: Sequence[bytes],
-        settings: Project,
         *,
         applied: Collection[str],
         unchanged: Collection[str],
+        skipped: Mapping[str, str],
     ) -> PlannedWarnings:
         """Return the warnings that one apply of all these jobs would give. Raises Refusal.
 
         Args:
             previews: the jobs that a plan would store.
-            settings: the project's settings after that plan.
             applied: the jobs that an apply has just stored. They get only the cross-job checks.
             unchanged: the other jobs of the command.
+            skipped: as in `Changes`.
         """
         project = self._project
         catalog = self._catalog
+        settings = catalog.settings(project)
+        await refuse_skipped_readers(catalog, project, skipped, self._reach)
         decoded = await asyncio.to_thread(_decode, previews)
         planned = [preview for preview in decoded if self._reach.has(project, preview.namespace)]
         parsed = await self._parse([preview.file for preview in planned])
@@ -129,8 +137,19 @@ class WarningPlan:
         warnings += await cross_job_warnings(deployment, kept)
         warnings += await edit_warnings(deployment)
         notes = await self._agent_notes(planned, parsed, settings)
-        notes += watching.notes
+        notes += (*watching.notes, *self._catch_up_notes())
         return PlannedWarnings(list(dict.fromkeys(warnings)), notes)
+
+    def _catch_up_notes(self) -> list[str]:
+        """Warn that dropping `schedules: false` lets jobs with `catch_up` run all ticks that they have missed."""
+        table, project = self._catalog.table, self._project
+        if project not in table.rows.quiet or self._catalog.is_quiet(project):
+            return []
+        rows = {name: table.rows.schedules.get(f"{project}/{name}") for name in self._reach.jobs_of(table, project)}
+        offs = {name: row.off for name, row in rows.items() if row is not None and row.catches_up}
+        names = sorted(name for name, off in offs.items() if off is not None and off.cause is OffCause.ENVIRONMENT)
+        text = "without `schedules: false`, these jobs with `catch_up` will run every tick that they have missed"
+        return [f"{text}: {listed(names)}"] if names else []
 
     async def _agent_notes(self, planned: Sequence[Preview], blobs: Sequence[JobBlob], settings: Project) -> list[str]:
         by_namespace: dict[str, list[JobBlob]] = {}
@@ -168,7 +187,7 @@ class WarningPlan:
         if needs_expansion(self._catalog.table, project, rows):
             expansion = Expansion(self._context, self._catalog, command)
             await expansion.define(rows.blobs)
-            return await expansion.rehearsed(settings, contents)
+            return await expansion.rehearsed(contents)
         await paced(self._catalog.table.graph_steps())
         live = self._catalog.table
         same_graph = None if _changes_graph(live.rows, project, rows) else live.graph
