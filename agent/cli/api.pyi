@@ -2743,6 +2743,7 @@ class WarningPlanBody(TypedDict):
     previews: NotRequired[Sequence[str]]
     plugins: NotRequired[Sequence[SpecFile]]
     skipped: NotRequired[Mapping[str, str]]
+    deleted: NotRequired[Sequence[str]]
     applied: NotRequired[Sequence[str]]
     unchanged: NotRequired[Sequence[str]]
     downstream_of: NotRequired[Sequence[str]]

@@ -228,6 +228,18 @@ def test_two_writers_need_a_pool_with_one_slot_and_resizing_it_loses_no_change(p
     assert "something else has saved sent.txt" in project.run("slow")
 
 
+def test_another_job_can_take_over_the_files_of_a_pruned_one_and_a_rollback_returns_them(project):
+    project.apply(send=SENDS)
+    assert project.run("send") == "success"
+    project.write(mail=SENDS)
+    assert "keeps sent.txt too" in project.prime("job", "apply", "--leave", "send").err
+    assert project.prime("job", "plan", "--prune", "-o", "json").json()["warnings"] == []
+    project.must("job", "apply", "--prune", "--yes")
+    assert project.run("mail") == "success"
+    project.must("job", "rollback", "--yes")
+    assert (project.run("send"), project.seen) == ("success", ["1", "2", "3"])
+
+
 def test_an_experiment_neither_saves_files_nor_holds_its_job(project):
     project.apply(send=SENDS, other={"run": "true"})
     assert project.run("send") == "success"

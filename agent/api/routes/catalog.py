@@ -319,7 +319,9 @@ async def _plan_warnings(request: web.Request, sent: c.WarningPlanBody) -> c.War
         await catch_up(service.context.replica)
     planning = service.catalog.planning(project, settings_of(sent), parse_plugins(plugin_files(sent.plugins), 0)[0])
     plan = WarningPlan(service.context, planning, project, caller(request))
-    found = await plan.warnings(sent.previews, applied=sent.applied, unchanged=sent.unchanged, skipped=sent.skipped)
+    found = await plan.warnings(
+        sent.previews, applied=sent.applied, unchanged=sent.unchanged, skipped=sent.skipped, deleted=sent.deleted
+    )
     return c.WarningPlanView(views.problems(found.warnings), found.notes)
 
 

@@ -109,6 +109,7 @@ class WarningPlanBody(SettingsBody, frozen=True):
     - `previews`: the `preview` of each planned job.
     - `config`, `variables`, `presets`, `namespaces`, `plugins`: the planned ones; null keeps the applied ones.
     - `skipped`: as in `deploy`.
+    - `deleted`: the names of jobs that the apply would delete.
     - `applied`: the names of jobs that were just applied.
     - `unchanged`: the names of jobs that `findUnchangedJobs` returned.
     - `downstream_of`: ignored. The 0.30.0 CLI sends it.
@@ -117,6 +118,7 @@ class WarningPlanBody(SettingsBody, frozen=True):
     previews: list[bytes] = []
     plugins: PluginFiles = []
     skipped: dict[str, str] = {}
+    deleted: list[str] = []
     applied: list[str] = []
     unchanged: list[str] = []
     downstream_of: list[str] = []

@@ -96,6 +96,8 @@ def plan(client: api.Client, where: Path, capture: Path | None, leave: tuple[str
     missing = removed.missing()
     objection = removed.objection(missing if prune else {})
     between = _between_jobs(client, project, planned, missing if prune else {})
+    if prune and missing and not client.has_older_agent():
+        more["deleted"] = [name for names in missing.values() for name in names]
     warnings, job_notes = planned_warnings(client, selection, planned, more)
     warnings = placed(warnings, folder)
     further = _not_among(between["warnings"], warnings)

@@ -127,7 +127,8 @@ class JobChecker:
         if has_errors(checked.warnings):
             raise invalid(checked.warnings)
         if checked.blobs:
-            errors = await LinkedJobs(self._catalog, project).errors([*checked.blobs.values()], checked.namespaces)
+            linked = LinkedJobs(self._catalog, project)
+            errors = await linked.errors([*checked.blobs.values()], checked.namespaces, changes.deleted)
             if errors := errors or await self._shared_tables(project, checked, caller):
                 raise invalid(errors)
         checked.verdicts.update(zip(checked.verdicts, within_budget([*checked.verdicts.values()]), strict=True))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -47,10 +47,20 @@ class LinkedJobs:
         self._blobs: dict[JobKey, JobBlob] = {}
         self._jobs: dict[JobKey, LinkedJob] = {}
 
-    async def errors(self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]) -> list[Problem]:
-        """Return the reasons why new versions of jobs do not fit the applied ones. namespaces: by name."""
+    async def errors(
+        self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str], deleted: Collection[str] = ()
+    ) -> list[Problem]:
+        """Return the reasons why new versions of jobs do not fit the applied ones.
+
+        namespaces: by name. deleted: the jobs that the same apply deletes, whose kept files another job may take over.
+        """
         table, project = self._table, self._project
         jobs = await self.before_apply(blobs, namespaces)
+        if any(blob.job.keep for blob in blobs):
+            rows = table.rows.jobs.get(project, {}).items()
+            await self._load(
+                [(project, name) for name, row in rows if row.keep and name not in deleted], lambda _key: ()
+            )
         has_triggers = table.rows.triggered or any(blob.job.trigger or blob.job.schedule.continuous for blob in blobs)
         applied = families.definitions(table.rows, project) if has_triggers else {}
         others = {name: _links(table, project, name, row) for name, row in applied.items()}
@@ -73,8 +83,6 @@ class LinkedJobs:
         if batched := {(project, blob.job.name) for blob in blobs if blob.job.behavior.batch_size}:
             applied = families.definitions(self._table.rows, project).items()
             related |= {(project, name) for name, row in applied if not batched.isdisjoint(awaited_jobs(row))}
-        if any(blob.job.keep for blob in blobs):
-            related |= {(project, name) for name, row in self._table.rows.jobs.get(project, {}).items() if row.keep}
         await self._load([*checked, *sorted(related)], lambda key: filter(None, [self._jobs[key].followed]))
         pools = self._catalog.settings(project).pools
         return JobSet(project, checked, self._jobs, moment(self._table.rows.time_ms), pools)

@@ -5,7 +5,7 @@ A plan reports them as warnings, because its exit code only tells whether anythi
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
@@ -21,10 +21,15 @@ from agent.util.pacing import in_slices
 
 
 async def foreseen_rejections(
-    context: Context, catalog: Catalog, project: str, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]
+    context: Context,
+    catalog: Catalog,
+    project: str,
+    blobs: Sequence[JobBlob],
+    namespaces: Mapping[str, str],
+    deleted: Collection[str],
 ) -> list[Problem]:
     """Check planned jobs against the applied ones and the cluster. `namespaces` has that of each job, by name."""
-    problems = await LinkedJobs(catalog, project).errors(blobs, namespaces)
+    problems = await LinkedJobs(catalog, project).errors(blobs, namespaces, deleted)
     async for blob in in_slices(blobs):
         name = blob.job.name
         try:

@@ -102,6 +102,7 @@ class WarningPlan:
         applied: Collection[str],
         unchanged: Collection[str],
         skipped: Mapping[str, str],
+        deleted: Collection[str],
     ) -> PlannedWarnings:
         """Return the warnings that one apply of all these jobs would give. Raises Refusal.
 
@@ -109,7 +110,7 @@ class WarningPlan:
             previews: the jobs that a plan would store.
             applied: the jobs that an apply has just stored. They get only the cross-job checks.
             unchanged: the other jobs of the command.
-            skipped: as in `Changes`.
+            skipped, deleted: as in `Changes`.
         """
         project = self._project
         catalog = self._catalog
@@ -124,7 +125,7 @@ class WarningPlan:
         jobs = [blob.job for blob in parsed]
         watching = await generated_watchers.changes(self._context, catalog, project, jobs, namespaces)
         replaced = Replaced.of(catalog.table, project, blobs)
-        rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces)
+        rejections = await foreseen_rejections(self._context, catalog, project, parsed, namespaces, deleted)
         if planned:
             catalog = await self._catalog_after(planned, parsed, settings)
 
