@@ -21,12 +21,14 @@ from agent.runtable.rows.audit import ITSELF, By
 from agent.runtable.rows.file_rows import Manifests, files_secret
 from agent.security.cluster_keys import new_key
 from agent.store.blob_references import SealedManifest
-from agent.store.blobs import name_of
+from agent.store.blobs import YOUNG_MS, name_of
 from agent.store.errors import BlobDamaged, BlobMissing
+from agent.util.clock import loop_time
 from agent.util.ids import AttemptKey
 from prime._left_files import named
 
 _NONCE_BYTES: Final = 12
+_REUSE_S: Final = YOUNG_MS / 1000 / 2  # a sweep deletes the pieces that no manifest has named for twice as long
 
 type ReadPiece = Callable[[str, int], bytes]
 """Returns one piece of a new file, by its path and the piece's position."""
@@ -135,7 +137,7 @@ class FileStore:
 
 
 class Save:
-    """One change of the store. If a commit loses a race, the next one reuses the pieces that it has stored.
+    """One change of the store. If a commit fails, the next one reuses the pieces that it has stored.
 
     Args:
         writer: the attempt that saves; None = a user does.
@@ -152,6 +154,7 @@ class Save:
         self._what = what
         self._cipher: _Cipher | None = None
         self._stored: dict[str, str] = {}
+        self._began_s = 0.0
 
     async def commit(self, view: View, kept: Files, held: Held | None, now_ms: int) -> str:
         """Replace what a view shows, and return the table's code. After "files_moved", read again and repeat.
@@ -159,8 +162,8 @@ class Save:
         Raises NotSaveable if a file changes meanwhile, and whatever `FileStore` and reading a piece raise.
         """
         cipher = view.cipher or self._cipher or _Cipher(new_key())
-        if cipher != self._cipher:
-            self._cipher, self._stored = cipher, {}
+        if cipher != self._cipher or loop_time() - self._began_s > _REUSE_S:
+            self._cipher, self._stored, self._began_s = cipher, {}, loop_time()
         key = view.version.key or self._backend.keyring.encrypt(
             cipher.key.hex(), context=files_secret(view.place.project)
         )

@@ -74,9 +74,12 @@ class FileSaves:
 
     async def save(self, attempt: LocalAttempt, check: FileCheck, left: Leftovers) -> Saved:
         """Save and hold an attempt's changes. It waits for a majority and for disk space, and can be repeated."""
+        base = check.baseline_of_task()
+        found = await asyncio.to_thread(_scan, base, check.keep, left)
+        save = Save(self.store, partial(scan.read_piece, base.folder), attempt.key)
         while True:
             try:
-                return await self._save(attempt, check, left)
+                return await self._save(attempt, check, left, found, save)
             except (Refusal, BlobError, SecretError, NotSaveable, OSError) as error:
                 if not self._may_pass(error):
                     return await self._give_up(attempt, check, left, error)
@@ -87,10 +90,7 @@ class FileSaves:
         is_unreachable = self.has_peers and isinstance(error, BlobMissing) and not isinstance(error, BlobLost)
         return isinstance(error, Refusal) or is_unreachable or is_full(error)
 
-    async def _save(self, attempt: LocalAttempt, check: FileCheck, left: Leftovers) -> Saved:
-        base = check.baseline_of_task()
-        found = await asyncio.to_thread(_scan, base, check.keep, left)
-        save = Save(self.store, partial(scan.read_piece, base.folder), attempt.key)
+    async def _save(self, attempt: LocalAttempt, check: FileCheck, left: Leftovers, found: _Scan, save: Save) -> Saved:
         while (run := self.replica.table.rows.runs.get(attempt.run_id)) is not None:
             view = await self.store.read(place_of(run))
             kept, held = await asyncio.to_thread(self._outcome, attempt, run, view, found, left)
