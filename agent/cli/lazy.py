@@ -54,9 +54,9 @@ def _write_examples(ctx: click.Context, formatter: click.HelpFormatter) -> None:
 
 
 def _take_project(ctx: click.Context) -> None:
-    from agent.cli.completion import applied_jobs
-
-    of_jobs = (one.name or "" for one in ctx.command.params if one._custom_shell_complete is applied_jobs)  # noqa: SLF001  click has no accessor
+    """Move the project from the command's job names to its --project. Their completion identifies these parameters."""
+    completions = {one.name or "": getattr(one, "_custom_shell_complete", None) for one in ctx.command.params}
+    of_jobs = [key for key, complete in completions.items() if getattr(complete, "__name__", "") == "applied_jobs"]
     values = {key: value for key in of_jobs if (value := ctx.params.get(key))}
     texts = [text for value in values.values() for text in ([value] if isinstance(value, str) else value)]
     found = [_IN_PROJECT.fullmatch(text) for text in texts if not text.endswith((".yaml", ".yml"))]

@@ -243,7 +243,12 @@ export const source = (code, detail) => [
   el(
     "details",
     { key: "spec" },
-    el("summary", {}, "Definition ", el("span", { class: "quiet" }, deployment(detail.deployment) ?? ["applied ", time(detail.job.updated_at)])),
+    el(
+      "summary",
+      {},
+      "Definition ",
+      el("span", { class: "quiet" }, deployment(detail.deployment) ?? ["applied ", time(detail.job.updated_at)]),
+    ),
     el("pre", { tabindex: 0 }, detail.yaml),
   ),
 ];
