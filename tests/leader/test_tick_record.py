@@ -615,9 +615,10 @@ def test_a_job_does_not_inherit_the_results_of_a_deleted_one_with_its_new_name()
     line.apply("gone", "0 2 * * *")
     days(line, None)
     line.finish(run_of(line, day(2)), FAILED)
+    line.driver.plan()  # the work of its run begins, so the deletion lets that finish
     line.say(c.DeleteJob(line.driver.now_ms, "p", "n", "gone"))
     assert rename(line, "j", "gone") == "name_in_use"
-    line.finish(run_of(line, day(2), "gone"))
+    line.driver.end("bq2bq", run_id=run_of(line, day(2), "gone"))
     assert rename(line, "j", "gone") == "ok"
     assert awaited_tick_states(line.driver.table, gate(day(2), job="gone")) == ["failed"]
     assert line.given("gone") == ["03-02 02:00"]
