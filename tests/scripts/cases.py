@@ -192,6 +192,9 @@ class Case:
                 keys["state"] = habit.state
             if habit.timezone:
                 keys["timezone"] = habit.timezone
+        if any(habit.lists_no_files for habit in self.habits):
+            del keys["files"]
+            keys |= {"files": ["."]} if self.kind == "python" else {}  # its FILE alone does not imply the project
         if self.value and self.value.channel == "env":
             keys["env"]["VALUE"] = self.value.template
         if self.has_workdir:
@@ -277,13 +280,14 @@ def _with_habits(seed: int) -> Case:
         groups = rng.sample([habits.WITH_FILES, habits.WITH_SURROUNDINGS, habits.WITH_PARAMS], rng.choice([1, 1, 2]))
         drawn = [rng.choice(group)(rng) for group in groups]
     has_query = any(habit.value and habit.value.channel == "sql" for habit in drawn)
+    needs_keep = any("keep" in form.keys for habit in drawn for form in (habit, *habit.remedies.values()))
     fits_a_function = not has_query and layout not in ("after", "repair")
     return Case(
         seed=seed,
         name=f"job{seed}",
         kind=rng.choice(["shell", "shell", "inline", "python", *["function"] * fits_a_function]),
         habits=tuple(drawn),
-        has_workdir=rng.random() < 0.5 or layout == "repair",
+        has_workdir=(rng.random() < 0.4 and not needs_keep) or layout == "repair",
         layout=layout,
         is_flaky=rng.random() < 0.15 and layout != "repair",
         repeats_params=rng.random() < 0.3 or any(habit.edited for habit in drawn),

@@ -151,6 +151,7 @@ class Batch:
         for case in self._cases.values():
             make_outside(case, self._outside(case))
         self._import_secrets()
+        self._upload_ignored_files()
         self._apply(list(self._cases.values()))
         first_runs = self._run_all({})
         if edited := [case.edited() for case in self._cases.values() if case.edited() != case]:
@@ -201,6 +202,16 @@ class Batch:
                     assert messages
                     del self._cases[case.name]
         self._write_project_file()
+
+    def _upload_ignored_files(self) -> None:
+        habits = [(case, habit) for case in self._cases.values() for habit in case.habits]
+        lines = [f"{case.named(line)}\n" for case, habit in habits for line in habit.primeignore]
+        write(self._folder, {".primeignore": "".join(lines)})
+        uploads = {f"{case.name}/{name}": habit.files[name] for case, habit in habits for name in habit.uploaded}
+        write(self._folder, uploads)
+        for path in uploads:
+            succeeded, _output, errors = self._cluster.command("files", "put", path, folder=self._folder)
+            assert succeeded, errors
 
     def _apply(self, cases: Sequence[Case]) -> None:
         """Apply the project, without the jobs that prime rejects."""

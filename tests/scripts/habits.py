@@ -25,7 +25,7 @@ PASSWORDS: Final = (
     "back\\slash",
     "`id`99",
 )
-LOST: Final = r"deleted|lost|changed|will be back"
+LOST: Final = r"deleted|lost|changed|will be back|not find"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,7 +65,11 @@ class Habit:
         is_harmless: the job is a faithful port, so prime has no reason to complain.
         is_look_alike: it resembles a slip, and a message about that slip is a false alarm.
         may_warn: prime cannot know what the user meant, so a warning excuses a different result.
+        is_stateful: its next run needs the files that it leaves, so its user copies the `keep` line of a message.
         files: in the script's folder.
+        uploaded: the names in `files` that its user uploads with `prime files put`.
+        primeignore: its lines in .primeignore.
+        lists_no_files: its job does not set `files`.
         beside: the files in other folders of the checkout, which the job's `files` leave out by default.
         outside: the files in $OUTSIDE before the first run.
         env: the job's variables. `dotenv` has the lines that its crontab entry sources instead.
@@ -90,7 +94,11 @@ class Habit:
     is_harmless: bool = False
     is_look_alike: bool = False
     may_warn: bool = False
+    is_stateful: bool = False
     files: Mapping[str, str] = field(default_factory=dict)
+    uploaded: tuple[str, ...] = ()
+    primeignore: tuple[str, ...] = ()
+    lists_no_files: bool = False
     beside: Mapping[str, str] = field(default_factory=dict)
     outside: Mapping[str, str] = field(default_factory=dict)
     env: Mapping[str, str] = field(default_factory=dict)
@@ -118,11 +126,15 @@ def _with_places(rng: Random, at: Callable[[str], Habit], folder: str, places: l
     """Return a habit that uses a folder in one of some places, with the ways to keep that folder between runs."""
     place = rng.choice(places)
     path = f"{place}/{folder}"
-    habit = replace(at(path), about=(rf"\b{folder}/", LOST), goal=r"\bkeep\b", may_warn=True)
+    habit = replace(at(path), about=(rf"\b{folder}/", LOST), goal=r"\bkeep\b|later runs need", is_stateful=True)
     moved = {f"kept/{name}": text for name, text in habit.files.items()} or {f"kept/{folder}/.keep": ""}
     absolute = replace(at(f"{KEPT}/{folder}"), about=habit.about, files={}, outside=moved, is_harmless=True)
-    if rng.random() < 0.35:
+    in_project = {"$HERE": f"{OWN_FOLDER}/{folder}", ".": folder, "$HERE/..": folder}
+    share = rng.random()
+    if share < 0.2:
         return absolute
+    if share < 0.45 and place in in_project:
+        return replace(habit, keys={"keep": [in_project[place]]}, is_harmless=True)
     linked = replace(
         habit,
         shell=f'rm -rf "{path}"; ln -s "{KEPT}/{folder}" "{path}"\n{habit.shell}',
@@ -148,7 +160,7 @@ def remembers(rng: Random) -> Habit:
             python=f'if "1001" not in read("{record}"):\n    send("mail", 1001)\n    write("{record}", "1001")',
         )
 
-    return _with_places(rng, at, "state", ["$HERE", "."], "sent.txt")
+    return _with_places(rng, at, f"{OWN_FOLDER}_state", ["$HERE", "."], "sent.txt")
 
 
 def advances_a_cursor(rng: Random) -> Habit:
@@ -203,7 +215,40 @@ def makes_backups(rng: Random) -> Habit:
             'send("backups", count)',
         )
 
-    return _with_places(rng, at, "backups", ["..", "$HERE/..", "$HERE/../.."], "0")
+    return _with_places(rng, at, f"{OWN_FOLDER}_backups", ["..", "$HERE/..", "$HERE/../.."], "0")
+
+
+def continues_an_ignored_list(rng: Random) -> Habit:
+    """It mails the next invoice. Its checkout has the list of those that it has sent, which Git ignores."""
+    record = f"{OWN_FOLDER}/mailed.txt"
+    habit = Habit(
+        topic="next",
+        about=("mailed.txt",),
+        shell=f'send next "$(cat {record} | wc -l)"; echo sent >> {record}',
+        python=f'send("next", len(open("{record}").readlines()))\nprint("sent", file=open("{record}", "a"))',
+        files={".gitignore": "mailed.txt\n", "mailed.txt": "sent\nsent\n"},
+        lists_no_files=True,
+    )
+    ported = replace(habit, keys={"keep": [record]}, uploaded=("mailed.txt",), primeignore=(record,), is_harmless=True)
+    slip = replace(habit, keys=rng.choice([{}, ported.keys]), remedies={"prime files put": ported})
+    return rng.choice([ported, slip, slip])
+
+
+def reads_an_ignored_token(rng: Random) -> Habit:
+    """It logs in with a token that Git ignores, or goes on without one."""
+    token = f"{OWN_FOLDER}/token.txt"
+    habit = Habit(
+        topic="token",
+        about=("token.txt",),
+        shell=f'send token "$(cat {token})"',
+        python=f'send("token", open("{token}").read() if os.path.exists("{token}") else "")',
+        files={".gitignore": "token.txt\n", "token.txt": "abc"},
+        lists_no_files=True,
+    )
+    included = replace(habit, primeignore=(f"!{token}",), is_harmless=True)
+    private = replace(habit, uploaded=("token.txt",), primeignore=(token,), is_harmless=True)
+    slip = replace(habit, remedies={"to upload it, add": included, "prime files put": private})
+    return rng.choice([included, private, slip, slip])
 
 
 def uses_a_scratch_file(rng: Random) -> Habit:
@@ -218,7 +263,7 @@ def uses_a_scratch_file(rng: Random) -> Habit:
     removed = replace(habit, shell=f"{habit.shell}; rm report.csv", python=f'{habit.python}\nos.remove("report.csv")')
     downloaded = replace(habit, keys={"artifacts": ["report.csv"]})
     allowed = replace(habit, keys={"allow": ["new_files"]})
-    left = replace(habit, remedies={"`artifacts`": downloaded, r"allow: \[new_files\]": allowed})
+    left = replace(habit, is_harmless=False, remedies={"`artifacts`": downloaded, r"allow: \[new_files\]": allowed})
     return rng.choice([removed, downloaded, left])
 
 
@@ -338,7 +383,7 @@ def calls_git(rng: Random) -> Habit:
             python=f"done = subprocess.run('{command}', shell=True, stdout=subprocess.PIPE, text=True, "
             f'check={is_checked})\nsend("commit", done.stdout.strip())',
             needs_git=True,
-            may_warn=True,
+            may_warn=True,  # the script may expect Git to fail outside a checkout
         )
 
     explicit = replace(asking('git -C "$OUTSIDE/repository"'), is_harmless=True)
@@ -513,7 +558,7 @@ def splits_accounts() -> Habit:
 Draw = Callable[[Random], Habit]
 WITH_FILES: Final[tuple[Draw, ...]] = (
     *(remembers, remembers, advances_a_cursor, empties_an_inbox, makes_backups),
-    *(uses_a_scratch_file, reads_its_files),
+    *(continues_an_ignored_list, reads_an_ignored_token, uses_a_scratch_file, reads_its_files),
 )
 WITH_SURROUNDINGS: Final[tuple[Draw, ...]] = (
     *(has_a_default, has_a_default, is_configured_by_a_dotenv_file, is_configured_by_a_dotenv_file),

@@ -1,6 +1,7 @@
 """The verdict on a case: a difference from the checkout needs a rejection or a failed run.
 
-A warning is enough only for the habits that set `may_warn`.
+A warning is enough only for the habits that set `may_warn`, and for the new files of a job with `workdir: shared`, which
+declares them as scratch. A run that fails after it has done its work must not be followed by one that differs.
 """
 
 from __future__ import annotations
@@ -9,11 +10,14 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from random import Random
+from typing import Final
 
 from tests.scripts.cases import FINISHED, Case
 from tests.scripts.checkout import Run
 from tests.scripts.cluster import Outcome
-from tests.scripts.habits import Habit
+from tests.scripts.habits import OWN_FOLDER, Habit
+
+_KEEP_LINE: Final = re.compile(r"`keep: \[(.+?)\]`")
 
 
 @dataclass(frozen=True)
@@ -36,7 +40,10 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
         if _lines(got, FINISHED)[1:]:
             found.append(Finding("repeated", FINISHED, f"run {number} did all its work more than once"))
         if expected.succeeded and not got.succeeded:
-            break  # it has failed loudly, and the second runs no longer start from the same state
+            if advised and number > 1 and not _may_still_fail(case, advised):
+                found.append(Finding("bad advice", "status", f"run {number} failed: {outcome.messages[-1:]}"))
+            if got.sent != expected.sent:
+                break  # it has failed loudly, and the second runs no longer start from the same state
         if not got.succeeded:
             continue
         if not expected.succeeded:
@@ -65,6 +72,11 @@ def messages_about(case: Case, habit: Habit, outcome: Outcome) -> list[str]:
     return [message for message in outcome.messages if all(re.search(pattern, message) for pattern in patterns)]
 
 
+def _may_still_fail(case: Case, topics: Collection[str]) -> bool:
+    """Return whether a case has a reason to fail that the advice about some topics has not removed."""
+    return any(habit.topic not in topics and not habit.is_harmless for habit in case.habits) or case.is_flaky
+
+
 def with_advice(case: Case, outcome: Outcome) -> tuple[Case, set[str]]:
     """Return a case as its user changes it after reading prime's messages, and the topics of the changed habits.
 
@@ -73,18 +85,22 @@ def with_advice(case: Case, outcome: Outcome) -> tuple[Case, set[str]]:
     rng = Random(case.seed)
     habits = []
     for habit in case.habits:
-        clauses = [clause for message in messages_about(case, habit, outcome) for clause in re.split("[;\n]", message)]
+        clauses = [
+            clause for message in messages_about(case, habit, outcome) for clause in re.split(r"[;\n]|\. ", message)
+        ]
         advice = " ".join(clause for clause in clauses if re.search(habit.goal, clause))
         offered = [remedy for pattern, remedy in habit.remedies.items() if re.search(pattern, advice)]
+        if habit.is_stateful and (line := _KEEP_LINE.search(advice)):
+            kept = replace(habit, keys={**habit.keys, "keep": line[1].replace(case.name, OWN_FOLDER).split(", ")})
+            offered = [replace(habit, edited=kept)]  # the first run is held, and the second continues from it
         habits.append(rng.choice(offered) if offered else habit)
     topics = {new.topic for old, new in zip(case.habits, habits, strict=True) if new is not old}
     return replace(case, name=f"{case.name}a", habits=tuple(habits)), topics
 
 
 def _is_explained(case: Case, topic: str, outcome: Outcome) -> bool:
-    return any(
-        habit.topic == topic and habit.may_warn and messages_about(case, habit, outcome) for habit in case.habits
-    )
+    excused = (habit for habit in case.habits if habit.may_warn or (habit.is_stateful and case.has_workdir))
+    return any(habit.topic == topic and messages_about(case, habit, outcome) for habit in excused)
 
 
 def _differences(expected: Run, got: Run) -> Iterator[tuple[str, str]]:

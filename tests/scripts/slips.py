@@ -288,13 +288,12 @@ def leaves_its_data_out(rng: Random) -> Habit:
         beside={f"{data}/a.csv": "1\n", f"{data}/b.csv": "2\n"},
         env={"INBOX": data},
         dotenv=f"INBOX={data}\n",
-        may_warn=True,
     )
     sent = _look_alike(replace(habit, keys={"files": [data]}))
     if rng.random() < 0.6:
         return replace(habit, remedies={"to `files`": sent})
     only_mentions_it = replace(habit, shell=f"echo no {data}/a.csv today", python=f'print("no {data}/a.csv today")')
-    return rng.choice([sent, _look_alike(only_mentions_it)])
+    return rng.choice([sent, _look_alike(replace(habit, lists_no_files=True)), _look_alike(only_mentions_it)])
 
 
 def pushes_a_commit(rng: Random) -> Habit:

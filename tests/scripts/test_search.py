@@ -19,10 +19,10 @@ from tests.scripts.search import search
 
 # Inline jobs and followed runs need extra commands, which take longer than several other seeds.
 QUICK_SEEDS = [case.seed for case in map(draw, range(16)) if not (case.is_in_project_file or case.is_followed)]
-CASE = replace(draw(0), habits=(habits.remembers(Random(0)), habits.takes_a_list(Random(0))))
+CASE = replace(draw(0), habits=(habits.remembers(Random(0)), habits.takes_a_list(Random(0))), has_workdir=True)
 DIRECT = [Run(succeeded=True, sent=["mail 1001", "param eu,us"]), Run(succeeded=True, sent=["param eu,us"])]
 WRONG = [Run(succeeded=True, sent=["mail 1001", "param [eu us]"])] * 2
-ABOUT_STATE = "warning: state/ is deleted with the run's workdir"
+ABOUT_STATE = "warning: job0_state/ is deleted with the run's workdir"
 
 
 @pytest.mark.system
@@ -43,10 +43,24 @@ def test_scripts_get_the_result_of_their_checkout_or_prime_says_why_not(tmp_path
         ([ABOUT_STATE, "warning: regions is a list"], {"param"}),
     ],
 )
-def test_a_warning_excuses_a_lost_file_that_it_names_but_never_a_changed_value(
+def test_a_warning_excuses_a_shared_workdirs_file_that_it_names_but_never_a_changed_value(
     messages: list[str], unexplained: set[str]
 ) -> None:
     assert {finding.topic for finding in findings(CASE, DIRECT, Outcome(WRONG, messages))} == unexplained
+
+
+def test_no_warning_excuses_a_lost_file_in_any_other_job() -> None:
+    found = findings(replace(CASE, has_workdir=False), DIRECT, Outcome(WRONG, [ABOUT_STATE]))
+    assert {finding.topic for finding in found} == {"mail", "param"}
+
+
+def test_a_run_that_fails_after_its_work_does_not_excuse_the_next_one() -> None:
+    held = replace(DIRECT[0], succeeded=False)
+    refused, repeated = (Outcome([held, second]) for second in (Run(succeeded=False), DIRECT[0]))
+    assert tuple([found.topic for found in findings(CASE, DIRECT, got)] for got in (refused, repeated)) == (
+        [],
+        ["mail"],
+    )
 
 
 def test_no_warning_excuses_a_difference_after_its_advice_was_followed() -> None:
