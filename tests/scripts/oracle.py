@@ -1,7 +1,7 @@
 """The verdict on a case: a difference from the checkout needs a rejection or a failed run.
 
-A warning is enough only for the habits that set `may_warn`, and for the new files of a job with `workdir: shared`, which
-declares them as scratch. A run that fails after it has done its work must not be followed by one that differs.
+A warning is enough only for the habits that set `may_warn`, and for the new files of a job with `workdir: shared`,
+which declares them as scratch. A run that fails after it has done its work must not be followed by one that differs.
 """
 
 from __future__ import annotations
@@ -33,8 +33,7 @@ class Finding:
     text: str
 
 
-def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Collection[str] = ()) -> list[Finding]:
-    """Return what is wrong with an outcome. advised: the topics for which the case has followed prime's advice."""
+def _in_runs(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Collection[str]) -> list[Finding]:
     found = []
     for number, (expected, got) in enumerate(zip(direct, outcome.runs, strict=False), 1):
         if _lines(got, FINISHED)[1:]:
@@ -53,6 +52,12 @@ def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Colle
                 found.append(Finding("bad advice", topic, f"run {number} {text}"))
             elif not _is_explained(case, topic, outcome):
                 found.append(Finding("silent", topic, f"run {number} {text}"))
+    return found
+
+
+def findings(case: Case, direct: Sequence[Run], outcome: Outcome, advised: Collection[str] = ()) -> list[Finding]:
+    """Return what is wrong with an outcome. advised: the topics for which the case has followed prime's advice."""
+    found = _in_runs(case, direct, outcome, advised)
     for habit in case.habits:
         if habit.hidden and habit.hidden in outcome.logs:
             found.append(Finding("leak", habit.topic, f"its log shows {habit.hidden}"))
