@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,13 +15,15 @@ from agent.errors import Refusal
 from agent.file_store.errors import NotSaveable
 from agent.file_store.manifest import Changes, Files, Held, merged, results_of, share_of_limits
 from agent.file_store.store import FileStore, Save, View
+from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.keep import covers
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Run
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobError, BlobLost, BlobMissing, is_full
+from agent.worker.applied_jobs import AppliedJobs
 from agent.worker.attempt import LocalAttempt
-from agent.worker.file_starts import AGAIN_S, place_of
+from agent.worker.file_starts import AGAIN_S, place_of, released
 from agent.worker.kept_files import messages, scan
 from agent.worker.kept_files.baseline import Baseline
 from agent.worker.kept_files.held_folders import HeldFolders
@@ -68,6 +71,7 @@ class FileSaves:
 
     replica: Replica
     store: FileStore
+    jobs: AppliedJobs
     folders: HeldFolders
     agent: str
     has_peers: bool
@@ -95,6 +99,9 @@ class FileSaves:
             view = await self.store.read(place_of(run))
             kept, held = await asyncio.to_thread(self._outcome, attempt, run, view, found, left)
             can_hold = view.held is None and self.replica.table.has_job(*view.place)
+            if held and not held.unsaved and can_hold and (newer := await self._newer_choices(run, check.job)):
+                with suppress(ValueError):  # they do not cover these changes either
+                    kept, held = await asyncio.to_thread(released, kept, held, newer), None
             stored = held if can_hold else view.held
             if (kept, stored) != (view.kept, view.held):
                 try:
@@ -108,6 +115,11 @@ class FileSaves:
                     break
             return await self._conclude(attempt, check, left, kept, held, is_stored=held == stored)
         return Saved(is_stale=True)
+
+    async def _newer_choices(self, run: Run, own: JobSpec) -> JobSpec | None:
+        """Return the applied job if its `keep` or `allow` differ from a run's, as in a retry after the user chose."""
+        blob = await self.jobs.job((run.project, run.job))
+        return blob.job if blob and (blob.job.keep, blob.job.allow) != (own.keep, own.allow) else None
 
     def _outcome(
         self, attempt: LocalAttempt, run: Run, view: View, found: _Scan, left: Leftovers

@@ -68,7 +68,7 @@ class FileStarts:
             if view.held is None or blob is None:
                 return
             with self._explaining():
-                kept = await asyncio.to_thread(_released, view.kept, view.held, blob.job)
+                kept = await asyncio.to_thread(released, view.kept, view.held, blob.job)
             save = Save(self.store, no_new_pieces, attempt.key)
             try:
                 code = await save.commit(view, kept, None, self.replica.clock_ms())
@@ -134,7 +134,7 @@ def _wanted(job: JobSpec, kept: Files) -> Files:
     return {path: entry for path, entry in kept.items() if covers(job.keep or (), path)} if job.files == () else kept
 
 
-def _released(kept: Files, held: Held, job: JobSpec) -> Files:
+def released(kept: Files, held: Held, job: JobSpec) -> Files:
     """Return the kept files with the held changes that a job now keeps. Raises ValueError if they must stay held."""
     keep = job.keep or ()
     artifacts = PathPatterns.of(pattern for task in tasks_of(job).values() for pattern in patterns_of(job, task))

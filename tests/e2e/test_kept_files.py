@@ -108,6 +108,18 @@ def test_a_left_file_holds_its_job_until_the_applied_job_says_what_it_is(project
     assert [project.run("send"), project.run("send"), "".join(project.seen)] == ["success", "success", counts]
 
 
+@pytest.mark.parametrize(("cure", "counts"), [({"keep": ["sent.txt"]}, "123"), ({"allow": ["new_files"]}, "111")])
+def test_a_run_that_was_held_back_can_be_retried_with_its_own_version_once_the_job_is_settled(project, cure, counts):
+    project.apply(send={"run": SEND})
+    project.run("send")
+    run_id = project.start("send")
+    assert project.agent.wait_final(run_id)["state"] == "failed"
+    project.apply(send={"run": SEND} | cure)
+    project.must("run", "retry", run_id)
+    project.must("run", "wait", run_id)
+    assert (project.run("send"), "".join(project.seen)) == ("success", counts)
+
+
 def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_meanwhile(project):
     hook = {"hooktype": "fail", "run": 'echo hook >> "$SEEN"'}
     project.apply(send=SENDS | {"run": f"{SEND}; [ $(wc -l < sent.txt) != 1 ] || touch stray", "hooks": [hook]})
