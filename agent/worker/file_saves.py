@@ -18,7 +18,7 @@ from agent.file_store.store import FileStore, Save, View
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.keep import covers
 from agent.replication.replica import Replica
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import SIDE_KINDS, InstanceState, Run
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobError, BlobLost, BlobMissing, is_full
 from agent.worker.applied_jobs import AppliedJobs
@@ -142,7 +142,7 @@ class FileSaves:
         parts += [messages.not_saved(cause, run.job)] if cause else []
         if missing:
             parts.append(messages.left_on_agent(missing, self.agent, self.folders.path(attempt.name)))
-        parts.append(messages.WORK_IS_DONE if left.is_finished else messages.NOT_RETRIED)
+        parts.append(_next_step(run, attempt.instance) if left.is_finished else messages.NOT_RETRIED)
         return kept, Held(
             attempt=attempt.name,
             run=run.id,
@@ -184,6 +184,14 @@ class FileSaves:
         outside = (path.removeprefix("$JOB_DIR/") for path in left.elsewhere if path.startswith("$JOB_DIR/"))
         sources = [Path(check.directory, name) for name in ("in", COPY_FOLDER, *outside)]
         await asyncio.to_thread(self.folders.take, attempt.name, sources)
+
+
+def _next_step(run: Run, name: str) -> str:
+    """Return what to do with the run of a finished attempt. Marking it would skip its later steps and post hooks."""
+    others = (one for one in run.instances if one.plan.name != name and one.items is None and not one.dropped)
+    done = (InstanceState.SUCCESS, InstanceState.SKIPPED)
+    is_last = all(one.state in done or one.plan.kind in SIDE_KINDS for one in others)
+    return messages.WORK_IS_DONE if is_last else messages.OTHERS_ARE_LEFT
 
 
 def _scan(base: Baseline, keep: Collection[str], left: Leftovers) -> _Scan:

@@ -120,6 +120,17 @@ def test_a_run_that_was_held_back_can_be_retried_with_its_own_version_once_the_j
     assert (project.run("send"), "".join(project.seen)) == ("success", counts)
 
 
+def test_a_held_step_does_not_advise_a_mark_that_would_skip_the_later_steps(project):
+    steps = {"send": {"run": SEND}, "tell": {"run": 'echo told >> "$SEEN"', "after": ["send"]}}
+    project.apply(send={"steps": steps})
+    said = project.run("send")
+    assert ("prime run mark" in said, "prime run retry --latest" in said) == (False, True)
+    project.apply(send={"steps": steps, "keep": ["sent.txt"]})
+    project.must("run", "retry", "send", "--latest")
+    project.must("run", "wait", "send")
+    assert project.seen == ["1", "2", "told"]
+
+
 def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_meanwhile(project):
     hook = {"hooktype": "fail", "run": 'echo hook >> "$SEEN"'}
     project.apply(send=SENDS | {"run": f"{SEND}; [ $(wc -l < sent.txt) != 1 ] || touch stray", "hooks": [hook]})

@@ -18,6 +18,9 @@ from prime._left_files import NAMED_MAX, named
 MEANT_AS_STATE: Final = frozenset({STATE_FILE, OUTPUTS_FILE, f"$JOB_DIR/{OUTPUTS_FILE}"})
 HOW_TO_SET_STATE: Final = f'write {{"{STATE_KEY}": {{"KEY": VALUE}}}} to $JOB_DIR/out/{OUTPUTS_FILE}'
 WORK_IS_DONE: Final = "Its work is done, so accept this run with `prime run mark` instead of retrying it."
+OTHERS_ARE_LEFT: Final = (
+    "The rest of its run is not done, so do not mark it. `prime run retry --latest` repeats this task, and continues."
+)
 NOT_RETRIED: Final = "It is not retried until then, because a retry could repeat its work."
 _FILES_COMMAND: Final = re.compile(r"`prime files (get|put|rm)")
 _PLAIN_IN_YAML: Final = re.compile(r"[\w.][\w./-]*", re.ASCII)
@@ -127,7 +130,8 @@ def unreadable(cause: object) -> str:
 
 def for_local_run(message: str) -> str:
     """Return a message as it applies to `--local`."""
-    return _FILES_COMMAND.sub(r"\g<0> --local", message).replace(f" {WORK_IS_DONE}", "")
+    message = message.replace(f" {WORK_IS_DONE}", "").replace(f" {OTHERS_ARE_LEFT}", "")
+    return _FILES_COMMAND.sub(r"\g<0> --local", message)
 
 
 def nearly_full(kept: Mapping[str, Entry], share: float) -> str:
