@@ -24,7 +24,7 @@ from agent.leader.notify.notifier import message
 from agent.leader.notify.pagerduty import PAGERDUTY_REFUSALS
 from agent.leader.notify.post import AGAIN, Message
 from agent.leader.notify.slack import SLACK_REFUSALS, SlackPost
-from agent.runtable.notify.notification_delivery import TEXT_MAX
+from agent.runtable.notify.notification_delivery import MESSAGE_MAX
 from agent.runtable.rows.notification_rows import Event, EventKind, NamedJobs
 from tests.runtable.announcing import announcement
 from tests.runtable.builders import mentions
@@ -64,7 +64,7 @@ def sent(made: Message) -> Any:
 @pytest.mark.parametrize("severity", ["", "CRITICAL", "high", "ERROR", "Warning", "LOW", "info", "urgent", "x" * 9999])
 def test_an_event_for_pagerduty_has_its_required_fields_and_allowed_values(kind: EventKind, severity: str) -> None:
     made = message(
-        event(kind, "\N{SNOWMAN}" * TEXT_MAX, LONGEST), wish("pagerduty://#x", severity), PAGERDUTY, now_ms=0
+        event(kind, "\N{SNOWMAN}" * MESSAGE_MAX, LONGEST), wish("pagerduty://#x", severity), PAGERDUTY, now_ms=0
     )
     assert made.url == "https://events.pagerduty.com/v2/enqueue"
     assert len(made.body) < 512 * 1024

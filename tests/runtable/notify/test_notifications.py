@@ -71,13 +71,13 @@ def test_upstream_failures_name_the_hook_and_its_message(driver: Driver) -> None
     driver.plan()
     attempt = driver.attempt("check")
     word = c.InstanceEnded(
-        driver.now_ms, "r1", "check", attempt.number, "a2", 1, 99, Reason.OOM, 137, "x" * 900, None, START_MS, None, {}
+        driver.now_ms, "r1", "check", attempt.number, "a2", 1, 99, Reason.OOM, 137, "x" * 1900, None, START_MS, None, {}
     )
     driver.say(word)
     (event,) = events(driver)
     assert mentions(event.message, "check", "failed", "oom")
     assert event.message.endswith("xxx")
-    assert len(event.message) == notification_delivery.TEXT_MAX
+    assert len(event.message) == notification_delivery.MESSAGE_MAX
 
 
 def test_cancelled_and_skipped_runs_tell_nobody(driver: Driver) -> None:
