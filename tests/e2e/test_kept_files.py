@@ -131,6 +131,15 @@ def test_a_held_step_does_not_advise_a_mark_that_would_skip_the_later_steps(proj
     assert project.seen == ["1", "2", "told"]
 
 
+def test_the_advice_for_a_dated_file_covers_the_next_ones(project):
+    write(project.folder, {"data/README": ""})
+    job = {"run": 'touch data/2024-03-0$(ls data | wc -l).csv; ls data | wc -l >> "$SEEN"', "files": ["data"]}
+    project.apply(send=job)
+    assert "`keep: [data]`" in project.run("send")
+    project.apply(send=job | {"keep": ["data"]})
+    assert (project.run("send"), project.seen) == ("success", ["2", "3"])
+
+
 def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_meanwhile(project):
     hook = {"hooktype": "fail", "run": 'echo hook >> "$SEEN"'}
     project.apply(send=SENDS | {"run": f"{SEND}; [ $(wc -l < sent.txt) != 1 ] || touch stray", "hooks": [hook]})

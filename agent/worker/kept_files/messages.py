@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping
@@ -23,6 +24,7 @@ OTHERS_ARE_LEFT: Final = (
 )
 NOT_RETRIED: Final = "It is not retried until then, because a retry could repeat its work."
 _FILES_COMMAND: Final = re.compile(r"`prime files (get|put|rm)")
+_DATED: Final = re.compile(r"\d{4}[-_]?\d\d")  # also matches a Unix time
 _PLAIN_IN_YAML: Final = re.compile(r"[\w.][\w./-]*", re.ASCII)
 
 
@@ -34,11 +36,18 @@ def them(paths: Collection[str]) -> str:
 def keep_line(entries: Collection[str], more: Collection[str]) -> str:
     """Return the `keep` line that adds some paths to a job's entries."""
     journals = {journal for path in more for journal in journals_of(path)}
-    added = sorted(path.rstrip("/") for path in more if path not in journals)
+    lasting = {_lasting(path.rstrip("/")) for path in more if path not in journals}
+    added = sorted(path for path in lasting if not covers(lasting - {path}, path))
     if len(added) > NAMED_MAX or not all(path.isprintable() and "*" not in path and "?" not in path for path in added):
         return f"`keep: [{WHOLE_PROJECT}]`"
     paths = [*(entry for entry in entries if not covers(added, entry)), *added]
     return f"`keep: [{', '.join(map(_yaml, paths))}]`"
+
+
+def _lasting(path: str) -> str:
+    """Return a path, or its folder if its name has a date, because the next run will then write another one."""
+    folder, name = posixpath.split(path)
+    return (folder or WHOLE_PROJECT) if _DATED.search(name) else path
 
 
 def _yaml(path: str) -> str:
