@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,13 +15,15 @@ from agent.errors import Refusal
 from agent.file_store.errors import NotSaveable
 from agent.file_store.manifest import Changes, Files, Held, merged, results_of, share_of_limits
 from agent.file_store.store import FileStore, Save, View
+from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.keep import covers
 from agent.replication.replica import Replica
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import SIDE_KINDS, InstanceState, Run
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobError, BlobLost, BlobMissing, is_full
+from agent.worker.applied_jobs import AppliedJobs
 from agent.worker.attempt import LocalAttempt
-from agent.worker.file_starts import AGAIN_S, place_of
+from agent.worker.file_starts import AGAIN_S, place_of, released
 from agent.worker.kept_files import messages, scan
 from agent.worker.kept_files.baseline import Baseline
 from agent.worker.kept_files.held_folders import HeldFolders
@@ -68,6 +71,7 @@ class FileSaves:
 
     replica: Replica
     store: FileStore
+    jobs: AppliedJobs
     folders: HeldFolders
     agent: str
     has_peers: bool
@@ -95,6 +99,9 @@ class FileSaves:
             view = await self.store.read(place_of(run))
             kept, held = await asyncio.to_thread(self._outcome, attempt, run, view, found, left)
             can_hold = view.held is None and self.replica.table.has_job(*view.place)
+            if held and not held.unsaved and can_hold and (newer := await self._newer_choices(run, check.job)):
+                with suppress(ValueError):  # they do not cover these changes either
+                    kept, held = await asyncio.to_thread(released, kept, held, newer), None
             stored = held if can_hold else view.held
             if (kept, stored) != (view.kept, view.held):
                 try:
@@ -108,6 +115,11 @@ class FileSaves:
                     break
             return await self._conclude(attempt, check, left, kept, held, is_stored=held == stored)
         return Saved(is_stale=True)
+
+    async def _newer_choices(self, run: Run, own: JobSpec) -> JobSpec | None:
+        """Return the applied job if its `keep` or `allow` differ from a run's, as in a retry after the user chose."""
+        blob = await self.jobs.job((run.project, run.job))
+        return blob.job if blob and (blob.job.keep, blob.job.allow) != (own.keep, own.allow) else None
 
     def _outcome(
         self, attempt: LocalAttempt, run: Run, view: View, found: _Scan, left: Leftovers
@@ -130,7 +142,7 @@ class FileSaves:
         parts += [messages.not_saved(cause, run.job)] if cause else []
         if missing:
             parts.append(messages.left_on_agent(missing, self.agent, self.folders.path(attempt.name)))
-        parts.append(messages.WORK_IS_DONE if left.is_finished else messages.NOT_RETRIED)
+        parts.append(_next_step(run, attempt.instance) if left.is_finished else messages.NOT_RETRIED)
         return kept, Held(
             attempt=attempt.name,
             run=run.id,
@@ -172,6 +184,14 @@ class FileSaves:
         outside = (path.removeprefix("$JOB_DIR/") for path in left.elsewhere if path.startswith("$JOB_DIR/"))
         sources = [Path(check.directory, name) for name in ("in", COPY_FOLDER, *outside)]
         await asyncio.to_thread(self.folders.take, attempt.name, sources)
+
+
+def _next_step(run: Run, name: str) -> str:
+    """Return what to do with the run of a finished attempt. Marking it would skip its later steps and post hooks."""
+    others = (one for one in run.instances if one.plan.name != name and one.items is None and not one.dropped)
+    done = (InstanceState.SUCCESS, InstanceState.SKIPPED)
+    is_last = all(one.state in done or one.plan.kind in SIDE_KINDS for one in others)
+    return messages.WORK_IS_DONE if is_last else messages.OTHERS_ARE_LEFT
 
 
 def _scan(base: Baseline, keep: Collection[str], left: Leftovers) -> _Scan:
