@@ -100,7 +100,7 @@ EXAMPLES: Final = {
     ),
     "files list": ("prime files list", "prime files list --held collect"),
     "files get": ("prime files get prices.db --dir copy", "prime files get --held collect --dir held"),
-    "files put": ("prime files put token.json", "prime files put /srv/shop/prices.db prices.db"),
+    "files put": ("prime files put token.json", "prime files put token.json auth/token.json"),
     "files rm": ("prime files rm prices.db", "prime files rm --held collect"),
     "secret set": ("prime secret set PASSWORD", "prime secret set PASSWORD < password.txt"),
     "secret import": ("prime secret import", "prime secret import production.env --namespace sales"),

@@ -215,7 +215,7 @@ def _is_misspelt(name: str, commands: Sequence[str]) -> bool:
 
 
 def _elsewhere(root: click.Context, name: str) -> list[str]:
-    """Return the commands that are called `name` in any group, else the one that other schedulers call so."""
+    """Return the commands that are called `name` in any group, and those that other schedulers call so."""
     from prime._habits import equivalent
 
     assert isinstance(root.command, click.Group)
@@ -225,4 +225,5 @@ def _elsewhere(root: click.Context, name: str) -> list[str]:
         for group, command in groups.items()
         if isinstance(command, click.Group) and name in command.list_commands(root)
     ]
-    return [f"{root.command_path} {words}" for words in found or equivalent("command", name).split(", ") if words]
+    found += equivalent("command", name).split(", ")
+    return [f"{root.command_path} {words}" for words in dict.fromkeys(found) if words]

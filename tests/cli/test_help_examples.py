@@ -22,7 +22,7 @@ LINES = [(path, line) for path, lines in EXAMPLES.items() for line in lines]
 def test_an_example_is_a_valid_command(path: str, line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """click parses it as it parses a user's command line, but does not run it."""
     monkeypatch.chdir(tmp_path)
-    for file in ("production.env", ".env", "token"):
+    for file in ("production.env", ".env", "token", "token.json"):
         (tmp_path / file).touch()
     (tmp_path / "jobs/load").mkdir(parents=True)
     (tmp_path / "jobs/load/job.yaml").touch()

@@ -70,7 +70,8 @@ async def test_a_role_may_do_so_much_and_no_more(tmp_path: Path) -> None:
         cluster = {route.name for route in ROUTES if route.path.startswith("/api/v1/cluster")}
         reads.add("decide")  # for a question that names the viewer; tests/api/routes/test_approvals.py has the others
         admins_read = {"clusterSnapshot", "agentSettings", "audit"}
-        assert may["viewer"] == reads - admins_read - {"showAccessFile", "listTokens", "listSessions"}
+        users_read = {"listKeptFiles", "getKeptFiles"}
+        assert may["viewer"] == reads - admins_read - users_read - {"showAccessFile", "listTokens", "listSessions"}
         assert may["admin"] == {route.name for route in ROUTES}
         tokens_only = {"listTokens", "createToken", "deleteToken", "listSessions", "deleteSessions"}
         tokens_only |= {"showAccessFile", "applyAccessFile", "deleteAccessFile"}
