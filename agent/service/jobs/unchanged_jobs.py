@@ -207,7 +207,7 @@ async def unchanged_jobs(
 
 
 def _read(blobs: BlobStore, job: Job, sound: set[str]) -> _Stored | None:
-    """Return a stored job, None unless its blobs can be read and its source exists. sound: the blobs that were read before."""
+    """Return a stored job, or None if it lacks a blob or its source. sound: the blobs that were read before."""
     try:
         stored = _stored.decode(blobs.get(job.spec))
         for digest in {*stored.assets.values(), *stored.files.values()} - sound:
