@@ -102,6 +102,7 @@ IN_A_BATCH: Final = "in a batch, so some of its days may not be loaded"
 DELETED_FILES_FACT: Final = "deleted_files"  # among the facts of an attempt: its warning about files that it left
 WARNINGS_FACT: Final = "warnings"  # among those facts: the warnings that are not in its log, one per line
 EDITED_FACT: Final = "edited_files"  # among those facts: "true" if it failed because it changed the job's files
+RUN_IS_DONE: Final = "run_done"  # its value if all the work of the run is done
 OUTPUTS_FACT: Final = "outputs"  # among the facts of an attempt with a message: DROPPED or COMPLETE
 VALUE_FACT: Final = "value"  # among the facts of an attempt: DROPPED if its return value was not kept
 ARTIFACTS_FACT: Final = "artifacts"  # among the facts of an attempt: the ID of the value with its artifacts

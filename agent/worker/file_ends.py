@@ -12,11 +12,11 @@ from agent.runtable.rows.messages import joined, message_of
 from agent.runtable.rows.model import Reason
 from agent.runtable.runs.lifecycle import LOST
 from agent.worker.attempt import EndNote, LocalAttempt
-from agent.worker.file_saves import FileSaves, Saved
+from agent.worker.file_saves import FileSaves, Saved, is_last_work
 from agent.worker.file_starts import place_of
 from agent.worker.kept_files.messages import for_local_run
 from agent.worker.lost_files import FileCheck, Leftovers, is_final_reader
-from prime._contract import EDITED_FACT
+from prime._contract import EDITED_FACT, RUN_IS_DONE
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,10 @@ class FileEnds:
             return lost.with_message("its agent was lost before its files were saved") if left.is_finished else note
         if not saved.error:
             return note
-        facts = {**note.facts, "result": "unknown", EDITED_FACT: "true"}  # nothing may repeat the work automatically
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        is_done = left.is_finished and run is not None and is_last_work(run, attempt.instance)
+        facts = {**note.facts, "result": "unknown"}  # nothing may repeat the work automatically
+        facts[EDITED_FACT] = RUN_IS_DONE if is_done else "true"
         note = replace(note, reason=Reason.EXECUTOR_ERROR if left.is_finished else note.reason, facts=facts)
         error = for_local_run(saved.error) if self.saves.store.backend.is_local else saved.error
         return note.with_message(joined(attempt.without_secrets(error).removesuffix("."), message_of(note)))

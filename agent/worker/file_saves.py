@@ -142,7 +142,8 @@ class FileSaves:
         parts += [messages.not_saved(cause, run.job)] if cause else []
         if missing:
             parts.append(messages.left_on_agent(missing, self.agent, self.folders.path(attempt.name)))
-        parts.append(_next_step(run, attempt.instance) if left.is_finished else messages.NOT_RETRIED)
+        next_step = messages.WORK_IS_DONE if is_last_work(run, attempt.instance) else messages.OTHERS_ARE_LEFT
+        parts.append(next_step if left.is_finished else messages.NOT_RETRIED)
         return kept, Held(
             attempt=attempt.name,
             run=run.id,
@@ -186,12 +187,11 @@ class FileSaves:
         await asyncio.to_thread(self.folders.take, attempt.name, sources)
 
 
-def _next_step(run: Run, name: str) -> str:
-    """Return what to do with the run of a finished attempt. Marking it would skip its later steps and post hooks."""
+def is_last_work(run: Run, name: str) -> bool:
+    """Return whether a run's other instances are done, so that marking it would skip no step or post hook."""
     others = (one for one in run.instances if one.plan.name != name and one.items is None and not one.dropped)
     done = (InstanceState.SUCCESS, InstanceState.SKIPPED)
-    is_last = all(one.state in done or one.plan.kind in SIDE_KINDS for one in others)
-    return messages.WORK_IS_DONE if is_last else messages.OTHERS_ARE_LEFT
+    return all(one.state in done or one.plan.kind in SIDE_KINDS for one in others)
 
 
 def _scan(base: Baseline, keep: Collection[str], left: Leftovers) -> _Scan:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -205,6 +206,10 @@ task: {{name: shell, config: {{SCRIPT: echo sent | tee -a {mails} data/rows.csv}
     named = project.prime("repair", "mail", "--include", "mail@2024-03-01", "--dry-run")
     for said in (plan.out, named.out, project.prime("problems", "--job", "mail").out):
         assert ("did its work" in said, "lost" in said.replace(str(project.folder), "")) == (True, False), said
+    (problem,) = project.prime("problems", "--job", "mail", "--day", "2024-03-01", "-o", "json").json()["problems"]
+    assert problem["command"].startswith(f"prime run mark {run_id} success")
+    project.prime(*shlex.split(problem["command"])[1:])
+    assert (project.agent.run(run_id)["state"], mails.read_text()) == ("success", "sent\n")
 
 
 def test_functions_and_their_items_do_the_same(agent: AgentProcess, project: Project) -> None:

@@ -39,7 +39,7 @@ from agent.service.data_days import JobWindows
 from agent.service.day_options import tick_argument
 from agent.service.tick_commands import backfill_command
 from agent.util.pacing import Steps
-from agent.util.suggested_commands import Argument, SuggestedCommand, Verb
+from agent.util.suggested_commands import Argument, SuggestedCommand, Verb, positional
 
 NAMED_MAX: Final = 3  # ticks in a command
 RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
@@ -53,6 +53,7 @@ _SKIPPED_INPUT_ADVICE: Final = (
 _FAILED_BATCH: Final = "one bad day fails the whole batch; --batch-size 1 runs each day separately"
 _MAY_RUN: Final = "it may have finished, or may still be running on a lost agent. Check before you repair it"
 _HAS_RUN: Final = "its task did its work before it failed, and a repair repeats that work. Check before you repair it"
+_IS_DONE: Final = "its task did its work, and a repair would repeat it. Settle its files, and mark each such run"
 
 
 @dataclass(slots=True)
@@ -111,6 +112,9 @@ def remedy_of(
         return Remedy()
 
     work = yield from _find_work(survey, roots, below)
+    if all(number in work.to_run and _is_done(graph.nodes[number]) for number in roots):
+        run = positional(graph.nodes[roots[0]].run_id, "success")
+        return Remedy(SuggestedCommand(Verb.MARK, run, (Argument("reason", "its work is done"),)), advice=[_IS_DONE])
     remedy = Remedy(repairable=bool(work.to_run), options=sorted(work.options), replay=work.replay)
     if work.to_run:
         starts = work.starts(roots)
@@ -138,6 +142,12 @@ def remedy_of(
         remedy.advise_on_command(_about_replay(finder.table, work.replay))
     remedy.advice += _about_approvals(graph, group, roots, repairable=remedy.repairable)
     return remedy
+
+
+def _is_done(node: Node) -> bool:
+    """Return whether a node's last run has done all its work, and failed only because of the files that it left."""
+    ending = node.ending
+    return node.ticks.state is TickState.LOST and ending is not None and ending.is_done and ending.run_id == node.run_id
 
 
 def dismiss_command(group: Group) -> str:

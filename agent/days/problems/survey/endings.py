@@ -20,6 +20,7 @@ from agent.days.problems.freshness import patience_for_causes
 from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.run_causes import (
     failed_for_edits,
+    has_finished_its_run,
     first_failed,
     how_it_failed,
     is_unapproved,
@@ -108,7 +109,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         in_batch: it failed as part of a batch. has_written: one of its steps or items succeeded.
         lacked_input: an upstream run had no outputs for it, because that run was deleted, imported or marked.
         lacks_log: only its log says why it failed, and that log could not be read.
-        edited_files: its task did its work, but changed the job's files.
+        edited_files: its task did its work, but changed the job's files. is_done: so did the rest of its run.
     """
 
     why: str = ""
@@ -139,6 +140,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     lacked_input: bool = False
     lacks_log: bool = False
     edited_files: bool = False
+    is_done: bool = False
 
     @classmethod
     def because(cls, why: Sentence) -> Ending:
@@ -434,6 +436,7 @@ def _cause_in_instance(run: Run, failed: Instance) -> Ending:
         output_explains=failed.reason is Reason.EXIT_CODE,
         lacked_input=_says_no_input(failed.message_code),
         edited_files=failed_for_edits(failed),
+        is_done=has_finished_its_run(failed),
         hook=name if is_hook else "",
         step=failed.plan.in_job if is_step(run, failed) else "",
     )

@@ -13,7 +13,7 @@ from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.tick_names import in_wording
 from agent.util.phrases import Sentence
 from agent.util.wording import is_plain
-from prime._contract import EDITED_FACT, IDLE
+from prime._contract import EDITED_FACT, IDLE, RUN_IS_DONE
 
 VALUE_MAX: Final = 120  # characters of an item's value
 
@@ -86,6 +86,11 @@ def failed_for_edits(instance: Instance) -> bool:
     """Return whether an instance has done its work, and failed only because it changed the job's files."""
     last = instance.last
     return instance.state is InstanceState.FAILED and last is not None and EDITED_FACT in last.facts
+
+
+def has_finished_its_run(instance: Instance) -> bool:
+    """Return whether the files that an instance has left are all that is wrong with its run."""
+    return instance.last is not None and instance.last.facts.get(EDITED_FACT) == RUN_IS_DONE
 
 
 def how_it_failed(instance: Instance) -> Sentence:
