@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import sqlite3
 import sys
@@ -143,6 +144,26 @@ def test_the_advice_for_a_dated_file_covers_the_next_ones(project):
     assert "`keep: [data]`" in project.run("send")
     project.apply(send=job | {"keep": ["data"]})
     assert (project.run("send"), project.seen) == ("success", ["2", "3"])
+
+
+def test_a_slip_in_a_files_command_changes_nothing(project):
+    project.apply(send=SENDS)
+    write(project.folder, {"token.txt": "abc"})
+    os.mkfifo(project.folder / "pipe")
+    project.must("files", "put", "token.txt")
+    slips = [("rm", ""), ("put", "token.txt", "."), ("put", "pipe"), ("put", "token.txt", "--namespace", "mian")]
+    assert [project.prime("files", *words).code for words in slips] == [2, 2, 2, 2]
+    assert (project.files(), project.files("--namespace", "mian")) == (["token.txt"], [])
+
+
+def test_a_renamed_writer_is_told_how_to_take_over_its_files(project):
+    project.apply(send=SENDS)
+    project.run("send")
+    project.write(mail=SENDS)
+    assert "`prime job rename send mail`" in project.prime("job", "apply", "--prune", "--yes").err
+    project.must("job", "rename", "send", "mail")
+    project.must("job", "apply")
+    assert (project.run("mail"), project.seen) == ("success", ["1", "2"])
 
 
 def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_meanwhile(project):

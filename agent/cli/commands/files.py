@@ -97,14 +97,19 @@ def _default_namespace(client: api.Client | None, project: str, job: str) -> str
 
     if job:
         return client.get(("projects", project, "jobs", job))["job"]["namespace"] if client else find(job)[1].namespace
-    folder = common.folder_here()
-    if folder is not None and folder.project is not None and folder.project.name == project:
-        found = [namespace.name for namespace in folder.project.namespaces]
-    else:
+    if (found := _declared_namespaces(project)) is None:
         found = list(client.get(("projects", project))["namespaces"]) if client else []
     if len(found) != 1:
         fail(f"each namespace keeps its own files; choose one with --namespace ({listed(found)})", USAGE)
     return found[0]
+
+
+def _declared_namespaces(project: str) -> list[str] | None:
+    """Return the namespaces in the current folder, or None if it is not that project's."""
+    folder = common.folder_here()
+    if folder is None or folder.project is None or folder.project.name != project:
+        return None
+    return [namespace.name for namespace in folder.project.namespaces]
 
 
 @click.group(cls=LazyGroup)
@@ -194,6 +199,9 @@ def _as_own_file(member: tarfile.TarInfo, folder: str) -> tarfile.TarInfo:
 @_on_a_store
 def put_files(store: _Store, source: Path, path: str | None) -> None:
     """Upload a file or folder, which tasks then find at PATH. Default: its path in the project folder."""
+    _refuse_unknown_namespace(store)
+    if not (source.is_file() or source.is_dir()):
+        fail(formatting.cell(f"{source} is neither a file nor a folder"), USAGE)
     with tempfile.NamedTemporaryFile() as archive:
         try:
             _pack(source, path or _path_in_project(source), archive)
@@ -204,6 +212,16 @@ def put_files(store: _Store, source: Path, path: str | None) -> None:
             body.on_progress = progress.set
             done = store.client.upload(store.url, body, is_named=False)
     formatting.output(done, formatting.cell(f"kept {named(done['paths'])}"))
+
+
+def _refuse_unknown_namespace(store: _Store) -> None:
+    """Exit if neither the project's folder nor the cluster has the namespace, because an upload would create it."""
+    declared = _declared_namespaces(store.project)
+    if declared is None or store.namespace in declared:
+        return
+    projects = store.client.get(("projects",))["projects"]
+    if not any(one["name"] == store.project and store.namespace in one["namespaces"] for one in projects):
+        fail(f"the project has no namespace {store.namespace}; choose one of {listed(declared)}", USAGE)
 
 
 def _path_in_project(source: Path) -> str:
@@ -223,6 +241,8 @@ def _pack(source: Path, path: str, into: IO[bytes]) -> None:
 
     with common.exit_on(ValueError):
         path = kept_path(path)
+    if path == EVERYTHING and not source.is_dir():
+        fail(formatting.cell(f"PATH must include the file's name, as in {source.name}"), USAGE)
     size = 0
 
     def wanted(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
@@ -247,7 +267,7 @@ def _pack(source: Path, path: str, into: IO[bytes]) -> None:
 @_on_a_store
 def remove_files(store: _Store, path: str | None, held: str) -> None:
     """Delete a kept file or folder for good; `.` is everything. With --held, discard a job's changes and release it."""
-    if (path is None) != bool(held):
+    if path == "" or (path is None) != bool(held):  # an unset shell variable must not delete everything
         fail("pass either PATH or --held JOB", USAGE)
     done = store.client.delete(store.url, file=path or EVERYTHING, held=held)
     formatting.output(done, formatting.cell(f"discarded the held changes of {held}" if held else f"deleted {path}"))
