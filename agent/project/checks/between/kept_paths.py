@@ -26,6 +26,8 @@ def shared_kept_paths(jobs: JobSet) -> Iterator[Finding]:
                     "remove it from a job that only reads it; if both write it, give them the same `pool`, and "
                     "give that pool one slot with `pool.NAME: 1` in the project's `config`"
                 )
+                if other_key not in jobs.checked:  # it may exist only on the cluster
+                    hint += f"; if you renamed the job, first run `prime job rename {other_key[1]} {key[1]}`"
                 yield Finding(key[1], Problem("", 1, 1, KEY, message, hint=hint))
                 break
 
