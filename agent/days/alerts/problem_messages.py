@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, named_jobs
+from agent.runtable.notify.notification_delivery import MESSAGE_MAX
 from agent.days.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.days.problems.scopes import JOBS_MAX
 from agent.days.problems.survey.groups import Group
@@ -55,7 +56,7 @@ def problem_facts(view: ProblemGroupView, key: str) -> ProblemFacts:
 
 
 def _why(view: ProblemGroupView, cause: str) -> str:
-    return (f"step {view.step}: {cause}" if view.step else view.exclusion or cause)[:TEXT_MAX]
+    return (f"step {view.step}: {cause}" if view.step else view.exclusion or cause)[:MESSAGE_MAX]
 
 
 def _affected(view: ProblemGroupView) -> Iterator[str]:

@@ -53,7 +53,7 @@ _SKIPPED_INPUT_ADVICE: Final = (
 _FAILED_BATCH: Final = "one bad day fails the whole batch; --batch-size 1 runs each day separately"
 _MAY_RUN: Final = "it may have finished, or may still be running on a lost agent. Check before you repair it"
 _HAS_RUN: Final = "its task did its work before it failed, and a repair repeats that work. Check before you repair it"
-_IS_DONE: Final = "its task did its work, and a repair would repeat it. Settle its files, and mark each such run"
+_IS_DONE: Final = "its task did its work, and a repair would repeat it. Mark each such run instead"
 
 
 @dataclass(slots=True)
