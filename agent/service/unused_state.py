@@ -63,9 +63,13 @@ def _of_keys(table: Table, project: str, name: str, before: state.State, after: 
 
 
 def of_deletion(table: Table, project: str, name: str) -> list[UnusedStateView]:
-    """Return the stored keys that are deleted with a job and its watcher."""
+    """Return the stored keys that are deleted with a job and its watcher, and a note if it has held changes."""
     owners = filter(None, (name, watcher_of(table.rows, project, name)))
-    return [one for owner in owners for one in _deleted(table, project, owner)]
+    found = [one for owner in owners for one in _deleted(table, project, owner)]
+    if f"{project}/{name}" in table.rows.held_files:
+        note = f"the held changes are discarded along with {name}, so a job that replaces it may repeat its work"
+        found.append(UnusedStateView(name, [], note))
+    return found
 
 
 def _deleted(table: Table, project: str, name: str) -> list[UnusedStateView]:

@@ -7,7 +7,9 @@ import os
 import shutil
 import sqlite3
 import sys
+import threading
 from contextlib import closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -164,6 +166,43 @@ def test_a_renamed_writer_is_told_how_to_take_over_its_files(project):
     project.must("job", "rename", "send", "mail")
     project.must("job", "apply")
     assert (project.run("mail"), project.seen) == ("success", ["1", "2"])
+
+
+def test_deleting_a_held_job_says_that_its_changes_are_gone(project):
+    project.apply(send={"run": SEND})
+    project.run("send")
+    assert "held changes are discarded" in project.must("job", "delete", "send").err
+
+
+@pytest.fixture
+def webhook():
+    """The address of a receiver, and the bodies that it has got."""
+    bodies = []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+            self.send_response(204)
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Receiver) as server:
+        threading.Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}", bodies
+        server.shutdown()
+
+
+def test_alerts_have_the_whole_advice_about_many_files(project, webhook):
+    url, bodies = webhook
+    names = " ".join(f"{letter * 50}.json" for letter in "abcde")
+    rules = [{"on": on, "endpoints": [{"url": url}]} for on in ("failure", "problem")]
+    schedule = {"cron": "0 2 * * *", "window": "1d", "start": "2024-03-01", "end": "2024-03-03"}
+    project.apply(send={"run": f"touch {names}", "behavior": {"webhook": rules, "needs_ticks": "all"}, **schedule})
+    project.prime("backfill", "send", "--day", "2024-03-01", "--yes", "--wait")
+    until(
+        lambda: (
+            {json.loads(body)["event"] for body in bodies if "instead of retrying it" in body} == {"failure", "problem"}
+        )
+    )
 
 
 def test_discarding_held_changes_loses_nothing_under_keep_and_fail_hooks_run_meanwhile(project):
