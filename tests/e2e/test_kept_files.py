@@ -162,7 +162,7 @@ def test_a_renamed_writer_is_told_how_to_take_over_its_files(project):
     project.apply(send=SENDS)
     project.run("send")
     project.write(mail=SENDS)
-    assert "`prime job rename send mail`" in project.prime("job", "apply", "--prune", "--yes").err
+    assert "`prime job rename send mail`" in project.prime("job", "apply").err
     project.must("job", "rename", "send", "mail")
     project.must("job", "apply")
     assert (project.run("mail"), project.seen) == ("success", ["1", "2"])
@@ -195,8 +195,9 @@ def test_alerts_have_the_whole_advice_about_many_files(project, webhook):
     url, bodies = webhook
     names = " ".join(f"{letter * 50}.json" for letter in "abcde")
     rules = [{"on": on, "endpoints": [{"url": url}]} for on in ("failure", "problem")]
-    schedule = {"cron": "0 2 * * *", "window": "1d", "start": "2024-03-01", "end": "2024-03-03"}
-    project.apply(send={"run": f"touch {names}", "behavior": {"webhook": rules, "needs_ticks": "all"}, **schedule})
+    schedule = {"interval": "0 2 * * *", "start_date": "2024-03-01", "end_date": "2024-03-03"}
+    behavior = {"webhook": rules, "needs_ticks": "all"}
+    project.apply(send={"run": f"touch {names}", "behavior": behavior, "schedule": schedule, "window": "1d"})
     project.prime("backfill", "send", "--day", "2024-03-01", "--yes", "--wait")
     until(
         lambda: (

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from agent.days.alerts.source import NAMED_MAX, TEXT_MAX, named_jobs
-from agent.runtable.notify.notification_delivery import MESSAGE_MAX
 from agent.days.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.days.problems.scopes import JOBS_MAX
 from agent.days.problems.survey.groups import Group
 from agent.days.problems.survey.survey import Survey
 from agent.days.problems.tick_ranges import Ticks
+from agent.runtable.notify.notification_delivery import MESSAGE_MAX
 from agent.runtable.rows.notification_rows import ProblemFacts
 from agent.util.suggested_commands import Argument, SuggestedCommand, positional
 from agent.util.table_names import short_name

@@ -20,8 +20,8 @@ from agent.days.problems.freshness import patience_for_causes
 from agent.days.problems.survey.causes import Cause
 from agent.days.problems.survey.run_causes import (
     failed_for_edits,
-    has_finished_its_run,
     first_failed,
+    has_finished_its_run,
     how_it_failed,
     is_unapproved,
     why_failed,
