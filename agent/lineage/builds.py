@@ -17,7 +17,7 @@ from agent.lineage.changes import has_changed_up_to
 from agent.lineage.job_keys import record_of
 from agent.lineage.ledger_rows import Correction
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.tick_rows import BUILDS_MAX, FOR_EVER, TickRecord, TickState
+from agent.runtable.rows.tick_rows import BUILDS_MAX, FOR_EVER, Ranges, TickRecord, TickState
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks.revisions import outdated_after
@@ -54,7 +54,7 @@ def changed_inputs(table: Table, reader: Reader, tick_ms: int, index: int, end_i
     if candidates:  # some tick of these jobs has changed, but perhaps none that this tick reads
         direct_reads = [read for read in reads(reader, tick_ms, TICKS_MAX, candidates) if read.direct]
         readings = [Reading(index, end_index)]
-        found = [read.job for read in direct_reads if _has_changed(table, reader, read, index, readings)]
+        found = [read.job for read in direct_reads if _has_changed(table, reader, read, index, readings, Ranges())]
 
     found += _corrected_since(table, reader, tick_ms, reader, index)
 
@@ -237,7 +237,7 @@ def _changed_since_builds(
     if candidates:
         for read in sources(reader, tick_ms, TICKS_MAX, candidates):
             readings = readings_of_builds(table, reader, read.job, starts)
-            if _has_changed(table, reader, _without_omitted(table, reader, read), read_at[read.job], readings):
+            if _has_changed(table, reader, read, read_at[read.job], readings, _omitted(table, reader, read.job)):
                 found.append(read.job)
 
     # dbt jobs that have corrected models since the build below them began.
@@ -251,14 +251,16 @@ def _changed_since_builds(
     return found
 
 
-def _without_omitted(table: Table, reader: Reader, read: Read) -> Read:
-    """Return a source's ticks without the dismissed ones, if a fan-in reads it. No rebuild may ever include them."""
-    dismissed = record_of(table, read.job).dismissed
-    own_key = (reader.own.bundle.project, reader.own.bundle.job.name)
-    if dismissed.is_empty or not partitions.fans_in(table, own_key, read.job):
-        return read
-    kept = tuple(tick_ms for tick_ms in read.with_late if not dismissed.covers(tick_ms))
-    return read._replace(ticks=kept, late=())
+def _omitted(table: Table, reader: Reader, source: JobKey) -> Ranges:
+    """Return a source's dismissed ticks if a fan-in reads it, and else none. No rebuild may ever include them."""
+    dismissed = record_of(table, source).dismissed
+    if dismissed.is_empty or _fans_in(table, reader, source):
+        return dismissed
+    return Ranges()
+
+
+def _fans_in(table: Table, reader: Reader, upstream: JobKey) -> bool:
+    return partitions.fans_in(table, (reader.own.bundle.project, reader.own.bundle.job.name), upstream)
 
 
 def _corrected_since(table: Table, reader: Reader, tick_ms: int, below: Reader, index: int) -> list[JobKey]:
@@ -278,11 +280,14 @@ def _corrected_since(table: Table, reader: Reader, tick_ms: int, below: Reader, 
     return [key for key in builds if any(map(outdates_tick, corrections.corrections_of(table, key)))]
 
 
-def _has_changed(table: Table, reader: Reader, read: Read, index: int, readings: Sequence[Reading]) -> bool:
-    """Return whether an upstream tick that the reader has read got other data after a log index."""
+def _has_changed(
+    table: Table, reader: Reader, read: Read, index: int, readings: Sequence[Reading], omitted: Ranges
+) -> bool:
+    """Return whether an upstream tick that the reader has read, and does not omit, got other data after a log index."""
     if reader.reads_all_earlier:  # it rebuilds all its data, so a change of any older tick counts
-        return has_changed_up_to(table, read.job, read.until_ms, index, readings)
-    return changed_at(table, read.job, read.with_late, readings) > index
+        return has_changed_up_to(table, read.job, read.until_ms, index, readings, omitted)
+    ticks = [tick_ms for tick_ms in read.with_late if not omitted.covers(tick_ms)]
+    return changed_at(table, read.job, ticks, readings) > index
 
 
 def _is_revised(build: TickRecord, start_index: int, reader: Reader, tick_ms: int) -> bool:

@@ -12,7 +12,7 @@ from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER, RUN_SUCCESSFUL, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason, OnStale
-from agent.runtable.rows.tick_rows import WROTE, TickState
+from agent.runtable.rows.tick_rows import WROTE, Ranges, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks import rewrites
@@ -110,19 +110,26 @@ def depends_on_past(table: Table, key: JobKey) -> bool:
     return past.job_depends_on_past(table, path_of(key))
 
 
-def has_changed_up_to(table: Table, key: JobKey, until_ms: int, index: int, readings: Sequence[Reading]) -> bool:
-    """Return whether any tick of a job up to `until_ms` got other data after a log index. readings: see `changed_at`.
+def has_changed_up_to(
+    table: Table, key: JobKey, until_ms: int, index: int, readings: Sequence[Reading], omitted: Ranges
+) -> bool:
+    """Return whether any tick of a job up to `until_ms` got other data after a log index.
 
     It searches the job's known ticks, or the runs that have ended since the index, whichever are fewer.
+
+    Args:
+        readings: see `changed_at`.
+        omitted: the ticks whose runs do not count.
     """
     if any(one.after_ms < until_ms for one in rewrites.since(table, *key, index)):
         return True
-    known_ticks = table.past.within(key, NEVER, until_ms)
+    ticks: Sequence[int] = table.past.within(key, NEVER, until_ms)
     entries_since = table.rows.index - index
-    if len(known_ticks) <= entries_since:
-        return changed_at(table, key, known_ticks, readings) > index
-    recent_ticks = [tick_ms for tick_ms in ticks_ended_since(table, key, index) if tick_ms <= until_ms]
-    return changed_at(table, key, recent_ticks, readings) > index
+    if len(ticks) > entries_since:
+        ticks = [tick_ms for tick_ms in ticks_ended_since(table, key, index) if tick_ms <= until_ms]
+    if not omitted.is_empty:
+        ticks = [tick_ms for tick_ms in ticks if not omitted.covers(tick_ms)]
+    return changed_at(table, key, ticks, readings) > index
 
 
 def ticks_ended_since(table: Table, key: JobKey, index: int) -> Iterator[int]:

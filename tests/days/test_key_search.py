@@ -53,8 +53,15 @@ FOUND = {
     "a total's alert is followed up once a closed customer is dismissed": replace(
         CLOSURE, actions=(KeyAction(54, "reload", "k1", "load", day=0), *CLOSURE.actions), on_call=True
     ),
+    "a rebuilt total does without the dismissed days of a closed customer": KeyStory(
+        (LOAD, BUILD, KeyJob("total", "build", 5, ("build",), shared=True)),
+        (KeyAction(54, "reload", "k0", "load", day=0), *CLOSURE.actions),
+    ),
     "a key is renamed in a fixed list": KeyStory(
         CLOSURE.jobs, (KeyAction(55, "rename", "k0", how="new"),), listed=True
+    ),
+    "a key is replaced by one that the list already has": KeyStory(
+        (LOAD,), (KeyAction(54, "add", "new"), KeyAction(55, "rename", "k0", how="new")), listed=True
     ),
     "a backfill runs every day of a fan-in over rebuilds": KeyStory((LOAD, BUILD, total("build")), (), begin=2),
     "a fan-in that was skipped before the first rebuild is stale": KeyStory(

@@ -287,13 +287,14 @@ class KeyPlayer:
             self.forget(action)
             return
         self.simulation.note(f"{action.key} is renamed to {action.how} in the list")
+        is_new = action.how not in self._keys.known  # otherwise the apply only drops a key, and cannot suspect a rename
         self._keys.add(action.how, None, self.simulation.now, reactivates=False)
         notes = self._apply([key for key in self._keys.active if key != action.key])
         for job in self._keys.jobs:
             self._keys.end(job, action.key, self._runs.last_successful_day(job, action.key), self.simulation.now)
         self.simulation.until_rest()
         commands = _FORGETTING.findall("\n".join(notes))
-        if not commands and any(tick.key == action.key for tick in self._runs.succeeded):
+        if is_new and not commands and any(tick.key == action.key for tick in self._runs.succeeded):
             raise Broken(ADVICE, f"the apply does not say how to forget {action.key}")
         for command in commands:
             self._change_keys(f"{command} -p shop")
