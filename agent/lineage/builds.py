@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Mapping, Sequence
 
 from agent.jobspec.python_calls import jobs_read_by_tick
-from agent.jobspec.reads import Read, Reader, doubt_of_build, reads, sources
+from agent.jobspec.reads import Read, Reader, doubt_of_build, horizons, reads, sources
 from agent.jobspec.revisions import kept_through_ms
 from agent.jobspec.timeline import Timeline
 from agent.lineage import corrections, partitions
@@ -245,10 +245,18 @@ def _changed_since_builds(
         found += _corrected_since(table, reader, tick_ms, reader.builds[key], index)
 
     # Builds whose own code has a new revision.
-    for key, index in starts.items():
-        if _is_revised(record_of(table, key), index, reader, tick_ms):
-            found.append(key)
-    return found
+    revised = [key for key, index in starts.items() if _is_revised(record_of(table, key), index, reader, tick_ms)]
+    return found + _without_later_keys(table, reader, tick_ms, revised)
+
+
+def _without_later_keys(table: Table, reader: Reader, tick_ms: int, builds: list[JobKey]) -> list[JobKey]:
+    """Return some builds without the members that have no data yet, and whose keys begin after a fan-in's tick."""
+    unbuilt = [key for key in builds if not record_of(table, key).builds and _fans_in(table, reader, key)]
+    if not unbuilt:
+        return builds
+    until_ms = horizons(reader, tick_ms)
+    later = {key for key in unbuilt if reader.builds[key].own.timeline.latest_ms(until_ms[key]) is None}
+    return [key for key in builds if key not in later]
 
 
 def _omitted(table: Table, reader: Reader, source: JobKey) -> Ranges:

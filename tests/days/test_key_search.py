@@ -45,6 +45,9 @@ OUTAGE = (
 CLOSURE = KeyStory(
     (LOAD, REPORT, total("report")), (KeyAction(55, "close", "k0", day=1), KeyAction(56, "revise", job="load"))
 )
+LATER_KEY = KeyStory(
+    (LOAD, BUILD, total("build")), (KeyAction(54, "add", "new", day=2), KeyAction(56, "revise", job="build"))
+)
 
 FOUND = {
     "a refresh and its readers stay out if the repaired loads fail again": KeyStory(
@@ -64,6 +67,7 @@ FOUND = {
         (LOAD,), (KeyAction(54, "add", "new"), KeyAction(55, "rename", "k0", how="new")), listed=True
     ),
     "a backfill runs every day of a fan-in over rebuilds": KeyStory((LOAD, BUILD, total("build")), (), begin=2),
+    "a revised rebuild of a key that begins tomorrow holds up no earlier total": LATER_KEY,
     "a fan-in that was skipped before the first rebuild is stale": KeyStory(
         (LOAD, BUILD, total("build")), (), keys=1, begin=2, listed=True, catches_up=True
     ),
@@ -208,6 +212,12 @@ def test_a_plan_names_the_input_without_which_a_refresh_would_be_skipped():
     outcome = played(KeyStory(WITH_MODEL, actions, nights=2))
     left_out = [line.split()[0] for line in outcome.transcript if "skipped without load.k0 for 2026-03-04" in line]
     assert (outcome.check, left_out) == ("", ["shop/total", "shop/share.k0"]), outcome
+
+
+def test_a_revision_of_a_key_that_has_not_begun_is_no_problem_of_its_own():
+    outcome = played(LATER_KEY)
+    commands = [line for line in outcome.transcript if "$ prime repair" in line]
+    assert (outcome.check, len(commands)) == ("", 1), outcome
 
 
 @pytest.mark.parametrize("seed", [*range(5, effort(short=11, long=200)), 1213])  # seed 10 has more than 20 keys

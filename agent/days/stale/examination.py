@@ -122,6 +122,9 @@ class Examination:
         job = await self._links.job(key)
         if job is None:
             return {}
+        is_future_key = job.own.timeline.limits is not None and job.own.timeline.latest_ms(through_ms) is None
+        if is_future_key and not record_of(self._table, key).builds:  # nobody has read its data
+            return {}
         found: dict[JobKey, Periods] = {}
 
         async def visit(span: JobSpan) -> list[TimeSpan]:
