@@ -45,6 +45,9 @@ OUTAGE = (
 CLOSURE = KeyStory(
     (LOAD, REPORT, total("report")), (KeyAction(55, "close", "k0", day=1), KeyAction(56, "revise", job="load"))
 )
+DISMISSED_VALUE = KeyStory(
+    (LOAD, replace(REPORT, reads="values")), (KeyAction(54, "add", "new"), KeyAction(55, "dismiss", "new", "load"))
+)
 LATER_KEY = KeyStory(
     (LOAD, BUILD, total("build")), (KeyAction(54, "add", "new", day=2), KeyAction(56, "revise", job="build"))
 )
@@ -63,6 +66,9 @@ FOUND = {
     "a key is renamed in a fixed list": KeyStory(
         CLOSURE.jobs, (KeyAction(55, "rename", "k0", how="new"),), listed=True
     ),
+    "a repair names the dismissed history whose value a member needs": DISMISSED_VALUE,
+    "repair --all names the dismissed history whose value a member needs": replace(DISMISSED_VALUE, repairs_all=True),
+    "an alert names the dismissed history whose value a member needs": replace(DISMISSED_VALUE, on_call=True),
     "a key is replaced by one that the list already has": KeyStory(
         (LOAD,), (KeyAction(54, "add", "new"), KeyAction(55, "rename", "k0", how="new")), listed=True
     ),
@@ -212,6 +218,13 @@ def test_a_plan_names_the_input_without_which_a_refresh_would_be_skipped():
     outcome = played(KeyStory(WITH_MODEL, actions, nights=2))
     left_out = [line.split()[0] for line in outcome.transcript if "skipped without load.k0 for 2026-03-04" in line]
     assert (outcome.check, left_out) == ("", ["shop/total", "shop/share.k0"]), outcome
+
+
+def test_the_first_command_for_a_run_that_lacked_values_includes_the_dismissed_history():
+    actions = (*DISMISSED_VALUE.actions, KeyAction(73, "dismiss", "new", "load"))
+    outcome = played(KeyStory((LOAD, replace(REPORT, reads="values", period=3)), actions, nights=2))
+    includes = [line.count("--include shop/load.new@") for line in outcome.transcript if "$ prime repair" in line]
+    assert (outcome.check, includes) == ("", [2]), outcome
 
 
 def test_a_revision_of_a_key_that_has_not_begun_is_no_problem_of_its_own():

@@ -13,6 +13,8 @@ from agent.jobspec.needed_ticks import PastKind, past_kind
 from agent.jobspec.python_calls import jobs_read_by_tick
 from agent.jobspec.timeline import WindowRule
 from agent.jobspec.window_lengths import has_length, is_incremental, with_window_rules
+from agent.lineage import job_links
+from agent.lineage.job_keys import job_of, path_of
 from agent.migrations.old_dags import is_frequent
 from agent.runtable import levels
 from agent.runtable.rows.tick_rows import ON_PURPOSE, UNDER_WAY, WROTE, TickRecord, TickState
@@ -37,6 +39,7 @@ class Needs(NamedTuple):
         window: its current window.
         has_days: that window has a length.
         read_by_tick: the names of the jobs whose values it takes tick by tick.
+        inputs: the names of all jobs and families whose values it takes.
     """
 
     kind: PastKind = PastKind.PRESUMED_BY_WINDOW
@@ -46,6 +49,7 @@ class Needs(NamedTuple):
     window: WindowRule | None = None
     has_days: bool = False
     read_by_tick: frozenset[str] = frozenset()
+    inputs: frozenset[str] = frozenset()
 
 
 class JobNeeds:
@@ -64,10 +68,14 @@ class JobNeeds:
         """
         async with self._reading:
             self._facts.forget_deleted()
-            records = in_slices(list(self._context.replica.table.rows.records.items()))
-            paths = [
-                path async for path, record in records if every or path in self._facts or _depends_on_needs(record)
-            ]
+            table = self._context.replica.table
+            paths: dict[str, None] = {}  # an ordered set
+            async for path, record in in_slices(list(table.rows.records.items())):
+                if every or path in self._facts or _depends_on_needs(record):
+                    paths[path] = None
+                has_dismissed_history = not record.dismissed.is_empty and not record.key_history.is_empty
+                if has_dismissed_history:  # its readers may need the values of these days
+                    paths |= dict.fromkeys(map(path_of, job_links.downstreams(table, job_of(path))))
             needs = await self._facts.read(paths)
             rows = self._context.replica.table.rows
             if rows.level < levels.SAFE_DEFAULTS:  # the upgrade has yet to close the old ticks of frequent DAGs
@@ -119,4 +127,5 @@ def _needs(_project: str, job: JobSpec, presets: Presets) -> Needs:
         window=WindowRule(with_rules.version, preset_window or job.task.window or WindowSpec()),
         has_days=has_window,
         read_by_tick=frozenset(jobs_read_by_tick(job)),
+        inputs=frozenset(job.inputs or ()),
     )

@@ -10,7 +10,8 @@ from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import APART_MAX, ENDED_BY_RUN
 from agent.days.problems.tick_ranges import Ticks, one_tick
 from agent.lineage import job_links
-from agent.lineage.job_keys import path_of
+from agent.lineage.job_keys import job_of, path_of
+from agent.lineage.partitions import family_key, fans_in
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.runs import past
 from agent.runtable.ticks import job_names
@@ -43,21 +44,22 @@ def dismissed_inputs(graph: WaitGraph, readers: Ticks) -> Iterator[Ticks]:
         if key not in direct and graph.is_hidden_from_caller(path_of(key)):  # only a direct input may be named (P8)
             continue
         through_ms = finder.now_ms if job_links.is_written_build(finder.table, key) else readers.last_ms
-        for tick in _dismissed_within(graph, path_of(key), after_ms, through_ms):
+        for tick in _dismissed_within(graph, readers.path, path_of(key), after_ms, through_ms):
             keeps_readers_stale = readers.state is TickState.STALE and is_stale(finder.table, *key, tick.last_ms)
             if key in direct or keeps_readers_stale:
                 yield tick
 
 
-def _dismissed_within(graph: WaitGraph, path: str, after_ms: int, through_ms: int) -> Iterator[Ticks]:
-    """Yield one by one the dismissed ticks of a job in a span whose runs have ended."""
+def _dismissed_within(graph: WaitGraph, reader: str, path: str, after_ms: int, through_ms: int) -> Iterator[Ticks]:
+    """Yield one by one the dismissed ticks of a job in a span whose runs have ended, or whose values a reader lacks."""
     finder = graph.finder
     record = finder.records.of_applied_job(path)
     if record is None or record.dismissed.is_empty:
         return
     for span in record.states.within(after_ms, through_ms):
         has_ended = span.state in ENDED_BY_RUN or span.state is TickState.FORGOTTEN
-        ticks = finder.timelines.within(path, *span) if has_ended else None
+        is_needed = has_ended or _lacks_value(finder, reader, path, span.state)
+        ticks = finder.timelines.within(path, *span) if is_needed else None
         if ticks is None:
             continue
         for tick_ms in finder.timelines.newest(ticks, APART_MAX):
@@ -78,6 +80,19 @@ def _of_upstreams(graph: WaitGraph, path: str, ending: Ending) -> Iterator[Ticks
             # Its run has ended without a success, and no later success stands for it.
             if ticks.state in ENDED_BY_RUN and not _is_rebuilt(finder, ticks):
                 yield ticks
+            elif _lacks_value(finder, path, upstream, ticks.state):
+                yield from _dismissed_within(graph, path, upstream, ticks.first_ms - 1, ticks.last_ms)
+
+
+def _lacks_value(finder: OpenTickFinder, reader: str, upstream: str, state: TickState) -> bool:
+    """Return whether a member takes the values of its key's unloaded history. A dismissal cannot provide those."""
+    if state is not TickState.NEW_PARTITION:
+        return False
+    table = finder.table
+    key = job_of(upstream)
+    _project, family = family_key(table, key)
+    can_do_without = fans_in(table, job_of(reader), key) or job_links.may_be_build(table, key)
+    return family in finder.needs(reader).inputs and not can_do_without
 
 
 def _is_rebuilt(finder: OpenTickFinder, ticks: Ticks) -> bool:

@@ -54,6 +54,7 @@ async def inputs_at(
     required_gates += _gates_on_builds(table, reader, job_gates, backfill=backfill)
     if backfill:
         required_gates += _gates_on_loads(table, upstreams, ticks_read, job_gates)
+    required_gates += _gates_on_unloaded_values(table, reader, ticks_read, job_gates)
     key = (upstreams.bundle.project, upstreams.bundle.job.name)
     state = state_of(table, *key, tick_ms)
     if backfill or state is TickState.BLOCKED:  # a repair completes a backfill whose first load has failed
@@ -81,6 +82,24 @@ def _gates_on_builds(table: Table, reader: Reader, gates: Sequence[GatePlan], *,
             due_ms = timeline.latest_ms(table.rows.time_ms)
             if due_ms is not None:
                 yield replace(gate, ticks_ms=(due_ms,), disabled=None)  # None insists on a run
+
+
+def _gates_on_unloaded_values(
+    table: Table, reader: Reader, ticks_read: Sequence[Read], gates: Sequence[GatePlan]
+) -> Iterator[GatePlan]:
+    """Yield gates for the days of a key's unloaded history whose values a member takes.
+
+    If such a day is dismissed, it counts as met. But it has returned no value, so the member's run would fail.
+    """
+    own_gates = {(gate.project, gate.job): gate for gate in gates if not (gate.fan_in or gate.on_source)}
+    for read in ticks_read:
+        if not read.direct or read.job not in own_gates or read.job in reader.builds:
+            continue
+        record = record_of(table, read.job)
+        if record.key_history.is_empty or read.job not in reader.value_inputs:
+            continue
+        if unloaded := tuple(at for at in read.of_window if record.states.at(at) is TickState.NEW_PARTITION):
+            yield replace(own_gates[read.job], ticks_ms=unloaded, disabled=None)  # None insists on a run
 
 
 def _gates_on_loads(
