@@ -448,6 +448,25 @@ FOUND = {
         nights=2,
         alerts=True,
     ),
+    "the alert about a missed report and its email is followed up once they need --older": Story(
+        (
+            replace(LOAD, lookback=2),
+            Job("other", "load", 2),
+            replace(BUILD, above=("load", "other")),
+            replace(REPORT, at=3, after=True),
+            replace(MAIL, at=3, above=("report",)),
+        ),
+        (
+            Action(72, "slow", "load", hours=26, how="old"),
+            Action(96, "slow", "other"),
+            Action(111, "edit", "other", how="other"),
+            Action(111.01, "restate", "other"),
+            Action(120, "fail", "load", hours=8, how="old"),
+        ),
+        nights=3,
+        on_call=True,
+        files="this.yaml",
+    ),
     "a dismissal outlasts a failed repair two jobs upstream": Story(
         FOLLOWERS,
         (Action(60, "fail", "load", hours=32), Action(61, "dismiss", "mail"), Action(87, "repair_job", "load")),

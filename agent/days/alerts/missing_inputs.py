@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from functools import partial
 
 from agent.days.alerts import day_sets
 from agent.days.problems.census.open_kinds import OpenKind
@@ -15,7 +16,7 @@ from agent.lineage.partitions import family_key, fans_in
 from agent.runtable.rows.base_row import NEVER
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
-from agent.util.time_sets import Periods, common, overlaps
+from agent.util.time_sets import Periods, common, overlaps, without
 
 
 def inputs_of(table: Table, job: str) -> Iterator[str]:
@@ -23,10 +24,20 @@ def inputs_of(table: Table, job: str) -> Iterator[str]:
     return map(path_of, job_links.across_builds(table, job_of(job), job_links.upstreams))
 
 
-def lacks_input(finder: OpenTickFinder, job: str, days: Periods, stale_builds: Container[str] = ()) -> bool:
-    """Return whether a repair would leave out some days, because an input is missing or a rebuild is behind."""
+def lacks_input(
+    finder: OpenTickFinder,
+    job: str,
+    days: Periods,
+    stale_builds: Container[str] = (),
+    in_repair: Mapping[str, Periods] | None = None,
+) -> bool:
+    """Return whether a repair would leave out some days, because an input is missing or a rebuild is behind.
+
+    in_repair: the missing days that the same repair would run, by job.
+    """
+    missing = partial(_missing_ticks, in_repair=in_repair or {})
     is_behind = (one in stale_builds or _is_unbuilt(finder, one) for one in inputs_of(finder.table, job))
-    return any(is_behind) or reads_any(finder, job, days, _missing_ticks) or _awaits_stuck_key(finder, job, days)
+    return any(is_behind) or reads_any(finder, job, days, missing) or _awaits_stuck_key(finder, job, days)
 
 
 def _awaits_stuck_key(finder: OpenTickFinder, job: str, days: Periods) -> bool:
@@ -57,9 +68,12 @@ def backfilled_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
             yield ticks
 
 
-def _missing_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:
-    """Yield the open ticks of a job, except those that are merely late or already running again."""
-    return (ticks for ticks in finder.open_ticks(job) if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING))
+def _missing_ticks(finder: OpenTickFinder, job: str, in_repair: Mapping[str, Periods]) -> Iterator[Ticks]:
+    """Yield the open ticks of a job, except those that are merely late, already running again, or `in_repair`."""
+    for ticks in finder.open_ticks(job):
+        is_included = job in in_repair and not without(day_sets.of_ticks(finder.timelines, [ticks]), in_repair[job])
+        if ticks.kind not in (OpenKind.OVERDUE, OpenKind.REPAIRING) and not is_included:
+            yield ticks
 
 
 def repaired_ticks(finder: OpenTickFinder, job: str) -> Iterator[Ticks]:

@@ -5,7 +5,7 @@ An endpoint hears of the roots that affect a job which names it, and sees them a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -126,9 +126,9 @@ class MissingSource(Source[_Missing]):
         missing = day_sets.of_ticks(self._finder.timelines, self._survey.census.open.get(job, ()))
         return union(missing, self.in_progress(job, days))
 
-    def is_blocked(self, job: str, days: Periods) -> bool:
+    def is_blocked(self, job: str, days: Periods, in_command: Mapping[str, Periods]) -> bool:
         """Return whether an input of the days is missing, or is a stale build that needs an operator."""
-        return lacks_input(self._finder, job, days, self._stale_builds)
+        return lacks_input(self._finder, job, days, self._stale_builds, in_command)
 
     @cached_property
     def _stale_builds(self) -> set[str]:

@@ -88,8 +88,8 @@ class Source[F: Finding](ABC):
         """
         return set()
 
-    def is_blocked(self, _job: str, _days: Periods, /) -> bool:
-        """Return whether a command would leave out some of these days, because their input is missing."""
+    def is_blocked(self, _job: str, _days: Periods, _in_command: Mapping[str, Periods], /) -> bool:
+        """Return whether a command would leave out some of these days, because an input outside it is missing."""
         return False
 
     def follows_up(self, _job: str, /) -> bool:

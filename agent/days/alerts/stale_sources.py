@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 
@@ -120,7 +120,7 @@ class _StaleTicks(StaleSource):
                     rerun.append(one_tick(job, tick_ms, TickState.SUCCESS))
         return without(self._work.days_of(job, rerun), self.in_progress(job, days))
 
-    def is_blocked(self, job: str, days: Periods) -> bool:
+    def is_blocked(self, job: str, days: Periods, _in_command: Mapping[str, Periods]) -> bool:
         """Ignore stale rebuilds, because their own commands also run the stale days that they hold up."""
         return lacks_input(self._finder, job, days)
 
