@@ -71,6 +71,12 @@ def test_a_reload_may_count_as_changed_once_its_predecessor_has_left_the_run_tab
     assert any("is stale" in line or "stale day" in line for line in outcome.transcript)
 
 
+def test_a_mark_that_splits_a_range_may_make_a_full_record_forget_an_older_one():
+    mark = Action(170.008, "mark", "load", day=5)
+    outcome = played(AgedStory((Job("load", "load", 2, skips=(1, 3)),), (mark,), begin=6, bounds=Bounds(tick_ranges=4)))
+    assert not outcome.check, str(outcome)
+
+
 FIRST_NIGHT_FAILS = Action(72, "fail", "load", hours=8)
 EXPIRING = {
     "a newer failure is still known": ((LOAD,), (Action(120, "fail", "load", hours=8), Action(144, "failover"))),

@@ -37,6 +37,7 @@ class AgedPlayer(Player):
         self._forgotten: set[tuple[str, float]] = set()
         self._ended_ticks: set[tuple[str, int]] = set()
         self._has_lost_runs = False
+        self._is_marking = False
         self._logs_since_ms = 0
         self._given_up = 0  # the abandoned notifications that were checked
         cluster = self.simulation.cluster
@@ -62,6 +63,13 @@ class AgedPlayer(Player):
             self._expire_logs()
             self._expire_history()
         super().look(action)
+
+    def mark(self, action: Action) -> None:
+        """See `Player`. A mark splits a range, so the oracle must learn of it before what it makes prime forget."""
+        self._is_marking = True
+        super().mark(action)
+        self._is_marking = False
+        self._note_forgotten_ticks()
 
     def restore(self, _action: Action) -> None:
         """The cluster is idle, and is replaced by one from a snapshot without history that was just saved."""
@@ -121,7 +129,8 @@ class AgedPlayer(Player):
             self._note_missing_value(finished.run)
             self._note_missing_hash(finished.run)
             self._forgotten.discard((finished.run.job, _tick_of(finished.run)))  # its new result may be forgotten too
-        self._note_forgotten_ticks()
+        if not self._is_marking:
+            self._note_forgotten_ticks()
         rows = self.simulation.cluster.table.rows
         if rows.events_given_up > self._given_up:
             self._check_abandoned(rows.events_given_up - self._given_up)
