@@ -467,6 +467,12 @@ FOUND = {
         on_call=True,
         files="this.yaml",
     ),
+    "reloads that first fail a night late are all retried once": Story(
+        (replace(LOAD, lookback=2),),
+        (Action(192, "fail", "load", hours=96, how="old"), Action(192, "slow", "load")),
+        begin=6,
+        nights=4,
+    ),
     "a dismissal outlasts a failed repair two jobs upstream": Story(
         FOLLOWERS,
         (Action(60, "fail", "load", hours=32), Action(61, "dismiss", "mail"), Action(87, "repair_job", "load")),

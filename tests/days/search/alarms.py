@@ -32,6 +32,7 @@ class Alarms:
         self._troubles: list[tuple[float, float]] = []
         self._failed_reloads: set[tuple[str, float]] = set()
         self._failed_retries: dict[tuple[str, int], set[float]] = {}  # by load and night
+        self._first_failed_retry: dict[str, int] = {}  # its night, by load
         self._unlimited_until = 0.0  # up to this time, all failed reloads may get a try
 
     def trouble(self, first: float, last: float) -> None:
@@ -64,13 +65,15 @@ class Alarms:
         self._dismissed.discard((job.name, tick))
 
     def failed(self, job: Job, tick: float, now: float) -> None:
-        """Note a failure. Raises Broken if one night has tried several old reloads, although none succeeds."""
+        """Note a failure. Raises Broken if one night has tried several old reloads, although retries keep failing."""
         self._has_failed.add(job.name)
         if not job.lookback or tick not in self._warehouse.succeeded[job.name]:
             return
         night = int((now - job.at) // DAY)
         is_beyond_lookback = tick // DAY < night - job.lookback
-        if (job.name, tick) in self._failed_reloads and is_beyond_lookback and now > self._unlimited_until:
+        is_retry = (job.name, tick) in self._failed_reloads
+        keeps_failing = is_retry and self._first_failed_retry.setdefault(job.name, night) < night
+        if keeps_failing and is_beyond_lookback and now > self._unlimited_until:
             tried = self._failed_retries.setdefault((job.name, night), set())
             tried.add(tick)
             if len(tried) > 1:
