@@ -473,6 +473,22 @@ FOUND = {
         begin=6,
         nights=4,
     ),
+    "a follow-up is needed for the days outside the dates of another alert": Story(
+        (
+            LOAD,
+            Job("other", "load", 1.75, lookback=2),
+            replace(BUILD, above=("load", "other")),
+            replace(REPORT, values=True, on_stale="run"),
+        ),
+        (
+            Action(88, "revise", "build"),
+            Action(144, "fail", "load", hours=8, how="old"),
+            Action(146.008, "revise", "load", day=5),
+            Action(148.035, "restate", "load"),
+        ),
+        nights=4,
+        on_call=True,
+    ),
     "a dismissal outlasts a failed repair two jobs upstream": Story(
         FOLLOWERS,
         (Action(60, "fail", "load", hours=32), Action(61, "dismiss", "mail"), Action(87, "repair_job", "load")),
@@ -499,7 +515,7 @@ def test_prime_is_silent_when_the_data_is_right_and_only_then_p13(seed):
     assert not outcome.check, outcome
 
 
-@pytest.mark.parametrize("seed", range(effort(short=4, long=100)))
+@pytest.mark.parametrize("seed", [*range(effort(short=4, long=100)), 7393])  # in seed 7393, a report merges its roots
 def test_a_user_who_acts_only_on_notifications_ends_with_correct_data(seed):
     outcome = outcome_of(seed, "on-call")
     assert not outcome.check, outcome

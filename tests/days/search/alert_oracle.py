@@ -17,7 +17,7 @@ from typing import Final
 from tests.days.data import DAY
 from tests.days.search.day_states import ABSENT, Day, DayStates
 from tests.days.search.history import Fact, Message, time_of
-from tests.days.search.stories import ADVICE, MINUTE, NO_NEWS, RESOLUTION, SILENCE, Broken, Story
+from tests.days.search.stories import ADVICE, MINUTE, NO_NEWS, RESOLUTION, SILENCE, Broken, Story, date_of
 
 DELAY: Final = 1.5 * MINUTE  # a minute, and the 30 seconds in which an automatic repair may start
 INTERVAL: Final = 5 * MINUTE  # before the second alert for a cause; it doubles with each open alert
@@ -28,6 +28,7 @@ STALE: Final = "stale"
 _OF_EVENTS: Final = ("failed_events", "triggered_events")  # the kinds of `stale` and of `problem` alerts
 _EXPIRED: Final = "its run is no longer kept"  # the cause of any failure, once its run has expired
 _FAILURE: Final = re.compile(r"exit code \d+|^marked")
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
 
 @dataclass(eq=False)
@@ -233,15 +234,25 @@ class AlertOracle:
         if not self._story.on_call:
             raise Broken(NO_NEWS, f"alert {message} is followed up without `on: stale`")
         if not alert.days:
+            if alert.is_stale and self._has_merged_roots():  # it has taken over the days of a root that prime forgot
+                return
             raise Broken(NO_NEWS, f"alert {message} is followed up after its last fix")
         if message.command != alert.last.command:
             return
         if not self._has_progressed(alert):
             raise Broken(NO_NEWS, f"alert {message} is repeated, although none of its days was rerun or dismissed")
         others = (one for one in self._alerts_in(message.namespace) if one.is_stale and not self._has_progressed(one))
-        covered = {day for other in others if not other.blockers for day in other.named}
+        covered = {day for other in others if not other.blockers for day in self._announced(other)}
         if alert.is_stale and alert.days <= covered:
             raise Broken(NO_NEWS, f"alert {message} is repeated, although an unused command covers its days")
+
+    def _announced(self, alert: Alert) -> set[Day]:
+        """Return an alert's named days, without those that may be stale but lie outside its last message's dates."""
+        dates = _DATE.findall(alert.last.why)
+        if not dates:
+            return alert.named
+        dated = {day for day in alert.named if self._days.jobs[day.job].has_days}
+        return alert.named - {day for day in dated if not dates[0] <= date_of(day.number) <= dates[-1]}
 
     def _has_progressed(self, alert: Alert) -> bool:
         """Return whether one of an alert's days was fixed, dismissed, unblocked or rerun since its last message.
