@@ -93,6 +93,21 @@ def test_a_failure_gets_no_second_alert_when_its_run_expires(case):
     assert sum("  alert " in line for line in outcome.transcript) == 1, str(outcome)
 
 
+def test_a_restore_does_not_reopen_the_ticks_before_a_rebuild_whose_rerun_failed():
+    jobs = (
+        Job("load", "load", 2, lookback=1),
+        Job("build", "build", 2, ("load",), after=True),
+        Job("report", "report", 2, ("build",), after=True, on_stale="run"),
+    )
+    actions = (
+        Action(72, "fail", "build", hours=8),
+        Action(81, "dismiss", "build", how="oldest"),
+        Action(94.5, "restore"),
+    )
+    outcome = played(AgedStory(jobs, actions, alerts=True))
+    assert not outcome.check, str(outcome)
+
+
 def test_a_dismissed_failure_keeps_its_alert_when_the_runs_that_it_blocks_expire():
     actions = (FIRST_NIGHT_FAILS, Action(94, "dismiss", "load"), Action(142, "restore"))
     outcome = played(AgedStory((LOAD, REPORT), actions, nights=4, alerts=True))

@@ -98,6 +98,8 @@ def _depends_on_needs(record: TickRecord) -> bool:
         return True
     if not record.forgotten_missing.is_empty:
         return True
+    if record.repeated:  # a success that has failed in a rerun may still close earlier ticks
+        return True
     if not _HELD_UP.isdisjoint(states):  # the window decides which upstream ticks are at fault
         return True
     # Such ticks have data but no success, and one can follow another within a single range.
