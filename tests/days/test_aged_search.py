@@ -144,7 +144,7 @@ def test_a_running_build_does_not_delay_the_alert_about_a_report_beside_it():
     assert not outcome.check, str(outcome)
 
 
-@pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
+@pytest.mark.parametrize("seed", [*range(effort(short=8, long=200)), 7393])  # in seed 7393, a task never starts
 def test_forgetting_never_hides_a_missing_day_p13(seed):
     outcome = outcome_of(seed, "aged")
     assert outcome.check == "", str(outcome)

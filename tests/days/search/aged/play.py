@@ -118,9 +118,11 @@ class AgedPlayer(Player):
         problems = self.simulation.problems()["problems"]
         return {one["id"]: one["exception"] or one["output"] for one in problems}
 
-    async def _read_log(self, run: Run, _instance: str, _attempt: int, _stream: str | None) -> str:
+    async def _read_log(self, run: Run, instance: str, _attempt: int, _stream: str | None) -> str:
         if run.finished_at_ms is not None and run.finished_at_ms < self._logs_since_ms:
             raise Refusal("gone", "the log has expired", HTTPStatus.GONE)
+        if any(one.plan.name == instance and one.reason is Reason.EXECUTOR_ERROR for one in run.instances):
+            return ""  # its task never started
         return f'Traceback (most recent call last):\n  File "job.py", line 1, in job\n{exception_of(run.job)}\n'
 
     def _watch(self, applied: Applied) -> None:
