@@ -71,6 +71,12 @@ def test_a_reload_may_count_as_changed_once_its_predecessor_has_left_the_run_tab
     assert any("is stale" in line or "stale day" in line for line in outcome.transcript)
 
 
+def test_a_mark_that_splits_a_range_may_make_a_full_record_forget_an_older_one():
+    mark = Action(170.008, "mark", "load", day=5)
+    outcome = played(AgedStory((Job("load", "load", 2, skips=(1, 3)),), (mark,), begin=6, bounds=Bounds(tick_ranges=4)))
+    assert not outcome.check, str(outcome)
+
+
 FIRST_NIGHT_FAILS = Action(72, "fail", "load", hours=8)
 EXPIRING = {
     "a newer failure is still known": ((LOAD,), (Action(120, "fail", "load", hours=8), Action(144, "failover"))),
@@ -85,6 +91,21 @@ def test_a_failure_gets_no_second_alert_when_its_run_expires(case):
     outcome = played(story)
     assert not outcome.check, str(outcome)
     assert sum("  alert " in line for line in outcome.transcript) == 1, str(outcome)
+
+
+def test_a_restore_does_not_reopen_the_ticks_before_a_rebuild_whose_rerun_failed():
+    jobs = (
+        Job("load", "load", 2, lookback=1),
+        Job("build", "build", 2, ("load",), after=True),
+        Job("report", "report", 2, ("build",), after=True, on_stale="run"),
+    )
+    actions = (
+        Action(72, "fail", "build", hours=8),
+        Action(81, "dismiss", "build", how="oldest"),
+        Action(94.5, "restore"),
+    )
+    outcome = played(AgedStory(jobs, actions, alerts=True))
+    assert not outcome.check, str(outcome)
 
 
 def test_a_dismissed_failure_keeps_its_alert_when_the_runs_that_it_blocks_expire():
@@ -123,7 +144,7 @@ def test_a_running_build_does_not_delay_the_alert_about_a_report_beside_it():
     assert not outcome.check, str(outcome)
 
 
-@pytest.mark.parametrize("seed", range(effort(short=8, long=200)))
+@pytest.mark.parametrize("seed", [*range(effort(short=8, long=200)), 7393])  # in seed 7393, a task never starts
 def test_forgetting_never_hides_a_missing_day_p13(seed):
     outcome = outcome_of(seed, "aged")
     assert outcome.check == "", str(outcome)

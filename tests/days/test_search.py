@@ -448,6 +448,47 @@ FOUND = {
         nights=2,
         alerts=True,
     ),
+    "the alert about a missed report and its email is followed up once they need --older": Story(
+        (
+            replace(LOAD, lookback=2),
+            Job("other", "load", 2),
+            replace(BUILD, above=("load", "other")),
+            replace(REPORT, at=3, after=True),
+            replace(MAIL, at=3, above=("report",)),
+        ),
+        (
+            Action(72, "slow", "load", hours=26, how="old"),
+            Action(96, "slow", "other"),
+            Action(111, "edit", "other", how="other"),
+            Action(111.01, "restate", "other"),
+            Action(120, "fail", "load", hours=8, how="old"),
+        ),
+        nights=3,
+        on_call=True,
+        files="this.yaml",
+    ),
+    "reloads that first fail a night late are all retried once": Story(
+        (replace(LOAD, lookback=2),),
+        (Action(192, "fail", "load", hours=96, how="old"), Action(192, "slow", "load")),
+        begin=6,
+        nights=4,
+    ),
+    "a follow-up is needed for the days outside the dates of another alert": Story(
+        (
+            LOAD,
+            Job("other", "load", 1.75, lookback=2),
+            replace(BUILD, above=("load", "other")),
+            replace(REPORT, values=True, on_stale="run"),
+        ),
+        (
+            Action(88, "revise", "build"),
+            Action(144, "fail", "load", hours=8, how="old"),
+            Action(146.008, "revise", "load", day=5),
+            Action(148.035, "restate", "load"),
+        ),
+        nights=4,
+        on_call=True,
+    ),
     "a dismissal outlasts a failed repair two jobs upstream": Story(
         FOLLOWERS,
         (Action(60, "fail", "load", hours=32), Action(61, "dismiss", "mail"), Action(87, "repair_job", "load")),
@@ -474,7 +515,7 @@ def test_prime_is_silent_when_the_data_is_right_and_only_then_p13(seed):
     assert not outcome.check, outcome
 
 
-@pytest.mark.parametrize("seed", range(effort(short=4, long=100)))
+@pytest.mark.parametrize("seed", [*range(effort(short=4, long=100)), 7393])  # in seed 7393, a report merges its roots
 def test_a_user_who_acts_only_on_notifications_ends_with_correct_data(seed):
     outcome = outcome_of(seed, "on-call")
     assert not outcome.check, outcome
