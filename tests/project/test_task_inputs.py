@@ -31,7 +31,7 @@ def problems_of(root: Path, job: str, paths: str) -> list[Problem]:
     ("job", "paths", "key", "hint"),
     [
         ("task: {name: python}", "jobs/a/main.py", FILE, " ./main.py "),
-        ("task: {name: python, config: {FILE: lib/a.py}}", "lib/a.py", FILE, "add lib/a.py "),
+        ("allow: [unsent_file], task: {name: python, config: {FILE: lib/a.py}}", "lib/a.py", FILE, "add lib/a.py "),
         ("files: [./], task: {name: python, config: {FILE: laod.py}}", "jobs/a/load.py", FILE, "'load.py'"),
         ("task: {name: python, config: {REQUIREMENTS: r}}", "jobs/a/assets/main.py", "task.config.REQUIREMENTS", ""),
         ("task: {name: sql}", "jobs/a/query.sql", FILE, "assets/"),

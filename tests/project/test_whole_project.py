@@ -161,6 +161,11 @@ def test_a_job_without_files_gets_the_project_if_it_reads_any(
     assert problems(tmp_path) == []
 
 
+def test_a_python_task_gets_the_project_that_has_its_script(tmp_path: Path) -> None:
+    project(tmp_path, {"scripts/load.py": ""}, load={"task": {"name": "python", "config": {"FILE": "scripts/load.py"}}})
+    assert (sent(tmp_path)[1], problems(tmp_path)) == ({"scripts/load.py"}, [])
+
+
 def test_a_function_gets_the_project_if_that_has_its_modules(tmp_path: Path) -> None:
     jobs = 'import prime\n\n@prime.job\ndef load():\n    open("data/a.csv")\n\n@prime.job\ndef other():\n    pass\n'
     write(tmp_path, {"prime.yaml": "project: shop\n", "jobs/jobs.py": jobs, "data/a.csv": ""})

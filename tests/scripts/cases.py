@@ -194,7 +194,6 @@ class Case:
                 keys["timezone"] = habit.timezone
         if any(habit.lists_no_files for habit in self.habits):
             del keys["files"]
-            keys |= {"files": ["."]} if self.kind == "python" else {}  # its FILE alone does not imply the project
         if self.value and self.value.channel == "env":
             keys["env"]["VALUE"] = self.value.template
         if self.has_workdir:

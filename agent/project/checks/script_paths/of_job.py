@@ -46,6 +46,8 @@ def _add_instance(uses: PathUses, code: JobCode, instance: TaskSpec | HookSpec, 
     environment = {**settings, **variables}
     config = {key: _with_defaults(text, code.job) for key, text in instance.config.items()}
     own_name, own_script = code.own_script(instance, config)
+    if instance.name == "python" and (script := config.get("FILE", "").strip()).endswith(".py"):
+        uses.add([script])
     if arguments := config.get("ARGS"):
         add_shell_paths(uses, f"./ {arguments}", environment)
     may_run_more = bool(code.scripts.texts) or "-m" in own_script  # a script of the job, or a Python module
