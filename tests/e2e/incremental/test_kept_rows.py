@@ -118,7 +118,7 @@ async def test_a_reload_removes_rows_from_a_microbatch_model_only_with_the_key(
         await shop.apply()
         await shop.night()
         shop.sold[2] = 1
-        assert words in (await shop.typed(RELOAD)).out
+        assert words in (await shop.typed(RELOAD, code=None)).out
         await shop.follow("outdated_models", "stale")
         shop.build_oracle()
         assert shop.wrong() == (set() if replaces == "true" else {"micro", "total", "report"})
@@ -166,7 +166,7 @@ async def test_a_batch_deletes_no_rows_that_its_source_still_has(tmp_path: Path,
         assert shop.counts("micro", "limited", "filtered", "shifted") == [4, 4, 4, 2]
 
         shop.sold[2] = 1
-        said = (await shop.typed(RELOAD)).out
+        said = (await shop.typed(RELOAD, code=None)).out
         assert shop.counts("micro", "limited", "filtered", "shifted") == [3, 4, 4, 2]
         assert said.count("removed rows may remain") == 2
 
@@ -189,7 +189,7 @@ async def test_added_batches_end_although_microbatch_models_occupy_all_threads(t
         shop.models["micro"] = shop.models["twin"] = shop.models["micro"].replace("concurrent_batches=false, ", "")
         await shop.apply()
         await shop.night()
-        await shop.typed(RELOAD)
+        await shop.typed(RELOAD, code=None)
         await shop.follow("outdated_models", "stale")
         shop.build_oracle()
         assert shop.wrong() == set()

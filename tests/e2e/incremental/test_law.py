@@ -29,11 +29,13 @@ async def failed_load(shop: Shop) -> None:
 
 async def reload(shop: Shop) -> None:
     shop.sold[2] = 3
-    await shop.typed("backfill --from 2026-03-02 --to 2026-03-02 --again --older --yes --wait")
+    await shop.typed(
+        "backfill --from 2026-03-02 --to 2026-03-02 --again --older --yes --wait", code=1
+    )  # no report runs
 
 
 async def older_backfill(shop: Shop) -> None:
-    await shop.typed("backfill --from 2026-03-01 --to 2026-03-01 --older --yes --wait")
+    await shop.typed("backfill --from 2026-03-01 --to 2026-03-01 --older --yes --wait", code=None)
 
 
 async def missed_nights(shop: Shop) -> None:

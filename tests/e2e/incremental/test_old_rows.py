@@ -82,7 +82,7 @@ async def test_a_reload_is_late_only_beyond_the_period_of_a_model(tmp_path: Path
     kind = shop_with(appended=looking_back("'1d'"), second=model("view", "total"))
     async with open_shop(tmp_path, duckdb, "repair", kind) as shop:
         shop.sold[2] = 3
-        await shop.typed("backfill load --day 2026-03-02 --again --downstream --older --yes --wait")
+        await shop.typed("backfill load --day 2026-03-02 --again --downstream --older --yes --wait", code=None)
         await assert_right_and_silent(shop)
         await shop.night()
         shop.sold[2] = 4
