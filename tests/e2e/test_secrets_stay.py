@@ -28,9 +28,9 @@ from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.framework import certificates
 from tests.framework.blobs import readable
 
-CANARY = "canary\"'9f3e'\"7c21"  # quoted in another way by whoever writes it down
+CANARY = "canary\"'9q3z'\"7c21"  # quoted in another way by whoever writes it down
 WORKER = "nobody" if os.geteuid() == 0 else ""  # "": the agent's own user
-SEEN = (CANARY.encode(), b"9f3e", CANARY.encode().hex().encode())
+SEEN = (CANARY.encode(), b"9q3z", CANARY.encode().hex().encode())
 USE = """
 id -un
 printf %s "$PASSWORD" | sha256sum | cut -c 1-64

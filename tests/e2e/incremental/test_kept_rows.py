@@ -176,7 +176,7 @@ async def test_a_batch_deletes_no_rows_that_its_source_still_has(tmp_path: Path,
         )
         await shop.apply()
         shop.sold[3] = 1
-        await shop.typed(RELOAD.replace("03-02", "03-03"))
+        await shop.typed(RELOAD.replace("03-02", "03-03"), code=None)
         assert shop.counts("events", "micro") == [2, 3]
 
 

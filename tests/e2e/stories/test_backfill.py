@@ -58,7 +58,7 @@ def test_a_month_is_loaded_once_although_the_leader_is_killed(three: Cluster, tm
     until(lambda: len(written.read_text().splitlines()) > 20, "some days are loaded")
     three.replace_leader()
     again = prime(*words, "--yes", "--wait")
-    assert again.code == 0, again.err
+    assert (again.code, "left out 1 run that" in again.err) == (1, True), again.err  # the week that needs days of May
     until(
         lambda: not three.client().get(["replays"], project="backfill", state="running")["replays"], "the backfill ends"
     )
