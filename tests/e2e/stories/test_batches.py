@@ -77,9 +77,9 @@ class Shop:
         write(folder, {"optimus.yaml": settings, "rate": "10"})
         self.apply(size, more)
 
-    def apply(self, size, more, code=0):
+    def apply(self, size, more, code=0, options=""):
         write(self.folder, {"jobs/jobs.py": JOBS.format(folder=str(self.folder), size=size) + more})
-        return self.command("job apply", code)
+        return self.command(f"job apply {options}", code)
 
     def command(self, line, code=0):
         done = prime("--host", self.hosts, *line.split(), folder=self.folder)
@@ -156,7 +156,7 @@ def test_daily_code_and_skips_fail_a_batch_and_a_later_consumer_gets_its_values(
     shop.apply(1, CONSUMER)
     assert shop.work(f"backfill report {THREE_DAYS}", code=1) == ([], [])
     assert shop.work("repair --stale") == (["1-1", "2-2", "3-3"], [1, 1, 1])
-    assert "batch_size" in shop.apply(3, "", code=4).err
+    assert "batch_size" in shop.apply(3, "", code=4, options="--leave report").err
 
 
 def test_a_cancelled_batch_resumes_within_the_size_of_the_new_definition(three, tmp_path):
