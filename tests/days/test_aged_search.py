@@ -108,6 +108,17 @@ def test_a_restore_does_not_reopen_the_ticks_before_a_rebuild_whose_rerun_failed
     assert not outcome.check, str(outcome)
 
 
+def test_an_alert_stays_open_while_a_follower_reruns_a_day_that_failed_in_a_forgotten_backfill():
+    jobs = (
+        Job("load", "load", 2, shape="steps", lookback=2),
+        Job("build", "build", 2, ("load",), after=True),
+        Job("report", "report", 2, ("build",), after=True, shape="items", on_stale="run"),
+    )
+    actions = (Action(72, "fail", "report", hours=8, how="fr"), Action(74.008, "reload_equal", "load", day=0))
+    outcome = played(AgedStory(jobs, actions, alerts=True, bounds=Bounds(replays=1)))
+    assert not outcome.check, str(outcome)
+
+
 def test_a_dismissed_failure_keeps_its_alert_when_the_runs_that_it_blocks_expire():
     actions = (FIRST_NIGHT_FAILS, Action(94, "dismiss", "load"), Action(142, "restore"))
     outcome = played(AgedStory((LOAD, REPORT), actions, nights=4, alerts=True))

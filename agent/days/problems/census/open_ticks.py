@@ -393,8 +393,6 @@ def _is_failing(run: Run) -> bool:
 
 def had_no_success(table: Table, run: Run) -> bool:
     """Return whether the tick of an unfinished run had failed, was cancelled or was missed before this run."""
-    if _is_first_run(run):
-        return False
     if run.retried:  # the same run had ended before. Its fail hooks, teardowns and dropped items do not count
         deciding = (one for one in run.instances if one.plan.kind not in SIDE_KINDS and not one.dropped)
         return not all(map(_had_worked, deciding))
@@ -403,12 +401,12 @@ def had_no_success(table: Table, run: Run) -> bool:
     # The run that it has replaced, and all runs of its tick.
     run_ids = (run.repeats, *table.awaiting.runs_of(run.project, run.job, run.scheduled_at_ms))
     earlier_runs = [finished[run_id] for run_id in run_ids if run_id in finished]
-    if earlier_runs:
+    if earlier_runs:  # a backfill can also precede a follower's first scheduled run
         last = max(earlier_runs, key=lambda row: row.ended_index or row.index)  # the one that ended last
         return last.state in RUN_UNSUCCESSFUL
 
     schedule = table.rows.schedules.get(path_in(run))
-    if schedule is None:
+    if schedule is None or _is_first_run(run):
         return False
     missed = missed_range(schedule.missed, run.scheduled_at_ms)  # no earlier run is known
     # A miss does not count if the schedule was disabled, or the tick was settled elsewhere.
