@@ -41,4 +41,4 @@ def test_an_apply_judges_after_by_the_job_that_it_applies_in_a_later_namespace(a
     (folder / "more/jobs/upload/job.yaml").unlink()
     shell_job(folder, "manual", "true")
     shell_job(folder, "convert", "true", "schedule: {after: manual}\n")
-    assert "jobs/convert/job.yaml:5:19" in applied("job", "apply").err
+    assert "jobs/convert/job.yaml:5:19" in applied("job", "apply", "--leave", "upload").err
