@@ -68,13 +68,15 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def ask(agent: AgentProcess, folder: Path) -> Prime:
+def ask(agent: AgentProcess, folder: Path) -> Iterator[Prime]:
     """`prime` in the project folder, with the agent's address."""
 
     def asked(*words: str | Path, **how: Any) -> Answer:
         return prime("--host", agent.url, *words, folder=folder, **how)
 
-    return asked
+    yield asked
+    # Otherwise the next test's project would look like this one under a new name. Some tests create no project.
+    prime("--host", agent.url, "job", "disable", "--all", "-p", folder.parent.name, "--reason", "the test has ended")
 
 
 @pytest.fixture

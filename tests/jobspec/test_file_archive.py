@@ -52,7 +52,7 @@ def listing(*paths: str, size: int = 0) -> Listing:
         ),
         ([None, ["lib"]], ("lib",)),
         ([["./main.py", "lib"], ["lib/"], ["seeds"]], ("./main.py", "lib", "seeds")),
-        ([[], ["lib"], ["seeds"]], msgspec.UNSET),
+        ([[], ["lib"], ["seeds"]], ()),
     ],
 )
 def test_entries_are_normalised_and_added_to_the_inherited_ones(lists: list[object], expected: object) -> None:
@@ -75,7 +75,7 @@ def test_a_job_has_a_limited_number_of_entries() -> None:
 
 
 def test_the_blobs_of_a_job_without_files_do_not_have_the_key() -> None:
-    job = parsed([]).job
+    job = parsed().job
     assert job is not None
     bundle = bundles.Bundle(job=job, project="p", namespace="n", plugins={})
     assert b"files" not in msgspec.json.encode(JobBlob(job)) + bundles.encode(bundle)

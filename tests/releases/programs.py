@@ -28,7 +28,8 @@ from tests.releases.installations import Installation, unpack_earlier
 HERE: Final = Path(__file__).parent
 APPLY: Final = ("job", "apply", "--prune", "--yes", "--python", sys.executable)
 COMMITS: Final = {"0.22.0": "0846439", "0.23.0": "7572d57b", "0.24.0": "702dc432", "0.25.0": "9309bc05"}
-UPGRADE_STEPS: Final = {"0.22.0": {"jobs/script/job.yaml": "allow: [edited_files, new_files]\n"}}  # lines that files need
+# The lines that the changelog's upgrade steps add to a release's files.
+UPGRADE_STEPS: Final = {"0.22.0": {"jobs/script/job.yaml": "allow: [edited_files, new_files]\n"}}
 HOOK_SECRET: Final = "0123456789abcdef"
 
 
