@@ -90,7 +90,8 @@ def test_validate_and_plan_report_what_apply_rejects(ask, folder, case):
         assert ask("job", "apply").code == 0
     write_jobs(folder, jobs)
 
-    validated, planned, applied = (ask("job", command) for command in ("validate", "plan", "apply"))
+    validated = ask("job", "validate")
+    planned, applied = (ask("job", command, "--leave", "*") for command in ("plan", "apply"))
 
     assert (applied.code, words in applied.err) == (REJECTED, True), applied.err
     assert reports(planned, words), planned.err
