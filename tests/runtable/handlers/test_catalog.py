@@ -84,6 +84,12 @@ def test_plugins_and_secrets_belong_to_a_project(driver: Driver) -> None:
     assert driver.table.rows.secrets == {}
 
 
+def test_a_full_table_accepts_no_secret(driver: Driver) -> None:
+    driver.say(c.SetLimits(START_MS, Limits(bytes_max=1)))
+    assert driver.say(c.PutSecret(START_MS, "p", "", "KEY", Secret(b"cipher", START_MS))).code == "table_full"
+    assert driver.table.rows.secrets == {}
+
+
 def test_a_secret_is_encrypted_anew_only_in_the_place_of_what_was_read(driver: Driver) -> None:
     driver.say(c.PutSecret(START_MS, "p", "n", "KEY", Secret(b"old key", START_MS)))
     anew = c.ResealSecret(START_MS, "p/n/KEY", b"old key", b"new key!")
