@@ -38,7 +38,6 @@ def load(fails: bool = False):
         print(f"\rpage {page}/30", end="", file=sys.stderr, flush=True)
     print(file=sys.stderr)
     assert not fails
-    open("warehouse.db", "w").close()
     print("row\n" * 5000)
     return 7
 
@@ -75,13 +74,13 @@ def test_an_on_demand_run_shows_its_exception(ask, folder):
     assert "load/python: AssertionError" in ok(ask, "run", "explain", pipeline).out
 
 
-def test_deleted_files_are_shown_with_the_run_and_bars_only_in_their_final_state(ask, folder, agent):
+def test_left_files_are_shown_with_the_run_and_bars_only_in_their_final_state(ask, folder, agent):
     script = {"jobs/script/job.yaml": SCRIPT, "jobs/script/assets/main.py": "open('out.csv', 'w').close()"}
     write(folder, {"jobs/jobs.py": JOBS, **script})
     ok(ask, "job", "apply")
-    assert "out.csv" in ok(ask, "job", "run", "script", "--wait").out
-    assert "warehouse.db" in ok(ask, "job", "run", "load", "--downstream", "--wait").err
-    assert "warehouse.db" in ok(ask, "run", "show", "load").out
+    held = ask("job", "run", "script", "--wait")
+    assert (held.code, "keep: [out.csv]" in held.out) == (1, True)
+    ok(ask, "job", "run", "load", "--downstream", "--wait")
     assert "warning" not in ok(ask, "run", "show", "report").out
 
     for options in ((), ("--instance", "python"), ("--follow",), ("--follow", "--instance", "python")):
