@@ -112,8 +112,11 @@ async def test_work_that_ended_while_its_agent_was_dead_is_fenced_only_if_its_wa
         lease = EndedLease()
         lease.stopped = stopped
         start(agent, lease=lease)
-        await agent.until(lambda: not attempts(agent, run)[0].open)
-        assert attempts(agent, run)[0].reason == ("fenced" if stopped else None)
+        if stopped:
+            await agent.until(lambda: not attempts(agent, run)[0].open)
+            assert attempts(agent, run)[0].reason == "fenced"
+        else:  # a final run soon leaves the table
+            assert shown(await agent.ended(run["id"])) == [(1, "success", None)]
 
 
 @in_loop
