@@ -116,7 +116,8 @@ def test_an_old_agent_gets_one_error_but_can_be_drained_and_saved(tmp_path: Path
     with agent_of(TOO_OLD, tmp_path) as agent:
         for command in ("job apply", "job list", "run list", "problems --check", "job run hello"):
             answer = prime("--host", agent.url, *command.split(), folder=root)
-            assert (answer.code, answer.out, answer.err.count("\n")) == (4, "", 1), answer.err
+            errors = [line for line in answer.err.splitlines() if not line.endswith("still waiting")]
+            assert (answer.code, answer.out, len(errors)) == (4, "", 1), answer.err
             assert "0.29.0" in answer.err
             assert "(agent_too_old)" in answer.err
         with pytest.raises(package.RequestFailed) as failed:

@@ -80,7 +80,7 @@ def test_long_values_are_shown_where_they_differ_and_control_characters_are_esca
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("kind", ["job", "project", "plugin"])
+@pytest.mark.parametrize("kind", ["job", "project"])
 def test_every_apply_names_the_settings_that_it_changes(applied: Prime, folder: Path, kind: str) -> None:
     project = folder / "optimus.yaml"
     first = project.read_text()
@@ -99,9 +99,11 @@ def test_every_apply_names_the_settings_that_it_changes(applied: Prime, folder: 
 
 
 @pytest.mark.e2e
-def test_settings_are_named_although_the_agent_then_refuses_the_jobs(applied: Prime, folder: Path) -> None:
+def test_neither_a_refused_apply_nor_a_plugin_apply_changes_the_settings(applied: Prime, folder: Path) -> None:
     project = folder / "optimus.yaml"
     project.write_text(project.read_text().replace("hello", "welcome"))
     shell_job(folder, "wrong", "{{ .nope }}")
-    done = applied("job", "apply")
-    assert (done.code, "variables.greeting" in done.err) == (4, True)
+    assert [applied(kind, "apply").code for kind in ("job", "plugin")] == [4, 0]
+    assert applied("project", "apply", "-o", "json").json()["settings"] == [
+        {"what": "variables.greeting", "before": "hello", "after": "welcome"}
+    ]

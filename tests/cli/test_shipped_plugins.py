@@ -55,11 +55,9 @@ def test_a_changed_copy_wins_and_the_shipped_plugin_never_runs_in_its_place(ask:
     program = folder / "plugins/python/programs/python_start.py"
     program.write_text(program.read_text().replace("    main()", "    print('{{ changed }}')\n    main()"))
     planned = ask("job", "plan")
-    assert (planned.code, "prime plugin apply" in planned.err) == (5, True)
-    for words in (("job", "apply", "jobs/load"), ("job", "run", "-f", "jobs/load/job.yaml")):
-        early = ask(*words)
-        assert (early.code, "job.yaml:6:9" in early.err, "prime plugin apply" in early.err) == (REFUSED, True, True)
-    assert ask("plugin", "apply").code == 0
+    assert (planned.code, "python" in planned.out) == (5, True), planned
+    early = ask("job", "run", "-f", "jobs/load/job.yaml")
+    assert (early.code, "job.yaml:6:9" in early.err, "prime plugin apply" in early.err) == (REFUSED, True, True)
     assert ask("job", "apply", "jobs/load").code == 0
     assert sources(ask)["python"] is False
     assert ask("job", "run", "load", "--follow").out.count("{{ changed }}") == 3

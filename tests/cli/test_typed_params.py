@@ -65,7 +65,7 @@ def consume(sheet: prime.File, run):
     assert run.attempt == 2
     return text
 
-@prime.job(api=True)
+@prime.job(api=True, allow=["new_files"])
 def parent():
     open("made.csv", "w").write("from a task")
     client = prime.Client()

@@ -117,7 +117,8 @@ def _of_day(client: api.Client, text: str, day: Day, *, of_tick: bool) -> str:
 
 
 def _refuse_ambiguous(runs: list[api.RunView], name: str) -> None:
-    if any(run["job"] != name for run in runs):
+    # Runs from before a rename have the former name.
+    if any(run["partition"] and not name.endswith(f".{run['partition']}") for run in runs):
         fail(f"{name} runs once per partition key; choose a single partition, such as {runs[0]['job']}", REFUSED)
     projects = sorted({run["project"] for run in runs})
     if len(projects) > 1:

@@ -78,7 +78,9 @@ async def test_500_jobs_that_share_a_folder_pack_send_check_and_store_it_once(
         assert len(agent.replica.table.rows.jobs["p"]) == 500
         checked = [vars(record)["blob"] for record in caplog.records if record.name == file_archives.__name__]
         assert checked == carried == [(await agent.ok("GET", f"{P}/jobs/job499"))["files"]["lib"]]
-        assert len(stored(tmp_path / "agent/blobs")) == 500 + 1
+        blobs = stored(tmp_path / "agent/blobs")
+        assert [name for name, data in blobs.items() if data.startswith(b"prime files ")] == carried
+        assert len(blobs) == 2 * 500 + 2 + 1, "each job and its source, each deployment's settings, and the archive"
 
 
 @in_loop
