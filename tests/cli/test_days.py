@@ -88,7 +88,7 @@ def test_a_failed_day_has_one_date_in_every_command(days: Prime, root: Path) -> 
 
     assert days("job", "rename", "load", "fetch").code == 0
     assert f"from {DAY}T" in days("run", "logs", "fetch", "--day", DAY).out
-    assert "`prime run list load`" in days("run", "list", "fetch").err
+    assert run["id"] in days("run", "list", "fetch").out
 
 
 @pytest.mark.e2e

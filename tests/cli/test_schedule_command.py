@@ -34,7 +34,8 @@ def test_schedules_are_seen_disabled_and_enabled(applied: Prime, folder: Path) -
     assert [f"{project}/greet" in shown, "the source is down" in shown, "two-job" in shown] == [True, True, False]
     assert "# schedule disabled: the source is down (" in applied("job", "show", "greet").out
     assert "# schedule enabled: next tick 2" in applied("job", "show", "two-job").out
-    assert applied("job", "enable", "--all", "--namespace", "sales").out == "enabled 2 schedules: greet, one-job\n"
+    done = applied("job", "enable", "--all", "--namespace", "sales", "--reason", "the source is down")
+    assert done.out == "enabled 2 schedules: greet, one-job\n"
     done = applied("job", "enable", "one-job")
     assert (done.out, "already enabled: one-job" in done.err) == ("enabled 0 schedules\n", True)
     for words in ((), ("one-job", "--all"), ("one-job", "--namespace", "sales")):
