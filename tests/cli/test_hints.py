@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 
 from agent.cli.commands import catalog, dev
+from agent.cli.project.plugin_files import with_plugin_advice
 from agent.client.client import Client
+from agent.project.folder import load_folder
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, UNUSED_URL, prime
@@ -131,12 +133,16 @@ def test_a_value_typed_behind_a_secrets_name_is_refused_and_not_told_again() -> 
 # -- applying ----------------------------------------------------------------------------------------------------------
 
 
-def test_a_plugin_that_only_the_folder_has_is_told_with_the_command_to_apply_it(ask: Prime, folder: Path) -> None:
-    done = ask("job", "apply")
-    assert done.code == 4
-    assert done.err.count("; the plugin is in plugins/, so run `prime plugin apply` first\n") == 2  # task and hook
-    (folder / "plugins" / "say.yaml").unlink()
-    assert ask("job", "apply").err.count("run `prime plugin apply` first\n") == 1
+def test_a_team_that_cannot_apply_plugins_is_told_which_are_only_in_the_folder(ask, agent, folder):
+    def advised():
+        project = load_folder(folder)
+        problems = [{"file": "jobs/greet/job.yaml", "key": key, "message": ""} for key in ("task.name", "owner")]
+        found = with_plugin_advice(problems, agent.client(), project, list(project.jobs()))
+        return [problem["key"] for problem in found if "`prime plugin apply`" in problem["message"]]
+
+    assert advised() == ["task.name"]
+    assert ask("job", "apply").code == 0
+    assert advised() == []
 
 
 def test_what_the_folder_has_and_the_agent_not_yet_is_told_with_the_command_to_apply_it(

@@ -128,6 +128,8 @@ def test_nothing_is_sent_where_one_job_has_errors(applied: Prime, folder: Path) 
 
 
 def test_what_only_the_agent_can_see_is_shown_with_its_place(ask: Prime, folder: Path) -> None:
+    for plugin in (folder / "plugins").iterdir():
+        plugin.unlink()
     done = ask("job", "apply", "jobs")
     assert done.code == 4
     assert "jobs/greet/job.yaml:7:9: error: task.name: there is no plugin 'say'" in done.err

@@ -181,6 +181,12 @@ job run greet --wait
 job run greet --follow
 job plan
 job apply
+job deployments
+job rollback --dry-run
+files list
+files get nobody
+files put optimus.yaml
+files rm nobody
 job disable greet --reason why
 job show greet --ticks
 job ticks greet
@@ -278,7 +284,7 @@ BRIEF = {"project apply", "run clear", "run retry", "run import", "run outputs",
 BRIEF |= {"access delete", "cluster clock", "cluster report", "login --issuer", "logout", "session list"}
 BRIEF |= {"approval list", "run approve", "run reject"}  # tests/e2e/test_approval.py gives them a question
 BRIEF |= {"cluster limits", "cluster leases", "run note", "pool set", "pool reset", "problems", "repair --dry-run"}
-BRIEF |= {"partition add", "partition list", "partition remove"}
+BRIEF |= {"partition add", "partition list", "partition remove", "job rollback", "files list"}
 # Of these there is a test below, or they show nothing of others but names of files.
 OFFLINE = {"job validate", "job compile", "job exec", "job next", "config show", "config check", "config sample", "dev"}
 OFFLINE |= {"agent start", "agent ready", "wal inspect", "wal verify", "completion", "version", "token bootstrap"}
