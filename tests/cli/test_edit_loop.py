@@ -123,7 +123,7 @@ def test_jobs_are_copied_renamed_moved_and_deleted(loop: Loop, ask: Prime) -> No
     jobs = loop.root / "jobs"
     shell_job(loop.root / "elsewhere", "foreign", "true")
     shutil.copy(loop.root / "optimus.yaml", loop.root / "elsewhere")
-    assert ask("job", "apply", "elsewhere").code == 0
+    assert ask("job", "apply", "elsewhere", "--leave", "*").code == 0
     shutil.copytree(jobs / "load", jobs / "copy")
     assert loop.replace("jobs/copy/job.yaml", "old", "copied") == ["jobs/copy/job.yaml"]
     assert loop.script("load") == "echo old"

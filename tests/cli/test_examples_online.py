@@ -182,6 +182,7 @@ def test_what_is_applied_is_listed_as_tables(shop: Prime) -> None:
     assert [line.split()[0] for line in jobs] == ["NAME", BROKEN, DAILY, "sales.weekly-report"]
     assert shop("job", "apply", "-o", "json").json() == {
         "project": "shop", "jobs": [BROKEN, DAILY, "sales.weekly-report"], "settings": [], "unused_state": [],
+        "deployment": None,
     }  # fmt: skip
     shown = shop("job", "show", DAILY).out
     assert shown.startswith("# shop/sales, applied ")

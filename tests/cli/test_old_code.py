@@ -124,21 +124,21 @@ def test_a_variable_is_code_and_kept_steps_keep_its_number_also_after_a_delete(s
     shop.write("jobs/load/job.yaml", SCRIPT_JOB.replace('"true"', '"true; true"'))
     ((code, command),) = [(one["code"], one["command"]) for one in shop.old_code()]
     assert "variable schema" in shop.do("job apply")
-    assert shop.codes("load") == (code, {1: 2, 2: 0, 3: 0})
+    assert shop.codes("load") == (code, {1: 2, 2: 0})
     assert {"-old", "+new", "+true; true"} <= set(shop.do("job code load --diff 1").splitlines())
-    assert shop.ask("job", "code", "load", "--diff", "2").code != 0  # it has never run
+    assert shop.ask("job", "code", "load", "--diff", "3").code != 0
 
     run = shop.ask("run", "list", "--job", "load", "-o", "json").json()["runs"][0]["id"]
     again = shop.ask("run", "clear", run, "--instance", "second", "--latest", "-o", "json").json()["run"]["id"]
     shop.do(f"run wait {again}")
-    assert shop.codes("load") == (3, {1: 2, 2: 0, 3: 0})
+    assert shop.codes("load") == (2, {1: 2, 2: 0})
     shop.do(f"{command} --yes --wait")
-    assert shop.codes("load") == (3, {1: 0, 2: 0, 3: 2})
+    assert shop.codes("load") == (2, {1: 0, 2: 2})
 
     shop.do("job delete load")
     shop.do("job apply")
-    assert shop.codes("load")[0] == 3
+    assert shop.codes("load")[0] == 2
     shop.do("job delete load")
     shop.write("jobs/load/job.yaml", SCRIPT_JOB)
     shop.do("job apply")
-    assert shop.codes("load") == (2, {1: 0, 2: 0, 3: 2})
+    assert shop.codes("load") == (3, {1: 0, 2: 2, 3: 0})

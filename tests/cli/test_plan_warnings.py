@@ -77,8 +77,9 @@ def test_a_plan_notes_a_memory_request_that_no_agent_will_honour(applied, folder
 def test_the_markdown_plan_of_a_new_project_contains_the_warnings_and_stores_nothing(ask, folder):
     write_job(folder, "load", behavior=LOOKBACK)
     write_job(folder, "report", upstream="load")
-    *plugins, line = (line for line in ask("job", "plan", "-o", "markdown").out.splitlines() if line.startswith("!"))
-    assert {"prime plugin apply" in plugin for plugin in plugins} == {True}
+    plan = ask("job", "plan", "-o", "markdown").out
+    (line,) = (line for line in plan.splitlines() if line.startswith("! jobs/report"))
+    assert "new or changed plugins: bye, say" in plan
     assert line.startswith("! jobs/report/job.yaml:")
     assert "on_stale" in line
     assert ask("job", "list").code == 4

@@ -231,7 +231,8 @@ async def test_a_plan_parses_only_what_has_changed_and_equals_a_full_one(
         assert (await made.ask("job", "validate", "n/raw")).code == 0
         assert parsed == ["n/raw/job.yaml"]
         await made.edit("plugins/load.yaml", "name", "# not applied\nname")
-        assert (await made.ask("job", "plan", "-o", "json")).out == short.out
+        full = (await made.ask("job", "plan", "-o", "json")).json()
+        assert full == short.json() | {"notes": ["the apply also stores these new or changed plugins: load"]}
         assert len(parsed) == 1 + len(ALL)
 
 
@@ -262,16 +263,16 @@ async def test_jobs_that_change_during_an_apply_are_sent_after_all(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with shop(tmp_path, monkeypatch) as made:
-        loop, batches_of, spec = asyncio.get_running_loop(), apply_command.batches_of, made.table.rows.jobs["p"]["late"]
+        loop, batches_of, spec = asyncio.get_running_loop(), apply_command._batches, made.table.rows.jobs["p"]["late"]
 
         def after_another_apply(*given: Any) -> Any:
             monkeypatch.undo()
             asyncio.run_coroutine_threadsafe(made.agent.apply("late", namespace="m"), loop).result()
             return batches_of(*given)
 
-        monkeypatch.setattr(apply_command, "batches_of", after_another_apply)
+        monkeypatch.setattr(apply_command, "_batches", after_another_apply)
         done, stored = await made.apply()
-        assert (done.code, stored) == (0, ALL - {"raw", "mart"})
+        assert (done.code, stored) == (0, ALL)
         assert made.table.rows.jobs["p"]["late"].spec == spec.spec
         url, specs = f"{P}/namespaces/m/jobs", [{"path": "a", "yaml": job_yaml("late")}]
         for name in ("late", "unknown"):

@@ -70,7 +70,8 @@ def validate(
     checked = check_jobs(folder, jobs_below(folder, below) if jobs is None else jobs, elsewhere=elsewhere)
     problems = [problem for one in checked for problem in one.problems]
     problems += duplicate_names((one.job.file.path, one.job.file.parsed) for one in checked)
-    if folder.project is not None and any(map(_has_links, checked)):
+    keepers = [one for one in checked if (spec := one.job.file.parsed.job) and spec.keep]
+    if folder.project is not None and (len(keepers) > 1 or any(map(_has_links, checked))):
         problems += _between(folder, checked, problems, is_whole=below is None, elsewhere=elsewhere)
     # Unreadable files are known only now. An error in a this.yaml is reported once, not for each job below it.
     own = [problem for problem in folder_problems(folder) if below is None or _concerns(problem, folder, below)]
