@@ -197,6 +197,7 @@ async def test_what_is_lost_after_it_was_read_once_is_fetched_too_and_keeps_noth
     monkeypatch.setattr(finished_blobs, "AGAIN", 0)
     async with prime(tmp_path) as agent:
         _running, finished = await three_kinds(agent)
+        agent.replica.table.rows.deployments.clear()  # the record for a rollback also names the deleted job
         asked: list[str] = []
 
         async def fetch(_kind: str, digest: str) -> None:
