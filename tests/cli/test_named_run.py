@@ -28,7 +28,7 @@ def test_the_name_of_a_job_stands_for_its_latest_run(applied: Prime) -> None:
 
 
 def test_a_job_whose_name_also_begins_an_id_is_refused() -> None:
-    found = {"runs": [{"id": "1111222233334444", "project": "shop", "job": "data"}]}
+    found = {"runs": [{"id": "1111222233334444", "project": "shop", "job": "data", "partition": None}]}
     with serving(says(found), says({"run": {"id": "data222233334444"}})) as server:
         done = prime("--host", server.url, "run", "cancel", "data")
     assert (done.code, "data222233334444" in done.err, "shop/data" in done.err) == (4, True, True)
@@ -36,7 +36,8 @@ def test_a_job_whose_name_also_begins_an_id_is_refused() -> None:
 
 
 def test_a_job_of_several_projects_needs_its_project() -> None:
-    found = {"runs": [{"id": "1" * 16, "project": project, "job": "load"} for project in ("shop", "bank")]}
+    run = {"id": "1" * 16, "job": "load", "partition": None}
+    found = {"runs": [run | {"project": project} for project in ("shop", "bank")]}
     with serving(says(found)) as server:
         done = prime("--host", server.url, "run", "cancel", "load")
     assert (done.code, "bank/load or shop/load" in done.err) == (4, True)
