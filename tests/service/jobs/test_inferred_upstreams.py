@@ -65,8 +65,8 @@ async def test_a_pipeline_follows_the_tables_across_projects_as_far_as_is_wanted
         assert set(await pipeline(agent, "report", "upstream", depth=1)) == {"clean", "rates", "report"}
         assert await pipeline(agent, "raw", "downstream", depth=1) == ["raw", "clean"]
         assert ("q/rates", "p/report", True, True) in await edges(agent)
-        (note,) = (await agent.ok("DELETE", "/api/v1/projects/q/namespaces/n/jobs/rates"))["notes"]
-        assert note.endswith(": p/report")  # which no longer waits for it
+        notes = (await agent.ok("DELETE", "/api/v1/projects/q/namespaces/n/jobs/rates"))["notes"]
+        assert sum(note.endswith(": p/report") for note in notes) == 1  # another note names any unfinished runs
         assert await pipeline(agent, "report", "upstream") == ["raw", "clean", "report"]
 
 
