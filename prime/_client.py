@@ -134,11 +134,13 @@ class Client:
         key: str = "",
         partition: str | int | uuid.UUID | None = None,
         params_from: str = "",
+        start_at: str | datetime | None = None,
     ) -> str:
         """Start a run of an applied job, and return its id. Raises RequestFailed.
 
         Args:
-            at: the run's logical time, including a time zone. Default: now.
+            at: the run's logical time, including a time zone. Default: now. A future one needs `start_at`.
+            start_at: when the run starts: a time with a time zone, up to 31 days ahead, or "now".
             params: each `prime.File` among them is uploaded first, which can raise OSError.
             params_from: the id of an earlier run of the job, which supplies the params and files that `params` lacks.
             key: an idempotency key. The same key returns the same run, even across processes (P2).
@@ -152,6 +154,8 @@ class Client:
             body["params_from"] = params_from
         if at is not None:
             body["scheduled_at"] = _plain(at)
+        if start_at is not None:
+            body["start_at"] = _plain(start_at)
         for name, value in body["params"].items():
             _check_json(name, value)
         accepted = self.request(f"{path}/runs", body, key=key or str(uuid.uuid4()))

@@ -62,7 +62,7 @@ class Metrics:
         self._start_seconds.labels(attempt.executor).observe(took_s)
         run = replica.run(attempt.run_id)
         if run is not None and attempt.number == 1 and attempt.instance == _first(run):
-            due_ms = run.scheduled_at_ms if run.origin is Origin.SCHEDULE else run.created_at_ms
+            due_ms = run.scheduled_at_ms if run.origin is Origin.SCHEDULE else run.due_since_ms
             self._delay_seconds.labels(run.origin).observe(max(0, replica.clock_ms() - due_ms) / 1000)
 
     def turned_away(self, code: str) -> None:

@@ -44,7 +44,7 @@ from agent.runtable.table import Table
 from agent.service import dag_variables, slots
 from agent.service.auth.caller import Caller
 from agent.service.auth.rights import Rights
-from agent.service.context import not_found
+from agent.service.context import NOW, not_found
 from agent.service.dags import identities
 from agent.service.dags.dag_runs import Inputs
 from agent.service.queries import Page
@@ -75,6 +75,7 @@ class StartBody(s.Request, frozen=True):
     scheduled_at: s.Moment | None = None
     params: dict[str, Any] = msgspec.field(default_factory=dict)
     reason: s.Words = ""
+    start_at: r.StartTime | None = None
 
 
 class StatesQuery(s.ReadQuery, frozen=True):
@@ -356,7 +357,10 @@ async def _start(request: web.Request, sent: StartBody) -> r.AcceptedAnswer:
     who = replace(_caller(own, Role.USER), address=request.remote or "")  # free text needs this role
     service = context_of(request).service
     run_id = sent.params.get("run_id")
-    dag = await service.dags.find(own.project, name) if submission.key.startswith(_OF_RUN_IDS) else None
+    dag = None
+    if submission.key.startswith(_OF_RUN_IDS):  # Airflow's tasks wait for a future logical date by themselves
+        submission = replace(submission, start_at=NOW)
+        dag = await service.dags.find(own.project, name)
     if dag is None or not isinstance(run_id, str):
         return views.accepted(await service.runs.submit(own.project, name, submission, who))
     resets = submission.key.startswith("reset:")

@@ -66,6 +66,7 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
         started_at=maybe(started_at_ms),
         finished_at=maybe(finished_at_ms),
         deadline_at=moment(row.deadline_ms) if row.begun else None,
+        start_at=maybe(row.start_at_ms),
         cancelled_by=row.cancelled_by,
         instances=[_instance(row, instance, reported.get(instance.plan.name)) for instance in row.instances],
         audit=[audit(entry) for entry in row.audit],

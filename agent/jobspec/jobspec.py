@@ -210,6 +210,7 @@ class BehaviorSpec:
         on_stale, lookback: as written. `when_stale` has the default.
         compare_data: True if a run that repeats the data of its tick outdates no reader, else UNSET.
         batch_size: how many ticks a backfill or repair may load in one execution. UNSET means one.
+        one_per: the param whose runs with the same value take turns.
     """
 
     depends_on_past: bool = key(False, edit=Edit.NONE, watcher=False)
@@ -236,6 +237,7 @@ class BehaviorSpec:
     compare_data: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
     expect_gaps: bool | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
     batch_size: int | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
+    one_per: str | UnsetType = key(UNSET, edit=Edit.NONE, watcher=False)
 
     @property
     def when_stale(self) -> OnStale:

@@ -290,7 +290,7 @@ class Renderer:
             bundle,
             instance.plan.in_job,
             scheduled_at=moment(run.scheduled_at_ms),
-            started_at=moment(run.created_at_ms),
+            started_at=moment(run.due_since_ms),
             secrets=secrets,
             assets={path: self.blobs.get(digest) for path, digest in bundle.assets.items()},
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
@@ -312,7 +312,7 @@ class Renderer:
             self.bundle(run.bundle),
             name,
             scheduled_at=moment(run.scheduled_at_ms),
-            started_at=moment(run.created_at_ms),
+            started_at=moment(run.due_since_ms),
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
         )
         assert found is not None, "in a run every value is known"
@@ -331,7 +331,7 @@ class Renderer:
             bundle,
             owner,
             scheduled_at=moment(run.scheduled_at_ms),
-            started_at=moment(run.created_at_ms),
+            started_at=moment(run.due_since_ms),
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
         )
         assert met is not None, "in a run every value is known"
@@ -343,7 +343,7 @@ class Renderer:
             self.bundle(run.bundle),
             step,
             scheduled_at=moment(run.scheduled_at_ms),
-            started_at=moment(run.created_at_ms),
+            started_at=moment(run.due_since_ms),
             outputs=task_outputs.RunOutputs(outputs, self.blobs),
         )
 
@@ -380,7 +380,7 @@ class Renderer:
             self.bundle(run.bundle),
             name,
             scheduled_at=moment(run.scheduled_at_ms),
-            started_at=moment(run.created_at_ms),
+            started_at=moment(run.due_since_ms),
             secrets=secrets,
         )
 

@@ -19,4 +19,5 @@ RENEWED_KEYS: Final = 27  # an event that a watcher repeats keeps its key
 WHOLE_PROJECTS: Final = 27  # archives with empty folders, and assets that replace a project's files
 IMPORTED_TIMES: Final = 27  # `ImportRun.reported_ms`
 KEPT_FILES: Final = 27  # `SaveFiles`
+LATER_STARTS: Final = 27  # `SubmitRun.start_at_ms`
 VARIABLE_WRITERS: Final = 27  # `Secret.job`

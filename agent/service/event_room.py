@@ -12,6 +12,7 @@ from agent.runtable.rows.audit import Action, closing_actions
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import Origin, Run, RunState
 from agent.runtable.runs import namespace_room
+from agent.runtable.runs.later_starts import present_runs
 from agent.runtable.table import Table
 from agent.service.queries import Queries
 from agent.store.history.history import RunFilter
@@ -35,7 +36,7 @@ def is_open_failure(table: Table, run: Run) -> bool:
 def why_full(table: Table, project: str, namespace: str, feeds: FeedSpec) -> str:
     """Return which limit an event must wait for, or "". Watchers leave half of each shared limit to other work."""
     most = 1 if feeds.ordered else feeds.backlog
-    if next(islice(table.listing.newest(project, feeds.job), most - 1, None), None) is not None:
+    if next(islice(present_runs(table, project, feeds.job), most - 1, None), None) is not None:
         if feeds.ordered:
             return f"{feeds.job} has an unfinished run, and its events are ordered"
         return f"{feeds.job} has reached its backlog of {most} unfinished runs"

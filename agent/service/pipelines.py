@@ -42,7 +42,8 @@ from agent.service.submit.overrides import audited_together, require_user
 from agent.service.submit.param_problems import needing_defaults
 from agent.service.submit.pipeline_params import params_by_job, refuse_ambiguous
 from agent.service.submit.run_types import MANUAL, refuse_run_type
-from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
+from agent.service.submit.runs import Prepared, Runs, check_request, check_start, request_key, this_second
+from agent.service.submit.start_times import refuse_in_pipeline
 from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
 
@@ -126,6 +127,8 @@ class Pipelines:
             text = "check_dependencies is not available for pipelines, whose runs wait for each other"
             raise Refusal("invalid", text, 422)
         context = self._context
+        refuse_in_pipeline(request)
+        check_start(context, project, request, caller)
         at = await self._runs.scheduled_time(project, row.namespace, blob, request)
         keys = self.scope_of(requested[0], scope, depth, caller.rights)
         if members:

@@ -111,6 +111,8 @@ class WaitChecks:
 
     def _met(self, index: int, run: Run, gate: Gate) -> bool:
         assert gate.plan.rule is TriggerRule.ALL_SUCCESS
+        if gate.plan.kind is GateKind.TIME:
+            return self._cluster.checks.newest.rows.time_ms >= gate.plan.at_ms
         if gate.plan.kind is GateKind.RUN:
             return self._cluster.checks.final.get(gate.plan.run_id) is RunState.SUCCESS
         if gate.plan.kind is GateKind.HTTP:

@@ -85,6 +85,7 @@ class World:
         self.running: dict[tuple[str, str], Work] = {}
         self.limits: dict[str, tuple[str, int]] = {}
         self.counts: Counter[str] = Counter()
+        self.observers: list[Callable[[Work], None]] = []  # called when an attempt has begun
 
     def begin(self, site: Site, work: Work) -> None:
         """An attempt begins."""
@@ -103,6 +104,8 @@ class World:
         self.begun.add(work.name)
         self.running[key] = self.works[*key, work.intent.number] = work
         self._check_limit(work.intent.run_id)
+        for observe in self.observers:
+            observe(work)
         self.counts["attempts begun"] += 1
 
     def _check_limit(self, run_id: str) -> None:

@@ -34,9 +34,10 @@ from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.gate_rows import TriggerRule
 from agent.runtable.rows.model import Attempt
 from agent.runtable.rows.notification_rows import Event
-from agent.runtable.runs import concurrency, gates, replays
+from agent.runtable.runs import concurrency, gates, later_starts, replays
 from agent.runtable.runs.trigger_rules import decide
 from agent.runtable.table import Table
+from agent.service.submit import runs
 from agent.store.blobs import BlobStore
 from agent.store.packs.blob_pack import BlobPack
 from agent.worker.attempt import LocalAttempt
@@ -46,7 +47,7 @@ from agent.worker.worker import Worker
 from executors.base import Outcome, Started
 from executors.local.process_records import End
 from tests.chaos import blobs
-from tests.chaos.plan import Chaos, led_anew, make, patching, tense
+from tests.chaos.plan import Chaos, led_anew, make, patching, tense, with_customers
 from tests.chaos.run import run
 
 SEEDS_MAX: Final = 12  # in which each has to be found
@@ -211,7 +212,12 @@ OF_BLOBS: Final[dict[str, Callable[[], list[Patch]]]] = {
     "the sender counts itself unchecked": lambda: [(BlobReplication, "_hold_here", _always)],
 }
 """Those in the replication of blobs, which `blobs.py` has to find."""
-ALL: Final = MUTANTS | OF_USERS | OF_PODS | OF_SHUTDOWNS | OF_BLOBS
+OF_CUSTOMERS: Final[dict[str, Callable[[], list[Patch]]]] = {
+    "a value keeps its case": lambda: [(runs, "compared_value", lambda _job, params: params.get("customer") or "")],
+    "a start time is not passed on": lambda: [(later_starts, "gates_of", lambda _command: ())],
+}
+"""Those in limits per value and later starts."""
+ALL: Final = MUTANTS | OF_CUSTOMERS | OF_USERS | OF_PODS | OF_SHUTDOWNS | OF_BLOBS
 
 
 @contextmanager
@@ -227,6 +233,8 @@ def plans_of(name: str) -> list[Chaos]:
     """The runs of which one has to find it. What is tense has fast disks; who does not wait needs a slow one."""
     if name in OF_USERS:
         return [led_anew(seed, 60.0) for seed in range(SEEDS_MAX)]
+    if name in OF_CUSTOMERS:
+        return [with_customers(seed) for seed in range(SEEDS_MAX)]
     if name in OF_PODS:
         return [replace(tense(seed), pods=1.0) for seed in range(SEEDS_MAX)]
     if name in OF_SHUTDOWNS:

@@ -129,6 +129,7 @@ class Chaos:
     users: int = 0
     crowd: bool = False
     schedules: bool = False
+    customers: bool = False  # whether users run a job with `one_per`, and start some of its runs later
     clocks: bool = False
     scaling: bool = False
     state: bool = False
@@ -144,7 +145,8 @@ def make(seed: int, length_s: float = 600.0, *, fleet: bool = False) -> Chaos:
 
     Half of those that scale have delayed learners. With `fleet`, every seed has them.
     """
-    plan = with_shutdowns(_steady(seed, length_s))
+    plan = _steady(seed, length_s)
+    plan = with_shutdowns(replace(plan, customers=plan.schedules))
     plan = replace(plan, state=plan.schedules)  # both need the newest release
     if seed % 5 == 4:
         plan = replace(plan, terms=LONG_TERMS, strikes=plan.strikes[::LONG_SHARE])
@@ -247,6 +249,11 @@ def led_anew(seed: int, length_s: float = 120.0) -> Chaos:
     strikes.sort(key=lambda one: one.at)
     plan = replace(plan, core=core, terms=TERMS[0], gossip=False, strikes=tuple(strikes))
     return replace(plan, users=6, crowd=seed % 3 == 0, schedules=seed % 2 == 1)
+
+
+def with_customers(seed: int, length_s: float = 90.0) -> Chaos:
+    """As `led_anew`, for limits per value and later starts."""
+    return replace(led_anew(seed, length_s), customers=True, schedules=True, users=1, crowd=False)
 
 
 def _core(seed: int, rng: random.Random, share: float, length: int) -> Plan:

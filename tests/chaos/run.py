@@ -21,6 +21,7 @@ from tests.chaos import blobs, check_progress
 from tests.chaos.agent import simulated_random
 from tests.chaos.clients import Clients
 from tests.chaos.cluster import ChaosCluster
+from tests.chaos.customers import Customers
 from tests.chaos.nemesis import ChaosNemesis
 from tests.chaos.plan import Chaos, make
 from tests.chaos.schedulers import Schedulers
@@ -135,10 +136,12 @@ def _where(error: BaseException) -> str:
 
 def _both_phases(cluster: ChaosCluster) -> None:
     ChaosNemesis(cluster)
+    customers = Customers(cluster)
     clients, users, schedulers = Clients(cluster), Users(cluster), Schedulers(cluster)
     cluster.run(cluster.plan.length)
     clients.stop()
     users.stop()
+    customers.stop()
     cluster.heal()
     _await_right_time(cluster)
     schedulers.look()

@@ -26,6 +26,7 @@ from tests.chaos.plan import (
     make,
     patching,
     tense,
+    with_customers,
     with_delayed_learners,
     with_scaling,
 )
@@ -56,6 +57,8 @@ SAID = {  # of bugs in what users ask for
     "a new run does not end the one before": "cancel_previous (R2)",
     "a tick that has failed is good enough": "a gate opens when",
     "any answer opens an http gate": "a gate opens when",
+    "a value keeps its case": "one run per value",
+    "a start time is not passed on": "never early",
     "who waits has a slot": "(P10, R16)",
     "replays take every slot": "(R16)",
     "a replay passes by a tick": "each tick has its run (P1)",
@@ -217,3 +220,10 @@ def test_no_change_of_a_state_is_lost_or_doubled_and_nothing_starts_unapproved(s
     assert outcome.failure is None
     assert outcome.counts["PutState ok"], outcome.counts
     assert outcome.counts["approved starts"], outcome.counts
+
+
+@pytest.mark.parametrize("seed", effort(short=[1], long=[0, 1, 2, 3]))
+def test_equal_values_never_overlap_and_a_later_run_starts_once_while_leaders_change(seed: int) -> None:
+    outcome = run(with_customers(seed))
+    assert outcome.failure is None
+    assert min(outcome.counts["later starts"], outcome.counts["starts beside another customer"]) > 0, outcome.counts

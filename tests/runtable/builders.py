@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
+import msgspec
 import pytest
 
 from agent.runtable import codec, levels
@@ -20,6 +21,7 @@ from agent.runtable.rows.model import (
     InstancePlan,
     InstanceState,
     OnAgentLost,
+    OnePer,
     Origin,
     Overlap,
     Reason,
@@ -256,6 +258,8 @@ class Driver:
         pausable: bool = False,
         file: str = "",
         by: str = "me",
+        one_per: OnePer | None = None,
+        start_at_ms: int | None = None,
     ) -> Applied:
         """Ask for a run of these instances."""
         return self.say(
@@ -285,9 +289,16 @@ class Driver:
                 workspace=workspace,
                 holders=holders,
                 file=file,
+                one_per=one_per,
+                start_at_ms=start_at_ms,
+                start_within_ms=start_at_ms and HOUR_MS,
             ),
             checked=checked,
         )
+
+    def limit(self, **limits: int) -> None:
+        """Change some of the table's limits."""
+        assert self.say(c.SetLimits(self.now_ms, msgspec.structs.replace(self.table.rows.limits, **limits))).ok
 
     def plan(self) -> list[codec.AnyCommand]:
         """Let the planner plan once, and apply what it proposes."""

@@ -155,7 +155,6 @@ def _check_held(run: Run) -> None:
         return
     where = run.id
     assert run.state is RunState.QUEUED, f"{where}: waits for its place, and is {run.state}"
-    assert is_limited(run) or run.file, f"{where}: waits for its place, and has no limit"
     assert not run.ending, f"{where}: being ended, but waits for its place"
     assert all(i.final or i.state is InstanceState.PENDING for i in run.instances), f"{where}: has begun, without place"
 
@@ -323,6 +322,7 @@ def _check_concurrency(table: Table, fresh: Table) -> None:
     """Check that no job has more active runs than their limits allow, and that no run is held while there is room."""
     assert _places(table) == _places(fresh), "places"
     assert table.concurrency._of_file == fresh.concurrency._of_file, "runs by file"
+    assert table.concurrency._with_values == fresh.concurrency._with_values, "runs with values"
     assert table.concurrency.piled == fresh.concurrency.piled, "piled-up runs"
     for job in {(run.project, run.job) for run in table.rows.runs.values()}:
         active, held = table.concurrency.active(job), list(table.concurrency.held(job))
@@ -332,7 +332,25 @@ def _check_concurrency(table: Table, fresh: Table) -> None:
         assert len(most) < len(working) or len(most) <= max(most, default=0), f"{job}: more than its limits allow (R2)"
         files = [run.file for run in working if run.file]
         assert len(files) == len(set(files)), f"{job}: two runs work on one file"
+        _check_values(table, job)
         assert Places(table, job).next_held() is None, f"{job}: waits for a place that is free or lent (P1)"
+
+
+def _check_values(table: Table, job: tuple[str, str]) -> None:
+    """Check that runs which conflict by `one_per` never work together, and that every held run has a reason."""
+
+    def conflict(one: Run, other: Run) -> bool:
+        if one.one_per is None or other.one_per is None:
+            return one.one_per != other.one_per
+        has_values = one.one_per.value_hash and other.one_per.value_hash
+        return not has_values or one.one_per.param != other.one_per.param or one.one_per == other.one_per
+
+    before: list[Run] = []
+    for run in map(table.rows.runs.__getitem__, (*table.concurrency.active(job), *table.concurrency.held(job))):
+        conflicts = any(conflict(run, other) for other in before)
+        assert run.held or not conflicts, f"{run.id}: works beside a run for the same value"
+        assert not run.held or conflicts or is_limited(run) or run.file, f"{run.id}: is held, and has no limit"
+        before.append(run)
 
 
 def _check_waiting(table: Table) -> None:
@@ -435,6 +453,9 @@ def _check_past(table: Table, run: Run) -> None:
     assert not run.held, f"{run.id}: waits for its place before its past allows it"
     assert run.gates[0].due_ms is not None, f"{run.id}: waits for its past without a deadline (P1)"
     assert all(gate.due_ms is None for gate in run.gates[1:]), f"{run.id}: the time of a later gate runs already"
+    if run.waits_for_time:
+        assert run.gates[0].due_ms == run.start_at_ms, f"{run.id}: its start time has moved"
+        return
     if run.gates[0].plan.kind is GateKind.ENABLED:
         assert paused_dags.verdict(table, run) is GateState.WAITING, f"{run.id}: its DAG is enabled, and it waits (P1)"
         return

@@ -42,6 +42,7 @@ from agent.runtable.rows.model import (
     InstanceState,
     Limits,
     OnAgentLost,
+    OnePer,
     Origin,
     Overlap,
     Reason,
@@ -189,6 +190,8 @@ class RunTableMachine(RuleBasedStateMachine):
         workspace=st.booleans(),
         file=st.sampled_from(["", "", "a", "a", "b"]),
         by=st.sampled_from(["me", f"{BY_WATCHER}j--watch"]),
+        one_per=st.none() | st.builds(OnePer, st.sampled_from(["x", "x", "y"]), st.sampled_from(["", "a", "a", "b"])),
+        delay_ms=st.sampled_from([None, None, 0, 1000, HOUR_MS]),
     )
     def submit(
         self,
@@ -203,6 +206,8 @@ class RunTableMachine(RuleBasedStateMachine):
         workspace: bool,
         file: str,
         by: str,
+        one_per: OnePer | None,
+        delay_ms: int | None,
     ) -> str:
         self.count += 1
         is_event = origin is Origin.MANUAL and limits[1] in (Overlap.ALLOW, Overlap.QUEUE)
@@ -222,6 +227,8 @@ class RunTableMachine(RuleBasedStateMachine):
             past=past,
             file=file if is_event else "",
             by=by if is_event else "me",
+            one_per=one_per if limits[1] is Overlap.QUEUE else None,
+            start_at_ms=self.driver.now_ms + delay_ms if is_event and delay_ms is not None else None,
         ).run_id
 
     @rule(schedules=st.sampled_from([None, False, True, True]), is_outdated=st.booleans())

@@ -27,6 +27,8 @@ from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.views.run_progress import Progress
 from agent.service.search_reach import SearchLimit
 
+StartTime = Annotated[str, msgspec.Meta(min_length=3, max_length=40)]  # RFC 3339, or `now`
+
 
 class GivenBody(Request, frozen=True):
     """The result of an attempt that does nothing.
@@ -49,6 +51,8 @@ class RunBody(Request, frozen=True):
     """A request for a run of an applied job.
 
     - `scheduled_at`: the time that the run stands for. Default: now, or the latest tick of an incremental job.
+      One that is more than a minute ahead needs `start_at`.
+    - `start_at`: when the run starts: `now`, or a time up to 31 days ahead. A pipeline can only start `now`.
     - `params`: values of the job's parameters. That of a file param is the response of `uploadFile`.
     - `params_from`: an earlier run of the job, which supplies the params and files that `params` lacks. With it, a
       null in `params` selects the param's default.
@@ -68,6 +72,7 @@ class RunBody(Request, frozen=True):
     reason: Words = ""
     given: dict[str, list[GivenBody] | Literal["real", "met", "fails"]] = {}
     params_from: Annotated[str, msgspec.Meta(min_length=1, max_length=100)] | None = None
+    start_at: StartTime | None = None
 
 
 class WindowBody(Request, frozen=True):
@@ -106,6 +111,7 @@ class FileRunBody(Request, frozen=True):
     config: Config = {}
     window: WindowBody | None = None
     reason: Words = ""
+    start_at: StartTime | None = None
 
 
 class CancelBody(Request, frozen=True):
@@ -340,6 +346,7 @@ class RunView(View, frozen=True):
 
     - `via`: the agent that received the request.
     - `deadline_at`: null until the run begins.
+    - `start_at`: the later time at which it was requested to start. Otherwise null.
     - `pipeline`, `replay`: their ids, null if the run belongs to none.
     - `repeats`: the ended run that it replaces, with a newer job. Null if there is none.
     - `notifications`: of a test: what would have been sent.
@@ -394,6 +401,7 @@ class RunView(View, frozen=True):
     event_file: str | None = None
     event_key: str | None = None
     partition_key: str | None = None
+    start_at: datetime | None = None
 
 
 class RunAnswer(View, frozen=True):

@@ -15,6 +15,7 @@ from agent.cli.assistant.pages import page_of
 from agent.cli.assistant.results import as_json, log_end
 from agent.cli.commands.days import applied_time
 from agent.cli.commands.named_run import find
+from agent.cli.commands.start_times import NOW, start_of
 from agent.cli.commands.submission import submit_once
 from agent.cli.common import REFUSED, USAGE, environment_name, fail, without
 from agent.cli.project.environment import refuse_run
@@ -136,6 +137,7 @@ class Tools:
             refuse_run(settings_of(client, project))
         body: Any = {"params": params or {}}
         body |= {"scheduled_at": applied_time(client, project, name, None, day)} if day else {}
+        body |= start_of(client, NOW, body)
         url: Final = ("projects", project, "jobs", name, "runs")
         started = submit_once(lambda key: client.post(url, body, key=key), request_id)
         return as_json(started)

@@ -24,6 +24,7 @@ from agent.cli.commands.days import (
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
 from agent.cli.commands.local_job import checked, find, instance_of, local_run
 from agent.cli.commands.named_run import stripped
+from agent.cli.commands.start_times import Start, implied_start, start_of, start_option
 from agent.cli.commands.submission import (
     applied_names,
     applied_params,
@@ -128,7 +129,7 @@ def _online_or_local(command: F) -> F:
 _RUN_OPTIONS: Final = {
     "Inputs": ("--param", "--upload", "--params-from", "--partition"),
     "Following the run": ("--wait", "--follow", "--output"),
-    "Time and data window": ("--day", "--at", "--from", "--to"),
+    "Time and data window": ("--start-at", "--day", "--at", "--from", "--to"),
     "Other jobs": ("--upstream", "--downstream", "--pipeline", "--depth", "--check-dependencies"),
     "Overrides": ("--config", "--asset", "--select", "--full-refresh"),
     "Running without applying": ("--local", "--state", "--file", "--namespace"),
@@ -146,9 +147,10 @@ def job() -> None:
 @day_option
 @click.option(
     "--at",
-    help="Scheduled time (RFC 3339). Default: now, or the latest scheduled time of an incremental job.",
+    help="Scheduled time (RFC 3339), which selects the data. Default: now, or an incremental job's latest one.",
     type=TIME,
 )
+@start_option
 @click.option("--request-id", help="Idempotency key: repeating the request returns the same run.", metavar="ID")
 @click.option(
     "-s",
@@ -189,6 +191,7 @@ def run(
     name: str | None,
     day: Day | None,
     at: Time | None,
+    start_at: Start | None,
     request_id: str | None,
     select: tuple[str, ...],
     full_refresh: bool,  # noqa: FBT001
@@ -230,6 +233,7 @@ def run(
     body |= selection_of(select, full_refresh=full_refresh, is_alone=scope is None and file is None)
     if check_dependencies and (since or until):
         fail("--check-dependencies cannot be combined with --from and --to, because such a run has no tick", USAGE)
+    start_at = implied_start(start_at, has_day=bool(day), has_file=bool(file), is_local=is_local)
     wait_for_dev(client)
     if environment_name():
         refuse_run(settings_of(client, project_name(project)))
@@ -248,14 +252,14 @@ def run(
         timing = partial(_adhoc_timing, client, project, adhoc)
         body |= data_of(since, until, asset, lambda: [zone_of(timing()).key])
         body |= {"scheduled_at": moment(local_time(timing(), None, day))} if day else {}
+        body |= start_of(client, start_at, body)
         body["params"] = local_params(param, adhoc.file.parsed.draft, timing)
         body["spec"] = job_body(adhoc)
         body["spec"]["assets"] |= body.pop("assets", {})
         body["config"] = config_of(config, "--config", names_of_config(adhoc))
         url: Final = ("projects", project, "namespaces", namespace or adhoc.namespace or ADHOC, "runs")
         started = submit_once(lambda key: send_jobs(lambda sent: client.post(url, sent, key=key), body), request_id)
-        note_data([started["run"]] if "window" in body else [])
-        _after_submit(client, started["run"], wait=wait, follow=follow)
+        _after_submit(client, started["run"], has_window="window" in body, wait=wait, follow=follow)
         return
     assert name is not None
     job_url: Final = ("projects", project_name(project), "jobs", name)
@@ -265,13 +269,13 @@ def run(
         note_difference(client, project_name(project), name)
     body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}
     body |= {"scheduled_at": applied_time(client, job_url[1], name, None, day)} if day else {}
+    body |= start_of(client, start_at, body, zones_of_job(client, job_url[1], name, "schedule"))
     body |= {"check_dependencies": True} if check_dependencies else {}
     body |= {"params_from": params_from} if params_from else {}
     body["params"] |= uploaded(client, job_url[1], name, upload, body["params"])  # last, after the other checks
     if scope is None:
         started = submit_once(lambda key: client.post((*job_url, "runs"), body, key=key), request_id)
-        note_data([started["run"]] if "window" in body else [])
-        _after_submit(client, started["run"], wait=wait, follow=follow)
+        _after_submit(client, started["run"], has_window="window" in body, wait=wait, follow=follow)
         return
     body |= {"scope": scope, **({"depth": depth} if depth is not None else {})}
     accepted = submit_once(lambda key: client.post((*job_url, "pipelines"), body, key=key), request_id)
@@ -287,9 +291,10 @@ def _name_or_spec(name: str | None, file: Path | None) -> tuple[str | None, Path
     return name, file
 
 
-def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follow: bool) -> None:
+def _after_submit(client: api.Client, started: api.RunView, *, has_window: bool, wait: bool, follow: bool) -> None:
     from agent.cli.commands.follow import end, follow_run, wait_for_run
 
+    note_data([started] if has_window else [])
     run_id = started["id"]
     if wait or follow:  # the user may need the id before the end, which can take hours
         formatting.note(f"submitted run {run_id}")

@@ -6,6 +6,7 @@ import { MINUTE, ZONE, clipped, count, listed, now, withCode } from "./format.js
 import { isRequired, local, paramControl, paramText } from "./params.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
+import { startField, startText, startTime } from "./start-later.js";
 import { runPath, transfer } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -37,6 +38,21 @@ function timeFields(day) {
 }
 /** Return the time in the form's field, or the current minute if that is empty. @param {HTMLFormElement} form */
 const scheduledAt = (form) => new Date(form.at.value || thisMinute()).toISOString();
+/**
+ * Return the times in the request for a run. Throws if they leave open when it starts.
+ * @param {HTMLFormElement} form @param {boolean} selectsData whether the form says that its time only selects data
+ */
+function times(form, selectsData) {
+  const start = startTime(form);
+  const isChosen = form.at && (form.day || form.at.value !== form.at.defaultValue);
+  if (start !== null)
+    return { start_at: new Date(start).toISOString(), ...(isChosen && { scheduled_at: scheduledAt(form) }) };
+  if (!form.at) return {};
+  const scheduled_at = scheduledAt(form);
+  if (Date.parse(scheduled_at) <= now()) return { scheduled_at };
+  if (!selectsData) throw new Error("The scheduled time is in the future. Under Start later, choose when the run starts.");
+  return { scheduled_at, start_at: "now" };
+}
 /** The field for the time of a job without a window. Few runs need it, so it starts out collapsed. */
 const optionalTime = () =>
   el(
@@ -46,7 +62,7 @@ const optionalTime = () =>
     formField(
       "Scheduled time",
       el("input", { type: "datetime-local", name: "at" }),
-      el("small", {}, `In your time zone, ${ZONE}. The run starts now, but the job sees this as its scheduled time.`),
+      el("small", {}, `In your time zone, ${ZONE}. The job sees this as its scheduled time. It does not delay the run.`),
     ),
   );
 /**
@@ -170,6 +186,8 @@ export function runNow(detail, job, day, keys, earlier) {
   const values = (some) =>
     some.flatMap((one) => (one.disabled || one.read() === undefined ? [] : [[one.name, one.read()]]));
   const hasTime = Boolean(day) || dependsOnTime(detail);
+  const selectsData = Boolean(day) || !hasTime;
+  const word = earlier ? "Run again" : "Run now";
   const status = el("div", { class: "transfer", role: "status" });
   const closed = new AbortController();
   const body = async () => [
@@ -179,11 +197,12 @@ export function runNow(detail, job, day, keys, earlier) {
     hasTime && timeFields(day),
     await dependencyFields(detail, job, Boolean(keys)),
     !hasTime && isScheduled(detail) && optionalTime(),
+    startField(detail.spec),
     status,
   ];
   const dialog = ask({
     title: `Run ${job.name} ${earlier ? "again" : "now"}`,
-    word: earlier ? "Run again" : "Run now",
+    word,
     body: body(),
     effect: async (form) => {
       if (keys && !form.partition.value) throw new Error("Choose a key. To run all keys, use Backfill.");
@@ -197,8 +216,11 @@ export function runNow(detail, job, day, keys, earlier) {
       const changed = values(fields.filter((one) => !one.isDefault())).map(told);
       const unset = fields.filter((field) => field.disabled || field.read() === undefined).map((field) => field.name);
       const more = scope ? await others(row, scope) : [];
+      const data = day ? await offerTicks(row, form) : "";
+      draw(/** @type {Element} */ (form.querySelector("button.first")), form.start?.value ? "Run later" : word);
+      times(form, selectsData);
       return (
-        `Starts a ${earlier ? "new " : ""}run of ${row.name}${day ? await offerTicks(row, form) : ""}` +
+        `Starts a ${earlier ? "new " : ""}run of ${row.name}${data}${startText(startTime(form))}` +
         (detail.spec.steps ? ` (${count(Object.keys(detail.spec.steps).length, "step")})` : "") +
         (changed.length ? ` with ${listed(changed)}` : "") +
         (more.length ? `, and ${count(more.length, "other job")} in dependency order: ${listed(more, NAMED)}` : "") +
@@ -211,7 +233,7 @@ export function runNow(detail, job, day, keys, earlier) {
       const row = chosen(form);
       const scope = form.scope?.value;
       const answer = await postOnce(`${pathOf(row)}/${scope ? "pipelines" : "runs"}`, {
-        ...(form.at && { scheduled_at: scheduledAt(form) }),
+        ...times(form, selectsData),
         ...(scope ? { scope } : { check_dependencies: Boolean(form.wait?.checked) }),
         params: await uploaded(row, values(fields), status, closed.signal),
       });

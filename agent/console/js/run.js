@@ -430,6 +430,10 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
   }
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");
+  if (closed.length && run.start_at) {
+    const starts = el("b", {}, "Starts on ", time(run.start_at, dateAndClock(Date.parse(run.start_at))));
+    return el("div", { class: "why" }, el("p", {}, starts, ", with the code from when it was requested."));
+  }
   if (closed.length) {
     return el(
       "div",

@@ -163,6 +163,7 @@ export function timeAxis(from, until, x, small, [top, bottom], y) {
 /** "shop/sales.orders: 24 ticks" → "sales.orders". @param {string} what */
 const gateName = (what) =>
   what
+    .replace(/^its (start time), .*/, "$1")
     .replace(/^run \S+ of /, "")
     .replace(/: .*$/, "")
     .replace(/^[^/]+\//, "");

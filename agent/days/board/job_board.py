@@ -29,6 +29,7 @@ from agent.runtable.rows.model import RUN_FAILED, RUN_UNSUCCESSFUL, Origin, Run,
 from agent.runtable.rows.schedule_rows import Off, OffReason
 from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.rows.triggered_rows import Triggered
+from agent.runtable.runs.later_starts import present_runs
 from agent.runtable.table import Table
 from agent.runtable.ticks import paused_dags
 from agent.runtable.ticks.tick_runs import tick_run
@@ -367,7 +368,7 @@ class JobBoard:
     def _row(self, project: str, name: str, job: Job, now_ms: int) -> JobRow:
         table = self._context.replica.table
         status = self._ticks.status(table.rows, project, name, now_ms)
-        open_runs = [table.rows.runs[run_id] for run_id in islice(table.listing.newest(project, name), 5 * RECENT)]
+        open_runs = list(islice(present_runs(table, project, name), 5 * RECENT))
         going = [(run, _progress(run, now_ms)) for run in open_runs]
         ended = [run for run in self._ended.get((project, name), ()) if run.id not in table.rows.runs]
         replayed = [run for run in self._replayed.get((project, name), ()) if run.id not in table.rows.runs]

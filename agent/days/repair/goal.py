@@ -98,7 +98,7 @@ class GoalWriter:
             run=codec.encode(run),
             bundle=prepared.digest,
             total=len(ticks),
-            at_once=1 if one_by_one else prepared.max_active,
+            at_once=1 if one_by_one else prepared.ticks_at_once,
             batch_size=job.batch_size,
         )
 

@@ -26,6 +26,7 @@ from agent.runtable.rows.audit import Action, ParsedAudit
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.runs import state_hooks
+from agent.runtable.runs.later_starts import is_ahead
 from agent.service.actions.kept_steps import rerun_warning, retry_warnings, risks_of_keeping
 from agent.service.actions.older_runs import refuse_older
 from agent.service.actions.retry_selection import NAMES_SHOWN, for_clear, for_retry, held_up_by, to_clear
@@ -44,6 +45,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Accepted, Context, RunRequest, new_id, one_line
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
+from agent.service.submit import start_times
 from agent.service.submit.dry_runs import refuse_conditional_params
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.overrides import audited, require_user
@@ -180,6 +182,9 @@ class Retries:
         request, hints = await self._with_earlier_values(run, blob.job, request)
         if row.namespace != run.namespace:  # no user of this namespace has chosen the earlier values
             require_user(caller, run.project, row.namespace, blob.job, request)
+        if run.start_at_ms is not None and is_ahead(self._context.replica.table, run):
+            request = replace(request, start_at=moment(run.start_at_ms))
+            start_times.refuse_conflicts(blob.job, request)
         at = moment(run.scheduled_at_ms)
         prepared = await self._runs.prepare(run.project, row.namespace, blob, request, at)
         if run.origin in TICK_ORIGINS:

@@ -80,5 +80,5 @@ class RetryGates:
 
 def _is_checked_dependency(gate: GatePlan) -> bool:
     """Return whether a run has this gate only if it checks dependencies. Gates within a replay are always there."""
-    # So are the FIRST_GATES, which wait for the job's own past or for its paused DAG.
+    # So are the FIRST_GATES, which wait for the job's own past, its paused DAG or the run's time.
     return gate.kind not in FIRST_GATES and not gate.replay

@@ -17,7 +17,9 @@ _FAILURES: Final = ("failure", "job_failure")
 
 def with_implied_behavior(job: JobSpec) -> JobSpec:
     """Return a job with the limit and the alerts that its trigger, or its lack of one, calls for."""
-    return _with_failure_alerts(_with_serial_runs(job))
+    job = _with_serial_runs(job)
+    is_on_demand = not (job.schedule.text or job.schedule.continuous or job.trigger)
+    return with_failure_alerts(job) if is_on_demand else job
 
 
 def runs_after_successes(job: JobSpec) -> bool:
@@ -38,7 +40,7 @@ def builds_whole_models(job: JobSpec) -> bool:
 def _with_serial_runs(job: JobSpec) -> JobSpec:
     """Limit a job whose runs all do the same work to one run at a time, unless it sets a limit or an overlap."""
     behavior = job.behavior
-    if behavior.max_active_runs or behavior.overlap:
+    if behavior.max_active_runs or behavior.overlap or behavior.one_per:
         return job
     if refreshes_on_schedule(job) and not runs_after_successes(job):
         return replace(job, behavior=replace(behavior, overlap=Overlap.LATEST))
@@ -59,11 +61,9 @@ def check_overlap(job: JobSpec, reader: Reader) -> None:
         reader.child("behavior").problem("overlap", message, hint="use `queue`")
 
 
-def _with_failure_alerts(job: JobSpec) -> JobSpec:
-    """Send an on-demand job's failures to its `problem` endpoints. Its runs leave no missing data to report."""
+def with_failure_alerts(job: JobSpec) -> JobSpec:
+    """Send a job's failures to its `problem` endpoints, for runs that leave no missing data to report."""
     behavior = job.behavior
-    if job.schedule.text or job.schedule.continuous or job.trigger:
-        return job
     channels = [channel for entry in behavior.notify if entry.on in _FAILURES for channel in entry.channels]
     endpoints = [endpoint for entry in behavior.webhook if entry.on in _FAILURES for endpoint in entry.endpoints]
     notify = tuple(_notify_on_failure(entry, channels) for entry in behavior.notify)

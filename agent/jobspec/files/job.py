@@ -37,6 +37,7 @@ from agent.jobspec.files.keep import with_keep
 from agent.jobspec.files.keywords import JOB_KEYWORDS, expand
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.on_stale import check_on_stale, read_lookback
+from agent.jobspec.files.one_per import check_one_per
 from agent.jobspec.files.partitions import with_partitions
 from agent.jobspec.files.retry import read_job_retry, with_explicit_zero
 from agent.jobspec.files.schedule_dates import normalised_days, read_date, read_day, read_times
@@ -123,7 +124,7 @@ _NO_MAPPING: Final = {
 _ONLY_IN_BEHAVIOR: Final = (
     *("catch_up", "depends_on_past", "disable_after", "keep_logs", "max_active_runs", "max_active_steps"),
     *("needs_ticks", "on_agent_lost", "overlap", "queue_timeout", "retry", "start_within", "starts_disabled"),
-    *("wait_for_window", "webhook", "workspace"),
+    *("one_per", "wait_for_window", "webhook", "workspace"),
 )
 # Keys that users put at the wrong level, where Optimus silently ignores them.
 _MOVED: Final = {
@@ -268,6 +269,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     check_on_stale(job, reader)
     check_tickless(job, reader)
     check_overlap(job, reader)
+    check_one_per(job, reader)
     if job.behavior.check_rows is False and is_dag(job):
         reader.child("behavior").problem("check_rows", "row counts are not checked for DAGs; remove this key")
     reader.close(_MOVED, _HABITS, JOB_KEYWORDS)
@@ -433,6 +435,7 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         lookback=read_lookback(reader) or UNSET,
         compare_data=reader.boolean("compare_data", False) or UNSET,
         batch_size=batch_size if batch_size > 1 else UNSET,
+        one_per=reader.string("one_per", "", expected="the name of a param") or UNSET,
     )
     if not reader.boolean("wait_for_window", True):
         message = "cannot be false, because a run always waits for the data of its window"

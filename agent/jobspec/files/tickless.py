@@ -15,14 +15,14 @@ def check_tickless(job: JobSpec, reader: Reader) -> None:
         _check_success(job, reader.child("trigger"))
 
 
-def _has_window(job: JobSpec) -> bool:
+def has_window(job: JobSpec) -> bool:
     """Return whether a job sets a window. Without one, a job of version 3 gets an empty window."""
     window = job.task.window
     return window is not None and bool(window.size or window.preset)
 
 
 def _check_success(job: JobSpec, trigger: Reader) -> None:
-    if _has_window(job):
+    if has_window(job):
         cure = "remove the window, or use `after` to process each day"
         trigger.problem("success", f"conflicts with a window, because one run can stand for several successes; {cure}")
     if job.dependencies:
@@ -36,7 +36,7 @@ def _check_success(job: JobSpec, trigger: Reader) -> None:
 def _check_continuous(job: JobSpec, reader: Reader) -> None:
     behavior = job.behavior
     conflicts = {
-        "a window": _has_window(job) and not is_dag(job),
+        "a window": has_window(job) and not is_dag(job),
         "dependencies": job.dependencies,
         "partitions": job.partitions,
         "a trigger": job.trigger,

@@ -15,7 +15,7 @@ from agent.runtable.handlers.catalog import record_change
 from agent.runtable.notify.notification_delivery import GIVE_UP_MS
 from agent.runtable.rows.agent_rows import FormerAgent, Pause, SavedCluster
 from agent.runtable.rows.model import InstanceState, Run, TableImage
-from agent.runtable.runs import sensors
+from agent.runtable.runs import later_starts, sensors
 from agent.runtable.runs.lifecycle import TEARDOWN_MS
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedules
@@ -49,6 +49,7 @@ def resume(table: Table, cmd: c.ResumeCluster) -> str:
     if cmd.assume_stopped and pause.saved.alone:
         rows.hold_ms = 0
     schedules.restored(table)
+    later_starts.restored(table)
     for run in rows.runs.values():
         _restart_run(table, run, pause.since_ms)
         _restart_waits(table, run, pause.since_ms)
@@ -76,8 +77,7 @@ def _restart_waits(table: Table, run: Run, since_ms: int) -> None:
     """Start the time of a run's gates, sensors and waits for a slot again, unless it was over when the pause began."""
     now_ms = table.rows.time_ms
     for number, gate in enumerate(run.gates):
-        if (gate.due_ms or 0) > since_ms:
-            assert gate.plan.timeout_ms is not None
+        if (gate.due_ms or 0) > since_ms and gate.plan.timeout_ms is not None:  # a time gate keeps its deadline
             gate.due_ms = now_ms + gate.plan.timeout_ms
             table.index_gate(run, number)
     for instance in run.instances:

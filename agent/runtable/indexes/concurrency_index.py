@@ -26,6 +26,7 @@ class ConcurrencySlots:
         self._held: dict[JobKey, dict[str, None]] = {}
         self._behind: dict[JobKey, dict[str, None]] = {}
         self._of_file: dict[tuple[str, str, str], dict[str, None]] = {}
+        self._with_values: dict[JobKey, dict[str, None]] = {}
         self._owed: set[str] = set()  # the held runs that have lent their place
         self.piled: set[str] = set()
 
@@ -39,6 +40,8 @@ class ConcurrencySlots:
         kind.setdefault(key, {}).setdefault(run.id)
         if run.file:
             self._of_file.setdefault((*key, run.file), {}).setdefault(run.id)
+        if run.one_per is not None:
+            self._with_values.setdefault(key, {}).setdefault(run.id)
         if run.pile_max:
             self.piled.add(run.id)
         if run.held and run.lends and run.id not in self._owed:
@@ -50,6 +53,7 @@ class ConcurrencySlots:
         self._drop(run)
         self.piled.discard(run.id)
         discard_member(self._of_file, (run.project, run.job, run.file), run.id)
+        discard_member(self._with_values, (run.project, run.job), run.id)
 
     def _drop(self, run: Run, besides: dict[JobKey, dict[str, None]] | None = None) -> None:
         key = (run.project, run.job)
@@ -74,6 +78,10 @@ class ConcurrencySlots:
     def of_same_file(self, run: Run) -> list[str]:
         """Return the job's other unfinished runs for a run's file, sorted by id."""
         return sorted(self._of_file.get((run.project, run.job, run.file), _EMPTY).keys() - {run.id})
+
+    def has_values(self, job: JobKey) -> bool:
+        """Return whether an unfinished run of a job was accepted with `behavior.one_per`."""
+        return job in self._with_values
 
     def longest(self) -> int:
         """Return how many runs the longest queue has."""

@@ -1,8 +1,8 @@
 """The SLAs of a run and its instances, after which a notification is due: `(run, place in run.wants) -> deadline`.
 
-The time of a run counts from its acceptance, whatever it waits for. That of an instance counts from its first start
-since the last clear, so it includes retries and items. A deadline that counts from the run's tick is fixed when the run
-is accepted. Nothing here changes a row.
+The time of a run counts from its acceptance or its later start time, whatever it waits for. That of an instance counts
+from its first start since the last clear, so it includes retries and items. A deadline that counts from the run's tick
+is fixed when the run is accepted. Nothing here changes a row.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def _end_ms(run: Run, rule: NotificationRule) -> int | None:
     if rule.within_ms is None:
         return rule.due_ms
     if not rule.instance:
-        return run.created_at_ms + rule.within_ms
+        return run.due_since_ms + rule.within_ms
     instance = run.instance(rule.instance)
     if instance is None:
         return None

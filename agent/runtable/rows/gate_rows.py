@@ -24,9 +24,11 @@ class GateKind(StrEnum):
     HTTP = "http"  # a GET that returns 2xx
     PAST = "past"  # the run of the tick before; always a run's first gate (`past.py`)
     ENABLED = "enabled"  # the end of the pause of its DAG; a first gate too (`paused_dags.py`)
+    TIME = "time"  # the start time that was requested for it; a first gate too (`later_starts.py`)
 
 
-FIRST_GATES: Final = frozenset({GateKind.PAST, GateKind.ENABLED})  # a run that waits at one has no place in its job
+# A run that waits at one of these has no place in its job.
+FIRST_GATES: Final = frozenset({GateKind.PAST, GateKind.ENABLED, GateKind.TIME})
 
 
 class GateState(StrEnum):
@@ -47,7 +49,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
         ticks_ms: of a ticks gate.
         name: of an http gate. The run's bundle has the request under this name.
         rule: evaluated over the awaited states (`trigger_rules.decide`).
-        timeout_ms: how long it waits at most. Only a run gate can have None, because the awaited run has a deadline.
+        timeout_ms: how long it waits at most. None for a time gate, and for a run gate whose run has a deadline.
         every_ms: of an http gate, the time between two requests.
         replay: of a ticks gate: if this replay has created the run of a tick, its failure is final; "" = none.
         disabled: of a ticks gate: whether it waits for ticks that the schedule of the job has missed while it was
@@ -55,6 +57,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
         on_build: of a ticks gate: a later success stands for its ticks, also without `ScheduleTerms.supersedes`.
         on_source: of a ticks gate: the run reads its ticks through a build, and does without the dismissed ones.
         fan_in: the run reads all keys of the awaited member's family, and can omit this one.
+        at_ms: of a time gate, when it opens.
     """
 
     kind: GateKind
@@ -72,6 +75,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
     on_build: bool = False
     on_source: bool = False
     fan_in: bool = False
+    at_ms: Count | None = None
 
 
 class Gate(msgspec.Struct, array_like=True, gc=False):

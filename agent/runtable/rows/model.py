@@ -30,7 +30,7 @@ from agent.runtable.rows.base_row import Weight as Weight
 from agent.runtable.rows.catalog_rows import Job, JobResources, Plugin, Project, Secret
 from agent.runtable.rows.data_hash import DataHash
 from agent.runtable.rows.deployment_rows import Deployments
-from agent.runtable.rows.gate_rows import FIRST_GATES, GateState
+from agent.runtable.rows.gate_rows import FIRST_GATES, GateKind, GateState
 from agent.runtable.rows.gate_rows import Gate as Gate
 from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.grant_rows import Token
@@ -541,6 +541,13 @@ class Instance(Row):
         return any(attempt.unproven for attempt in self.current)
 
 
+class OnePer(FrozenRow, frozen=True, cache_hash=True):
+    """The param in a job's `behavior.one_per`, and the hash of a run's value for it; "" = the run has none."""
+
+    param: str
+    value_hash: str = ""
+
+
 class Run(Row):
     """One execution of a job for one scheduled time.
 
@@ -562,8 +569,8 @@ class Run(Row):
         missed: places in `wants` of SLAs that need no more watching (`sla.py`).
         alarmed: a failure was notified, and no success since.
         catching_up: its schedule gave it for an older tick than the newest one. Such runs share slots with replays.
-        start_within_ms: how long after its tick, or after its gates have opened, its first work may start; None = no
-            limit.
+        start_within_ms: how long after its tick or its start time, or after its gates have opened, its first work may
+            start; None = no limit.
         displaced: its `overlap`, or that of a newer run, has ended it.
         repeats: the ended run whose place it has taken, with the job as it was applied then; "" = none.
         unsent: of a test: the notifications that would have been sent.
@@ -591,6 +598,7 @@ class Run(Row):
         file: as in `SubmitRun`.
         reported_ms: of a run from a capture of Airflow, when it started and finished there.
         no_retries: its job was deleted after its work began (`runs/withdrawal.py`).
+        one_per: as in `SubmitRun`.
     """
 
     id: str
@@ -655,6 +663,7 @@ class Run(Row):
     file: str = ""
     reported_ms: tuple[Count, Count] | None = None
     no_retries: bool = False
+    one_per: OnePer | None = None
 
     @property
     def is_passenger(self) -> bool:
@@ -705,8 +714,23 @@ class Run(Row):
 
     @property
     def behind(self) -> bool:
-        """Whether it waits for its past (`past.py`) or its paused DAG. It has no place among its job's runs then."""
+        """Whether it waits for its past (`past.py`), its paused DAG or its time. It has no place in its job then."""
         return bool(self.gates) and self.gates[0].plan.kind in FIRST_GATES and self.gates[0].waits
+
+    @property
+    def start_at_ms(self) -> int | None:
+        """The time at which it was requested to start (`later_starts.py`). None = at once."""
+        return self.gates[0].plan.at_ms if self.gates else None
+
+    @property
+    def waits_for_time(self) -> bool:
+        """Whether it waits for that time."""
+        return self.behind and self.gates[0].plan.kind is GateKind.TIME
+
+    @property
+    def due_since_ms(self) -> int:
+        """The time from which it is wanted: when it was accepted, or its later start time."""
+        return max(self.created_at_ms, self.start_at_ms or 0)
 
     @property
     def shut_by(self) -> Gate | None:
@@ -737,6 +761,8 @@ class Run(Row):
         attempts = (attempt for instance in self.instances if not instance.plan.sensor for attempt in instance.attempts)
         if not all(sensor.final for sensor in sensors) or not all(attempt.blocked for attempt in attempts):
             return None
+        if self.start_at_ms is not None:  # its gate opens later than that after an outage
+            return self.start_at_ms + self.start_within_ms
         opened_ms = (*(gate.since_ms for gate in self.gates), *(sensor.since_ms for sensor in sensors))
         waited_ms = (since_ms for since_ms in opened_ms if since_ms > self.created_at_ms)
         return max((self.scheduled_at_ms, *waited_ms)) + self.start_within_ms

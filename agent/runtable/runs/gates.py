@@ -112,7 +112,7 @@ def refuse(table: Table, plans: Sequence[GatePlan], beside: Collection[str] = ()
 
 def _well_formed(plan: GatePlan) -> bool:
     has_stray_ticks = bool(plan.ticks_ms or plan.replay) and plan.kind is not GateKind.TICKS
-    if plan.kind in FIRST_GATES or has_stray_ticks:
+    if plan.kind in FIRST_GATES or has_stray_ticks or plan.at_ms is not None:
         return False
     if plan.timeout_ms is None:
         return plan.kind is GateKind.RUN
@@ -140,7 +140,7 @@ def _put_off(run: Run) -> None:
 
 
 def _waiting(plan: GatePlan, now_ms: int) -> Gate:
-    due_ms = None if plan.timeout_ms is None else now_ms + plan.timeout_ms
+    due_ms = plan.at_ms if plan.timeout_ms is None else now_ms + plan.timeout_ms
     return Gate(plan, since_ms=now_ms, due_ms=due_ms, next_ms=now_ms)
 
 

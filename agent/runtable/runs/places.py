@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Overlap, Run
+from agent.runtable.runs.values import without_conflicts
 from agent.runtable.table import Table
 
 
@@ -34,6 +35,7 @@ class Places:
         self._held = table.concurrency.held(job)
         active = [self._runs[run_id] for run_id in table.concurrency.active(job)]
         self._active = len(active)
+        self._before_queue = active if table.concurrency.has_values(job) else None  # None = values do not matter
         self._lenders = [run for run in active if run.lends and not run.ending]
         self._latest_ms = max((run.scheduled_at_ms for run in self._lenders), default=0)
         self.working = sum(not run.lends for run in active)
@@ -58,7 +60,7 @@ class Places:
         A held run that has lent its own place may take any of them. So may a run with `overlap: latest`, or one failed
         upstream tick would hold up all later ticks.
         """
-        if file_holder(self._table, run):
+        if run.one_per is not None or file_holder(self._table, run):
             return False
         if run.lends or run.overlap is Overlap.LATEST:
             return bool(self._lenders) and self._active - len(self._lenders) < run.max_active
@@ -67,7 +69,7 @@ class Places:
     def next_held(self) -> Run | None:
         """Return the held run that can start now: the first in the queue, or the first to which a place is lent."""
         for position, run in enumerate(self._queue()):
-            has_room = self._active < run.max_active or (bool(run.file) and not is_limited(run))
+            has_room = self._active < run.max_active or not is_limited(run)
             if (position == 0 and has_room) or self.is_lent_to(run):
                 return run
             if not self._lenders:
@@ -75,8 +77,10 @@ class Places:
         return None
 
     def _queue(self) -> Iterator[Run]:
-        """Yield the held runs that wait for a place. Those that wait for their file hold up no others."""
-        held = map(self._runs.__getitem__, self._held)
+        """Yield the held runs that wait for a place. Those that wait for their file or value hold up no others."""
+        held: Iterator[Run] = map(self._runs.__getitem__, self._held)
+        if self._before_queue is not None:
+            held = without_conflicts(held, self._before_queue)
         return (run for run in held if not file_holder(self._table, run))
 
 

@@ -14,7 +14,6 @@ from agent.runtable.assignment.suspects import Suspects
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent, Pause
 from agent.runtable.rows.audit import Action
-from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.messages import display_text
 from agent.runtable.rows.model import (
     Attempt,
@@ -31,11 +30,10 @@ from agent.runtable.runs import approvals, conditions, items, reload_waits, sens
 from agent.runtable.runs.lifecycle import as_seen, tries
 from agent.runtable.table import Table
 from agent.runtable.ticks.claims import will_be_replaced
-from agent.runtable.views.explain_gates import gate_sentence, why_dag_paused
+from agent.runtable.views.explain_gates import gate_sentence, why_at_first_gate
 from agent.runtable.views.explain_kept import why_no_folder
 from agent.runtable.views.explain_limits import why_held, why_no_room
 from agent.runtable.views.explain_memory import why_no_memory, why_suspected, why_too_large
-from agent.runtable.views.explain_past import why_behind
 from agent.runtable.views.result_warnings import discarded_result
 from agent.runtable.views.tick_names import BY_TIME, TickWords
 from agent.util import docker_volumes
@@ -374,8 +372,7 @@ def _why_pending(table: Table, run: Run, instance: Instance, words: TickWords) -
         limit = limit if task.plan.at_once else f"and {_why_no_place(instance)}"
         return f"waiting for {task.plan.name}, {limit if task.runs_items else f'which is {task.state}'}"
     if run.behind:
-        is_paused = run.gates[0].plan.kind is GateKind.ENABLED
-        return f"waiting: {why_dag_paused(table, run.project, run.job)}" if is_paused else why_behind(table, run, words)
+        return why_at_first_gate(table, run, words)
     if run.claimed:
         what = "will replace this run with one that uses the job's current version"
         what = what if will_be_replaced(table, run) else _what_goes_first(table, run)

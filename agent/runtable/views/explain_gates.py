@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-from agent.runtable.rows.gate_rows import Gate, GateKind, GateState, OnFailure, TriggerRule
+from agent.runtable.rows.gate_rows import FIRST_GATES, Gate, GateKind, GateState, OnFailure, TriggerRule
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.runs.past import past_of
@@ -94,8 +94,8 @@ def _explanation(
 ) -> GateExplanation:
     if gate.plan.kind is GateKind.PAST:
         return _past(table, run, gate, words)
-    if gate.plan.kind is GateKind.ENABLED:
-        why = f"waiting: {why_dag_paused(table, run.project, run.job)}" if gate.waits else _ended(gate)
+    if gate.plan.kind in FIRST_GATES:
+        why = why_at_first_gate(table, run, words) if gate.waits else _ended(gate)
         return GateExplanation(
             gate.plan.kind, what_of(gate, words.day), gate.state, why, gate.since_ms, gate.due_ms, 0, ()
         )
@@ -123,6 +123,16 @@ def _command_for_missing(gate: Gate, awaited: list[Awaited], words: TickWords) -
     if not gate.waits or not missing:
         return ""
     return words.command(awaited[0].job, min(missing), max(missing))
+
+
+def why_at_first_gate(table: Table, run: Run, words: TickWords) -> str:
+    """Return why a run has no place among the runs of its job yet."""
+    gate = run.gates[0]
+    if gate.plan.kind is GateKind.TIME:
+        return f"waiting for {what_of(gate)}"
+    if gate.plan.kind is GateKind.ENABLED:
+        return f"waiting: {why_dag_paused(table, run.project, run.job)}"
+    return why_behind(table, run, words)
 
 
 def why_dag_paused(table: Table, project: str, job: str) -> str:
@@ -175,6 +185,8 @@ def what_of(gate: Gate, day_of: TickName = by_time) -> str:
         return TICK_BEFORE
     if plan.kind is GateKind.ENABLED:
         return "the end of the pause"
+    if plan.at_ms is not None:
+        return f"its start time, {timestamp(plan.at_ms)}"
     if plan.kind is GateKind.RUN:
         return f"run {plan.run_id} of {plan.project}/{plan.job}"
     if plan.kind is GateKind.HTTP:

@@ -96,7 +96,7 @@ class LatestJobs:
             plans = prepared.plans if plan.gated else without_sensors(prepared.plans)
             run = run_template(context, caller, prepared, plans)
             in_order = run.depends_on_past or (plan.repair is not None and each.position in plan.repair.ordered)
-            at_once = 1 if in_order else prepared.max_active
+            at_once = 1 if in_order else prepared.ticks_at_once
             job = replace(job, batch_size=min(job.batch_size, prepared.bundle.job.behavior.batch_size or 1))
             jobs.append(replace(job, run=codec.encode(run), bundle=prepared.digest, at_once=at_once, stretches=()))
             contents.append(prepared.bundle)

@@ -336,7 +336,7 @@ def _add_job(plan: ReplayPlan, added: ReplayJob) -> tuple[ReplayPlan, datetime |
 def _limit_parallel(draft: ReplayDraft) -> ReplayPlan:
     """Lower `parallel` to what the jobs' limits of active runs allow together. More runs would only wait."""
     jobs = [
-        replace(job, at_once=1 if _depends_on_past(prepared) else prepared.max_active)
+        replace(job, at_once=1 if _depends_on_past(prepared) else prepared.ticks_at_once)
         for job, prepared in zip(draft.plan.jobs, draft.prepared, strict=True)
     ]
     active_max = sum(job.at_once or PARALLEL_MAX for job in jobs)

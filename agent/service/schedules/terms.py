@@ -81,8 +81,11 @@ def limits_of(behavior: BehaviorSpec) -> tuple[int, Overlap]:
     """Return how many runs of a job may be active, 0 = any number, and what happens to runs beyond that.
 
     `max_active_runs` alone implies `queue`. `overlap` alone implies one active run. `allow` starts every run.
+    With `one_per`, only `max_active_runs` limits the runs for different values.
     """
     overlap = behavior.overlap
+    if behavior.one_per:
+        return behavior.max_active_runs or 0, Overlap.QUEUE
     if overlap is None:
         return (behavior.max_active_runs, Overlap.QUEUE) if behavior.max_active_runs else (0, Overlap.ALLOW)
     return (0 if overlap is Overlap.ALLOW else behavior.max_active_runs or 1), overlap

@@ -24,10 +24,10 @@ from agent.util.time_sets import Periods
 from agent.util.timestamps import milliseconds
 
 
-async def rewritten_ticks(catalog: Catalog, bundle: Bundle, at: datetime) -> Periods:
+async def rewritten_ticks(catalog: Catalog, bundle: Bundle, at: datetime, start_at: datetime | None) -> Periods:
     """Return the spans (after, through) of the ticks whose windows overlap that of a run. Raises BlobError.
 
-    They include the ticks that can fall due before the run ends.
+    They include the ticks that can fall due before the run ends. start_at: when it starts, if that is later.
     """
     table = catalog.table
     key = (bundle.project, bundle.job.name)
@@ -37,7 +37,8 @@ async def rewritten_ticks(catalog: Catalog, bundle: Bundle, at: datetime) -> Per
     if windows is None or windows.latest or not windows.has_length:  # its ticks have no days of their own
         return ()
     behavior = bundle.job.behavior
-    until_ms = table.rows.time_ms + round(1000 * (behavior.queue_timeout_s + behavior.timeout_s))
+    start_ms = table.rows.time_ms if start_at is None else milliseconds(start_at)
+    until_ms = start_ms + round(1000 * (behavior.queue_timeout_s + behavior.timeout_s))
     try:
         interval = interval_of(bundle, at)
         spans = windows.spans_overlapping(milliseconds(interval.start), milliseconds(interval.end), until_ms)

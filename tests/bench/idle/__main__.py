@@ -34,11 +34,11 @@ class Leader:
         command += ["--http", "127.0.0.1:0", "--bind", "127.0.0.1:0"]
         self._process = stack.enter_context(subprocess.Popen(command, cwd=folder.parent, stderr=subprocess.DEVNULL))
         stack.callback(self._process.terminate)
-        self._url = until(lambda: json.loads((folder / "agent.json").read_text())["http"], "the agent listens")
-        until(lambda: urllib3.request("GET", f"{self._url}/readyz").status == 200, "the agent is ready")
+        self.url = until(lambda: json.loads((folder / "agent.json").read_text())["http"], "the agent listens")
+        until(lambda: urllib3.request("GET", f"{self.url}/readyz").status == 200, "the agent is ready")
 
     def fill(self, jobs):
-        client = Client([self._url])
+        client = Client([self.url])
         for first in range(0, jobs, BATCH):
             specs = [self._file(number) for number in range(first, min(first + BATCH, jobs))]
             client.post("/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
@@ -47,7 +47,7 @@ class Leader:
             client.post(f"/api/v1/projects/p/jobs/job-{number}/imported", success)
 
     def open_alerts(self, count, receiver):
-        client = Client([self._url])
+        client = Client([self.url])
         hooks = [{"on": on, "endpoints": [{"url": receiver.url}]} for on in self._events]
         behavior = {"catch_up": True, "needs_ticks": "all", "webhook": hooks}
         schedule = {"start_date": "2024-01-02", "end_date": "2024-01-02T12:00:00Z", "interval": "0 2 * * *"}
@@ -72,7 +72,7 @@ class Leader:
         return {"path": f"{number}/job.yaml", "yaml": json.dumps(spec | keys)}
 
     def scrape(self):
-        assert urllib3.request("GET", f"{self._url}/metrics", timeout=60).status == 200
+        assert urllib3.request("GET", f"{self.url}/metrics", timeout=60).status == 200
 
     def cpu_s(self):
         threads = Path(f"/proc/{self._process.pid}/task").glob("*/schedstat")

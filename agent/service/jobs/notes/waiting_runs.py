@@ -20,6 +20,7 @@ from agent.service.jobs.notes.schedule_notes import WindowsOf
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 from agent.util.text import listed
+from agent.util.timestamps import timestamp
 
 NAMED_MAX: Final = 10  # runs in the note
 
@@ -74,6 +75,8 @@ async def _listed(runs: Sequence[Run], blobs: BlobStore, windows_of: WindowsOf) 
 
 async def _named(run: Run, blobs: BlobStore, windows_of: WindowsOf) -> str:
     """Return a run with the day of its own window, or of its job's if this agent lacks its bundle."""
+    if run.start_at_ms is not None and run.waits_for_time:
+        return f"{run.id} of {run.job}, which starts at {timestamp(run.start_at_ms)}"
     windows = None
     with suppress(BlobError, ValueError):
         if run.bundle:

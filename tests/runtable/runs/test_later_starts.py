@@ -1,0 +1,144 @@
+"""A run with a start time begins once, never early, and not long after that time."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.runtable import commands as c
+from agent.runtable.rows.audit import By
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import OnAgentLost, OnePer, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.notification_rows import EventKind, NotificationRule
+from agent.runtable.runs.later_starts import present_runs
+from agent.runtable.table import Table
+from agent.runtable.views.explain_gates import explain_gates
+from agent.util.timestamps import timestamp
+from tests.runtable.builders import HOUR_MS, START_MS, mentions, task
+from tests.runtable.scheduling import Scheduling
+
+AT_MS = START_MS + 100 * HOUR_MS  # after the timeouts of the queue and of the run
+BY = By("anna", "a1")
+
+
+@pytest.fixture
+def driver() -> Scheduling:
+    return Scheduling().found()
+
+
+def ask(driver: Scheduling, run_id: str = "r1", *plans, at_ms: int = AT_MS, **more) -> None:
+    driver.now_ms += 1
+    assert driver.submit(*plans, run_id=run_id, start_at_ms=at_ms, **more).ok
+
+
+def advance_to(driver: Scheduling, at_ms: int) -> None:
+    driver.now_ms = at_ms
+    assert driver.say(c.AdvanceTime(at_ms)).ok
+
+
+def assert_starts_on_time(driver: Scheduling) -> None:
+    advance_to(driver, AT_MS - 1)
+    assert (driver.run().state, driver.run().begun) == (RunState.QUEUED, False)
+    advance_to(driver, AT_MS)
+    assert driver.run().begun
+
+
+def test_it_waits_without_a_place_or_a_timeout_p10(driver: Scheduling) -> None:
+    ask(driver, max_active=1, overlap=Overlap.QUEUE)
+    driver.submit(run_id="now", max_active=1, overlap=Overlap.QUEUE)
+    assert [run.id for run in present_runs(driver.table, "p", "j")] == ["now"]
+    driver.go("bq2bq", run_id="now")
+    (gate,) = explain_gates(driver.table, driver.run())
+    assert (gate.kind, gate.until_ms, mentions(driver.why(), timestamp(AT_MS))) == ("time", AT_MS, True)
+    driver.table = Table.load([driver.table.dump()])
+    assert_starts_on_time(driver)
+    driver.go("bq2bq")
+    assert driver.run().state is RunState.SUCCESS
+
+
+def test_due_runs_queue_by_time_and_then_by_request(driver: Scheduling) -> None:
+    for run_id, at_ms in (("z", AT_MS), ("a", AT_MS), ("m", AT_MS - 1), ("later", AT_MS + 1)):
+        ask(driver, run_id, at_ms=at_ms, one_per=OnePer("school", "north"), overlap=Overlap.QUEUE)
+    advance_to(driver, AT_MS)
+    index = driver.table.concurrency
+    assert [list(kind(("p", "j"))) for kind in (index.active, index.held, index.behind)] == [
+        ["m"],
+        ["z", "a"],
+        ["later"],
+    ]
+
+
+@pytest.mark.parametrize(("outage_ms", "is_late"), [(HOUR_MS - 1, False), (HOUR_MS, True)])
+def test_lateness_counts_from_its_time_also_after_an_outage(driver: Scheduling, outage_ms: int, is_late: bool) -> None:
+    ask(driver, scheduled_at_ms=AT_MS + 24 * HOUR_MS)
+    advance_to(driver, AT_MS + outage_ms)
+    assert (driver.run().reason is Reason.LATE) is is_late
+
+
+def test_it_is_late_if_its_job_has_no_place_in_time_and_a_retry_then_starts(driver: Scheduling) -> None:
+    ask(driver, max_active=1, overlap=Overlap.QUEUE)
+    advance_to(driver, AT_MS - 1)
+    driver.submit(run_id="slow", max_active=1, overlap=Overlap.QUEUE)
+    advance_to(driver, AT_MS)
+    advance_to(driver, AT_MS + HOUR_MS)
+    assert (driver.run().state, driver.run().reason) == (RunState.FAILED, Reason.LATE)
+    driver.cancel("slow")
+    assert driver.retry("r1").ok
+    assert driver.run().begun
+
+
+def test_retrying_it_early_waits_again(driver: Scheduling) -> None:
+    ask(driver)
+    driver.cancel()
+    assert driver.run().state is RunState.CANCELLED
+    assert driver.retry("r1").ok
+    assert_starts_on_time(driver)
+    assert driver.run().start_due_ms == AT_MS + HOUR_MS
+
+
+def test_its_sla_counts_from_its_time(driver: Scheduling) -> None:
+    ask(driver, wants=(NotificationRule(EventKind.SLA_MISS, "pager", "notify[0]", within_ms=60_000),))
+    advance_to(driver, AT_MS + 59_999)
+    assert not driver.table.rows.events
+    advance_to(driver, AT_MS + 60_000)
+    assert len(driver.table.rows.events) == 1
+
+
+def test_a_corrected_clock_does_not_move_it(driver: Scheduling) -> None:
+    ask(driver)
+    advance_to(driver, START_MS + 50 * HOUR_MS)
+    driver.now_ms = START_MS + HOUR_MS
+    assert driver.say(c.AcceptClock(driver.now_ms, BY)).ok
+    assert_starts_on_time(driver)
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_a_restore_before_its_time_keeps_it_even_if_it_must_not_run_twice(driver: Scheduling, paused: bool) -> None:
+    ask(driver, "r1", task(on_agent_lost=OnAgentLost.FAIL))
+    assert driver.say(c.NextGeneration(driver.now_ms, paused=paused)).ok
+    driver.now_ms += HOUR_MS
+    assert driver.say(c.ResumeCluster(driver.now_ms, False, BY)).ok is paused
+    assert_starts_on_time(driver)
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_a_restore_after_its_time_fails_it_because_it_may_have_run(driver: Scheduling, paused: bool) -> None:
+    ask(driver)
+    if paused:
+        driver.say(c.NextGeneration(driver.now_ms, paused=True))
+    driver.now_ms = AT_MS + 1
+    assert driver.say(c.ResumeCluster(driver.now_ms, False, BY) if paused else c.NextGeneration(driver.now_ms)).ok
+    assert (driver.run().state, driver.run().reason) == (RunState.FAILED, Reason.LATE)
+    assert "run retry" in driver.instance("bq2bq").message
+
+
+def test_a_job_has_a_limit_of_such_runs_p12(driver: Scheduling) -> None:
+    driver.limit(held_max=1)
+    ask(driver)
+    assert driver.submit(run_id="r2", start_at_ms=AT_MS).code == "line_full"
+
+
+def test_only_a_run_without_a_tick_or_other_gates_can_have_a_time(driver: Scheduling) -> None:
+    gate = GatePlan(GateKind.TICKS, "p", "up", ticks_ms=(START_MS,))
+    assert driver.submit(start_at_ms=AT_MS, origin=Origin.REPLAY).code == "invalid"
+    assert driver.submit(start_at_ms=AT_MS, gates=(gate,)).code == "invalid"
+    assert driver.submit(gates=(GatePlan(GateKind.TIME, at_ms=AT_MS),)).code == "invalid"
