@@ -824,6 +824,7 @@ class FileRunBody(TypedDict):
     config: NotRequired[Mapping[str, str]]
     window: NotRequired[WindowBody | None]
     reason: NotRequired[str]
+    start_at: NotRequired[str | None]
 
 class FindingView(TypedDict, closed=True):
     kind: str
@@ -1039,6 +1040,7 @@ class JobRunBody(TypedDict):
     reason: NotRequired[str]
     given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
     params_from: NotRequired[str | None]
+    start_at: NotRequired[str | None]
     window: NotRequired[WindowBody | None]
     assets: NotRequired[Mapping[str, str]]
     select: NotRequired[Sequence[str]]
@@ -1588,6 +1590,7 @@ class PipelineBody(TypedDict):
     reason: NotRequired[str]
     given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
     params_from: NotRequired[str | None]
+    start_at: NotRequired[str | None]
     scope: NotRequired[Literal["downstream", "pipeline", "upstream"]]
     depth: NotRequired[int | None]
 
@@ -2264,6 +2267,7 @@ class RunView(TypedDict, closed=True):
     event_file: str | None
     event_key: str | None
     partition_key: str | None
+    start_at: str | None
 
 class RunWaitAnswer(TypedDict, closed=True):
     run: RunView

@@ -50,7 +50,8 @@ function times(form, selectsData) {
   if (!form.at) return {};
   const scheduled_at = scheduledAt(form);
   if (Date.parse(scheduled_at) <= now()) return { scheduled_at };
-  if (!selectsData) throw new Error("The scheduled time is in the future. Under Start later, choose when the run starts.");
+  if (!selectsData)
+    throw new Error("The scheduled time is in the future. Under Start later, choose when the run starts.");
   return { scheduled_at, start_at: "now" };
 }
 /** The field for the time of a job without a window. Few runs need it, so it starts out collapsed. */
@@ -62,7 +63,11 @@ const optionalTime = () =>
     formField(
       "Scheduled time",
       el("input", { type: "datetime-local", name: "at" }),
-      el("small", {}, `In your time zone, ${ZONE}. The job sees this as its scheduled time. It does not delay the run.`),
+      el(
+        "small",
+        {},
+        `In your time zone, ${ZONE}. The job sees this as its scheduled time. It does not delay the run.`,
+      ),
     ),
   );
 /**

@@ -61,7 +61,7 @@ def test_an_operator_corrects_an_upload_and_finds_its_run(project: Project, brow
         dialog, state = page.get_by_role("dialog"), page.locator("h1 + .state")
         page.get_by_role("button", name="Run now").click()
         expect(dialog.locator(".field > span, legend")).to_have_text(
-            ["sheet (required)", "regions (required)", "since (optional)"]
+            ["sheet (required)", "regions (required)", "since (optional)", "Start time"]
         )
         expect(dialog.get_by_role("button", name="Run now")).to_be_disabled()
         choose(dialog, "march.csv", BAD_SHEET.replace("n/a", MARKUP))
@@ -182,10 +182,8 @@ def test_a_run_starts_later_in_the_browsers_time_zone(project: Project, browser:
             expect(submit).to_be_disabled()
         dialog.get_by_label("Start time").fill(f"{start:%FT%R}")
         expect(dialog.locator(".effect")).to_contain_text("Asia/Tokyo")
-        page.screenshot(path="/tmp/later1.png")
         submit.click()
         expect(page.locator(".why")).to_contain_text("Starts on")
-        page.screenshot(path="/tmp/later2.png")
         run = project.client.request(f"runs/{page.url.rpartition('/')[2]}")["run"]
     project("run", "cancel", run["id"])
     assert (run["state"], datetime.fromisoformat(run["start_at"])) == ("queued", start)

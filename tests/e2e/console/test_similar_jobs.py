@@ -23,7 +23,7 @@ def test_a_job_runs_with_its_upstream_jobs_which_the_graph_folds(agent: AgentPro
     page.goto(f"{agent.url}/ui/jobs/p/join")
     page.get_by_role("button", name="Run now").click()
     dialog = page.get_by_role("dialog")
-    fields = ["since (required)", "mode", "days (required)", "Scheduled time", "Jobs to run"]
+    fields = ["since (required)", "mode", "days (required)", "Scheduled time", "Jobs to run", "Start time"]
     expect(dialog.locator(".field > span")).to_have_text(fields)
     dialog.get_by_label("since").fill("2026-03-01")
     dialog.get_by_label("days").select_option("7")
