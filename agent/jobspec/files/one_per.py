@@ -28,7 +28,7 @@ def check_one_per(job: JobSpec, reader: Reader) -> None:
         kind = "list" if param.multiple else param.type
         message = f"{name} is a {kind} param, so runs with different values could share data"
         behavior.problem("one_per", message, hint="name a param with one plain value, or set `max_active_runs: 1`")
-    elif param.default is not None:
+    elif param.default is not None or isinstance(param.template_default, str):
         message = f"{name} has a default, which could stand for all values"
         behavior.problem("one_per", message, hint="remove the default; with `required: false`, such a run works alone")
 

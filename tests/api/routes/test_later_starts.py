@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from agent.migrations.blobs import load_bundle
+from agent.runtable import levels
 from agent.runtable.rows.notification_rows import EventKind
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 
@@ -159,3 +160,13 @@ async def test_a_replay_has_no_value_and_runs_one_tick_at_a_time(tmp_path: Path)
         await agent.until(lambda: runs)
         south = (await agent.submit(sent={"params": {"school": "south"}}))["id"]
         assert (len(runs), runs[south].held) == (2, True)
+
+
+@in_loop
+async def test_both_features_wait_for_the_last_upgrade(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.PREVIOUS
+        await apply(agent)
+        assert await agent.refused("POST", JOBS, {"specs": [spec(PER_SCHOOL)]}) == (409, "feature_level")
+        assert await agent.refused("POST", RUNS, {"start_at": ahead(hours=1)}) == (409, "feature_level")
+        await agent.submit(sent={"scheduled_at": ahead(hours=1), "start_at": "now"})

@@ -30,6 +30,7 @@ def test_it_replaces_the_default_of_one_run_at_a_time() -> None:
         {"param": {"type": "json"}},
         {"param": {"type": "file"}},
         {"param": {"default": "all"}},
+        {"param": {"required": False, "template_default": "all"}},
         {"behavior": {"overlap": "skip"}},
         {"behavior": {"overlap": "allow"}},
         {"behavior": {"depends_on_past": True}},
