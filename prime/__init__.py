@@ -152,7 +152,7 @@ if TYPE_CHECKING:
     def job(
         *,
         name: str = ...,
-        cron: str | Sequence[str] = ...,
+        cron: str | Sequence[str | Mapping[str, Any]] = ...,
         times: Iterable[str | date] = ...,
         start: str | date = ...,
         timezone: str = ...,
@@ -220,7 +220,8 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
 
     Args:
         name: defaults to the function name.
-        cron, start: the schedule and its start date or time.
+        cron, start: the schedule and its start date or time. An item of a list can set params for its runs:
+            `{"cron": "0 12 * * *", "params": {"school": "north"}}`.
         times: explicit run times, instead of `cron`.
         timezone: the time zone for the schedule, the window and TZ. Default: UTC.
         window: the period a run covers, such as "1d" or "incremental". Default: the `after` job's window.

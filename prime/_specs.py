@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from datetime import date, timedelta
+from enum import Enum
 from functools import cache
 from itertools import islice
 from pathlib import PurePath
@@ -137,6 +138,8 @@ def _plain(value: object) -> object:
     """Return for `json.dumps` what a keyword may have besides JSON. Raises TypeError."""
     if isinstance(value, date | PurePath):
         return str(value)
+    if isinstance(value, Enum):
+        return value.value
     if isinstance(value, timedelta):
         return f"{value.total_seconds():f}".rstrip("0").rstrip(".") + "s"
     if _jobs_of(value):

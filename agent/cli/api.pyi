@@ -2601,6 +2601,7 @@ class TicksAnswer(TypedDict, closed=True):
     next_data: list[DataDays | None]
     of_day: list[DayTickView]
     on_demand_at: str | None
+    next_params: list[dict[str, Any]]
 
 class TicksToReplayView(TypedDict, closed=True):
     first: str
@@ -2737,7 +2738,7 @@ class ValueView(TypedDict, closed=True):
     url: str
     gone: str
 
-Verb: TypeAlias = Literal["backfill", "problems dismiss", "repair", "replay create", "run import", "run mark"]
+Verb: TypeAlias = Literal["backfill", "problems dismiss", "repair", "replay create", "run import", "run mark", "run retry"]
 
 class WarningPlanBody(TypedDict):
     previews: NotRequired[Sequence[str]]

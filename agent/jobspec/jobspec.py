@@ -105,6 +105,14 @@ class ParamType(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CronEntry:
+    """One expression of a schedule. params: the name and value of each that it sets, stored like a default."""
+
+    cron: str = key(edit=Edit.NONE)
+    params: tuple[tuple[str, str], ...] = key((), edit=Edit.NONE)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduleSpec:
     """When the job runs automatically; never without `interval` and `after`.
 
@@ -113,6 +121,7 @@ class ScheduleSpec:
         after: the job whose successful ticks are the ticks of this one, as `name` or `project/name`. In a bundle the
             other fields are then those of that job.
         continuous: True for `interval: "@continuous"`. Such a job has no ticks, so `interval` and `text` are empty.
+        entries: all expressions of `interval` if any of them sets params (`cron_entries.py`), else UNSET.
     """
 
     start_date: str = key("", edit=Edit.NONE)
@@ -121,6 +130,7 @@ class ScheduleSpec:
     location: str = key("UTC", edit=Edit.NONE)
     after: str = key("", edit=Edit.NONE)
     continuous: bool | UnsetType = key(UNSET, edit=Edit.NONE)
+    entries: tuple[CronEntry, ...] | UnsetType = key(UNSET, edit=Edit.NESTED)
 
     @property
     def text(self) -> str:

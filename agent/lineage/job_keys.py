@@ -73,6 +73,12 @@ def record_of(table: Table, key: JobKey) -> TickRecord:
     return table.rows.records.get(path_of(key), _NO_RECORD)
 
 
+def has_entries(table: Table, key: JobKey) -> bool:
+    """Return whether entries of an applied job's `cron` set params."""
+    row = applied_job(table, key)
+    return row is not None and row.has_entries
+
+
 def has_record(table: Table, key: JobKey) -> bool:
     """Return whether a job has a tick record, because it has or once had a schedule."""
     return record_of(table, key) is not _NO_RECORD

@@ -22,6 +22,6 @@ def graph_of(project: str, jobs: Mapping[str, JobSpec], resources: Mapping[str, 
             if dependency.job
         ]
         upstreams = tuple(Dependency(DependencyKind.JOB, *upstream.split("/")) for upstream in named)
-        rows[name] = Job("", "", "", "", spec.schedule.text, "", 0, upstreams)
+        rows[name] = Job("", "", "", "", spec.schedule.text, "", 0, upstreams, has_entries=bool(spec.schedule.entries))
     reads = {name: resource_row(found) for name, found in resources.items()}
     return JobGraph({project: rows}, {project: reads})

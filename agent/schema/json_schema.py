@@ -80,6 +80,7 @@ def _at(root: Schema, path: str) -> Schema:
 
 def _of_job(root: Schema) -> Iterator[tuple[str, Schema]]:
     yield "edition", EDITION
+    yield "schedule.interval[]", _or_text(_at(root, "schedule.interval[]"))
     for path in ("trigger.files", "trigger.watch"):
         yield path, _or_text(_at(root, path))
 

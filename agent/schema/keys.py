@@ -178,6 +178,9 @@ def _job(found: dict[str, Key]) -> None:
     for absent in (("steps",), ()):  # the two forms
         job.read_job(_Asked(found, absent=absent))
     found["window"] = Key("keys")  # a job with a task only gets a warning for it
+    found["schedule.interval"] = Key("string, or list", {"type": TEXT_OR_TEXTS["type"]})
+    found["schedule.interval[].cron"] = Key("string", TEXT, needed=True)
+    found["schedule.interval[].params"] = Key("mapping", {"type": ["object", "null"]})
     del found["steps"]  # the parser looks at its form, but it only holds other keys
 
 

@@ -16,6 +16,7 @@ class Verb(StrEnum):
     REPAIR = "repair"
     BACKFILL = "backfill"
     REPLAY = "replay create"
+    RETRY = "run retry"
     MARK = "run mark"
     IMPORT = "run import"
     DISMISS = "problems dismiss"

@@ -113,6 +113,7 @@ class Chaos:
     users: who run the jobs of `jobs`. schedules: whether some of these run by themselves.
     crowd: whether `check_progress` looks at a crowd in the end. clocks: whether wall clocks are compared, and jump.
     scaling: whether ephemeral agents come and go. state: whether users also run jobs with state and approval.
+    entries: whether a scheduled job has entries with params.
     """
 
     seed: int
@@ -132,6 +133,7 @@ class Chaos:
     clocks: bool = False
     scaling: bool = False
     state: bool = False
+    entries: bool = False
     pacing: Pacing = PACING
 
     def random(self, name: str) -> random.Random:
@@ -146,6 +148,7 @@ def make(seed: int, length_s: float = 600.0, *, fleet: bool = False) -> Chaos:
     """
     plan = with_shutdowns(_steady(seed, length_s))
     plan = replace(plan, state=plan.schedules)  # both need the newest release
+    plan = replace(plan, entries=plan.schedules)
     if seed % 5 == 4:
         plan = replace(plan, terms=LONG_TERMS, strikes=plan.strikes[::LONG_SHARE])
     if seed % 4 == 3:

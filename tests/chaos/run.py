@@ -21,6 +21,7 @@ from tests.chaos import blobs, check_progress
 from tests.chaos.agent import simulated_random
 from tests.chaos.clients import Clients
 from tests.chaos.cluster import ChaosCluster
+from tests.chaos.entries import Entries
 from tests.chaos.nemesis import ChaosNemesis
 from tests.chaos.plan import Chaos, make
 from tests.chaos.schedulers import Schedulers
@@ -136,13 +137,16 @@ def _where(error: BaseException) -> str:
 def _both_phases(cluster: ChaosCluster) -> None:
     ChaosNemesis(cluster)
     clients, users, schedulers = Clients(cluster), Users(cluster), Schedulers(cluster)
+    entries = Entries(cluster)
     cluster.run(cluster.plan.length)
     clients.stop()
     users.stop()
     cluster.heal()
     _await_right_time(cluster)
+    entries.stop()
     schedulers.look()
     _rest(cluster)
+    entries.check()
     if cluster.chaos.crowd and cluster.checks.has_jobs:
         check_progress.look(cluster, users)
         _rest(cluster)

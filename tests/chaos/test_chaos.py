@@ -211,6 +211,13 @@ def test_with_long_leases_an_assumed_stop_moves_work_and_its_agent_may_return_p3
     assert (outcome.counts["AssumeStopped ok"] > 0, outcome.counts["AgentLost ok"]) == (True, 0)
 
 
+@pytest.mark.parametrize("seed", effort(short=[1], long=[0, 1, 2, 3]))
+def test_each_scheduled_run_has_its_entrys_params_while_leaders_change(seed: int) -> None:
+    outcome = run(replace(led_anew(seed, 130.0), entries=True, schedules=True, users=1))
+    assert outcome.failure is None
+    assert outcome.counts["runs of entries"] >= 2, outcome.counts
+
+
 @pytest.mark.parametrize("seed", effort(short=[1], long=[0, 1, 2, 3, 4, 5]))
 def test_no_change_of_a_state_is_lost_or_doubled_and_nothing_starts_unapproved(seed: int) -> None:
     outcome = run(replace((led_anew if seed % 2 else tense)(seed, 60.0), state=True, schedules=True, users=3))

@@ -30,6 +30,8 @@ ORDERS = ["postgres://db/shop/orders"]
 CLICKS = ["postgres://db/shop/clicks"]  # the cases share a cluster, so no two write one table
 SALES = ["postgres://db/shop/sales"]
 UNPARSED = {"name": "sql", "config": {"URL": "sqlite:////a.db", "QUERY": "DELETE FROM totals WHERE (("}}
+SCHOOLS = {"run": "load", "params": {"school": {"default": "all"}}}
+NORTH = {"cron": "0 12 * * *", "params": {"school": "north"}}
 BAD_WEBHOOK = {"on": "failure", "endpoints": [{"url": "https://{{ .nothing }}"}]}
 CHAIN = {f"job{number + 1}": RUN | {"after": f"job{number}"} for number in range(FOLLOWED_MAX)}
 
@@ -72,6 +74,10 @@ FAULTY = {
     "a trigger": Case(
         "forever",
         {"load": RUN | {"trigger": {"success": ["total"]}}, "total": RUN | {"trigger": {"success": ["load"]}}},
+    ),
+    "coinciding entries": Case("due at once", {"load": SCHOOLS | {"cron": ["@hourly", NORTH]}}),
+    "a wait for entries": Case(
+        "its own params", {"load": SCHOOLS | {"cron": [NORTH]}, "total": NO_WINDOW | {"after": "load"}}
     ),
     "a dependency cycle": Case("cycle", {"load": DAILY | {"needs": ["total"]}, "total": DAILY | {"needs": ["load"]}}),
 }

@@ -45,6 +45,7 @@ _WITH_MOST = replace(
 _WEBHOOK = spec.WebhookTriggerSpec(secret="HOOK", signature=spec.SignatureSpec(header="X-Signature"))
 JOBS = (
     _WITH_MOST,
+    replace(WITH_STEPS, schedule=replace(WITH_STEPS.schedule, entries=(spec.CronEntry(cron="@daily"),))),
     replace(WITH_STEPS, steps=(_ASKING_STEP, *WITH_STEPS.steps[1:])),
     replace(WITH_STEPS, trigger=spec.TriggerSpec(webhook=_WEBHOOK, files=spec.FilesTriggerSpec(pattern="/drop"))),
     replace(
@@ -56,6 +57,7 @@ JOBS = (
 """Jobs that together contain every nested type. Add a value of each new type."""
 
 _EDITED = {
+    (spec.CronEntry, "params"): (("shop", "north"),),
     (spec.ParamSpec, "type"): spec.ParamType.INTEGER,
     (spec.WatchTriggerSpec, "arguments"): {"token": spec.WatchArgument.SECRET},
 }

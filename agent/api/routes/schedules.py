@@ -13,6 +13,7 @@ from agent.api.schemas import schedule_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Routes, Within, context_of
+from agent.jobspec.cron_entries import params_at
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
@@ -56,6 +57,7 @@ async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswe
     now_ms = context.service.context.now_ms()
     key = f"{info['project']}/{info['job']}"
     days = await context.service.data_days.of_jobs([key])
+    job = days.known[key].bundle.job if key in days.known else None
     return c.TicksAnswer(
         schedule=views.schedule(ticks.status, now_ms, days) if ticks.status is not None else None,
         past=[
@@ -65,6 +67,7 @@ async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswe
         next=[moment(at_ms) for at_ms in ticks.next_ms],
         meta=views.meta(context),
         next_data=[days.of(key, at_ms) async for at_ms in in_slices(ticks.next_ms)],
+        next_params=params_at(job, map(moment, ticks.next_ms)) if job and job.schedule.entries else [],
         of_day=await _of_day(request, days, parameters.day) if parameters.day is not None else [],
         on_demand_at=days.on_demand_time(key, parameters.day) if parameters.day is not None else None,
     )

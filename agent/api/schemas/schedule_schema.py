@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import date, datetime
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -189,6 +189,7 @@ class TicksAnswer(View, frozen=True):
     """The ticks of a job: past ones, newest first, and the next ones. `schedule` is null if it has no schedule now.
 
     - `next_data`: the data of each tick in `next`.
+    - `next_params`: what the entries of the job's `cron` set for each tick in `next`. Empty if none has params.
     - `of_day`: at most 1,500 ticks of the requested `day`, oldest first.
     - `on_demand_at`: for a job without a schedule, the `scheduled_at` that gives a run a window with all of `day`.
     """
@@ -200,3 +201,4 @@ class TicksAnswer(View, frozen=True):
     next_data: list[DataDays | None] = []
     of_day: list[DayTickView] = []
     on_demand_at: datetime | None = None
+    next_params: list[dict[str, Any]] = []

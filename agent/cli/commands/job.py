@@ -779,6 +779,7 @@ def _text(data: bytes) -> str | None:
 @format_option
 def next_(name: str, after: Time | None, number: int) -> None:
     """Show a job's upcoming scheduled times, if any. No agent is required."""
+    from agent.jobspec.cron_entries import params_at, shown
     from agent.jobspec.errors import SpecError
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.ticks import next_ticks
@@ -789,8 +790,9 @@ def next_(name: str, after: Time | None, number: int) -> None:
     scheduled = bool(spec.schedule.interval)
     moments = checked(folder, lambda: next_ticks(spec, moment, number)) if scheduled else []
     ticks = [rfc3339(tick) for tick in moments]
+    params = params_at(spec, moments)
     if formatting.wants_document():
-        formatting.show_json({"ticks": ticks})
+        formatting.show_json({"ticks": ticks} | ({"params": params} if spec.schedule.entries else {}))
     elif not scheduled:
         upstream = spec.schedule.after
         on_request = "has no schedule.interval: it runs only on demand"
@@ -805,4 +807,5 @@ def next_(name: str, after: Time | None, number: int) -> None:
             with suppress(SpecError, ValueError):  # the ticks of a job are known also if it lacks its plugin
                 bundle = bundle_of(folder, job, spec, {})
                 ticks = [formatting.tick(rfc3339(tick), local_data(bundle, tick)) for tick in moments]
-        click.echo("\n".join(ticks) or "no more ticks")
+        lines = (f"{tick}  {shown(own)}".rstrip() for tick, own in zip(ticks, params, strict=True))
+        click.echo("\n".join(lines) or "no more ticks")

@@ -148,7 +148,11 @@ def show_ticks(response: api.TicksAnswer) -> None:
     if status["state"] == "disabled":
         click.echo(f"disabled: {reason_of(status)}")
     else:
-        ticks = starmap(formatting.tick, zip_longest(response["next"], response["next_data"]))
+        from agent.jobspec.cron_entries import shown
+
+        times = starmap(formatting.tick, zip_longest(response["next"], response["next_data"]))
+        params = map(shown, response.get("next_params", []))
+        ticks = (f"{tick} {own}".rstrip() for tick, own in zip_longest(times, params, fillvalue=""))
         following = ", ".join(ticks) or formatting.cell(next_of(status) or "no more ticks")
         why = f"; {status['message']}" if status["message"] and status["due_tick"] is None else ""
         formatting.advice(f"next: {following}{why}")

@@ -33,7 +33,7 @@ import {
 import { jobState } from "./job-state.js";
 import { health } from "./keys.js";
 import { outdatedLines } from "./outdated.js";
-import { inputText, local } from "./params.js";
+import { inputText, local, paramText } from "./params.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
 import { backfill } from "./repair.js";
 import { guardedButton, lacks, may } from "./rights.js";
@@ -660,6 +660,7 @@ function upcoming(row, ticks, withMissed) {
         ticks.next.length
           ? ticks.next.map((tick, place) => {
               const data = ticks.next_data[place];
+              const params = Object.entries(ticks.next_params?.[place] ?? {}).map(paramText);
               return el(
                 "li",
                 { key: tick },
@@ -674,6 +675,7 @@ function upcoming(row, ticks, withMissed) {
                       { class: "quiet" },
                       ` (${clockIn(Date.parse(tick), zone)} ${zone.split("/").at(-1)?.replaceAll("_", " ")})`,
                     ),
+                  params.length > 0 && el("span", { class: "quiet" }, ` with ${params.join(", ")}`),
                 ),
                 el(
                   "span",

@@ -10,6 +10,7 @@ from agent.days.problems.census.waits import awaited_by, ended_without_success
 from agent.days.problems.freshness import patience_for_causes
 from agent.days.problems.problem_views import JobTicksView, OutlookView, RootCauseView, ticks_view
 from agent.days.problems.problems import PATIENCE_S, READS_MAX, Problems, unread_runs
+from agent.days.problems.report.entry_remedies import retry_command
 from agent.days.problems.report.expected_ends import End
 from agent.days.problems.report.group_outlines import node_view
 from agent.days.problems.report.remedies import remedy_of
@@ -29,7 +30,7 @@ from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.data_days import JobWindows
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, in_slices, paced
-from agent.util.suggested_commands import Argument
+from agent.util.suggested_commands import Argument, Verb
 from agent.util.timestamps import moment
 
 ROOTS_MAX: Final = 5  # (P12)
@@ -93,6 +94,8 @@ class Outlooks:
         """Return a root with its cause, its expected end, and the remedy of its problem."""
         cause = cause_of(graph, number, windows.day)
         problem, remedy = await self._problem_of(graph, number, windows)
+        if remedy.command and remedy.command.verb is Verb.RETRY:  # that of its problem may name another entry's run
+            remedy.command = retry_command(graph.finder.table, [graph.nodes[number]])
         return RootCauseView(
             ticks=node_view(graph, [number], end, windows),
             why=cause.why,

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from agent.days.repair.entry_params import kept_params, refuse_other_params
 from agent.days.repair.repairs import Repairs
 from agent.days.repair.retry_gates import RetryGates
 from agent.days.repair.reuse.inheritance import EarlierRuns, alarms_of
@@ -178,18 +179,35 @@ class Retries:
         blob = await self._catalog.job_blob(row)
         require_user(caller, run.project, row.namespace, blob.job, request)
         request, hints = await self._with_earlier_values(run, blob.job, request)
+        of_entry = await self._bundle_of_entry(run, blob.job)
+        if of_entry is not None:
+            request = replace(request, params=kept_params(of_entry, blob.job) | dict(request.params))
         if row.namespace != run.namespace:  # no user of this namespace has chosen the earlier values
             require_user(caller, run.project, row.namespace, blob.job, request)
         at = moment(run.scheduled_at_ms)
         prepared = await self._runs.prepare(run.project, row.namespace, blob, request, at)
+        if of_entry is not None:
+            refuse_other_params(run, of_entry, prepared.bundle)
         if run.origin in TICK_ORIGINS:
-            refuse_conditional_params(prepared.bundle)
+            refuse_conditional_params(prepared.bundle, kept_params(of_entry, blob.job) if of_entry else ())
         saves_state = any(state_hooks.is_save(instance.plan) for instance in run.instances)
         # The ended run has read the job's state without saving it, as a manual run of a past day does. Decide anew
         # whether this one may save it.
         if state_hooks.load_of(run) is not None and not saves_state:
             prepared = await self._runs.with_state_rules(prepared, at)
         return _Retry(run, blob.job, request, prepared, (*prepared.notes, *hints))
+
+    async def _bundle_of_entry(self, run: Run, applied: JobSpec) -> Bundle | None:
+        """Return the bundle of a scheduled run if its job had entries with params then, or has them now."""
+        if run.origin is not Origin.SCHEDULE:
+            return None
+        try:
+            bundle = await self._queries.bundle(run)
+        except Refusal:
+            if applied.schedule.entries:
+                raise
+            return None  # an ordinary scheduled run can be repeated without its bundle
+        return bundle if bundle.job.schedule.entries or applied.schedule.entries else None
 
     async def _new_run(self, retry: _Retry, caller: Caller, key: str, keep_ms: int) -> c.SubmitRun:
         """Return a run with the time, origin and replay of the ended one. key, keep_ms: its idempotency key."""

@@ -175,7 +175,7 @@ def _check_scheduled_params(job: JobSpec, report: _Report) -> None:
         if declared.must_be_set and declared.type is ParamType.FILE:
             message = "a scheduled run cannot upload a file; make the param optional, or remove the schedule"
             report(f"params.{name}", message)
-        elif declared.must_be_set:
+        elif declared.must_be_set and not job.schedule.entries:  # each entry must set it
             message = "has no default, so scheduled runs would have no value"
             report(f"params.{name}", message, Severity.WARNING)
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from agent.jobspec.bundle import Bundle, Planned
 from agent.jobspec.checks.code_checks import code_problems
 from agent.jobspec.checks.compare_checks import compare_problems
-from agent.jobspec.checks.dry_run import can_be_tried, trial_time, try_bundle, unrelated, without_reported
+from agent.jobspec.checks.dry_run import Trial, can_be_tried, trial_time, try_bundle, unrelated, without_reported
 from agent.jobspec.checks.empty_window import empty_window_problems
 from agent.jobspec.checks.foreign_syntax import kept_dollars, rejecting_curly_quotes
 from agent.jobspec.checks.job_checks import check_files, check_job, encoding_problems, relocate
@@ -24,6 +24,7 @@ from agent.jobspec.checks.mistakes.all_checks import likely_mistakes
 from agent.jobspec.checks.optimus_windows import inherited_window_problems
 from agent.jobspec.checks.review import review
 from agent.jobspec.checks.window_checks import window_problems
+from agent.jobspec.cron_entries import scheduled_bundles
 from agent.jobspec.errors import Problem, Severity, has_errors, in_text_order
 from agent.jobspec.file_archive import Listing
 from agent.jobspec.file_entries import KEY as FILES
@@ -33,7 +34,7 @@ from agent.jobspec.instances import plugins_named
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.limits import size_problems
 from agent.jobspec.render.notifications import NotificationTarget, unresolved
-from agent.jobspec.render.resources import Resources, job_resources
+from agent.jobspec.render.resources import Resources, job_resources, joined
 from agent.jobspec.template_lookups import Masked
 
 ClusterCheck = Callable[[Bundle, Sequence[Planned], Resources], Iterable[Problem]]
@@ -158,14 +159,14 @@ def _rendered(source: JobSource, spec: JobSpec, dry_run: DryRun, *, is_whole: bo
     bundle = dry_run.bundle_of(spec, assets)
     at = trial_time(spec, dry_run.now)
     secrets = dry_run.secrets
-    trial = try_bundle(
-        bundle, at=at, secrets=secrets, assets=assets, executor=dry_run.executor_of if is_whole else None
-    )
-    resources = job_resources(bundle, trial.tasks, at, secrets, assets)
+    executor = dry_run.executor_of if is_whole else None
+    trials = [
+        (one, try_bundle(one, at=at, secrets=secrets, assets=assets, executor=executor))
+        for one in scheduled_bundles(bundle)
+    ]
+    resources = joined([job_resources(one, trial.tasks, at, secrets, assets) for one, trial in trials])
     found = [
-        *trial.problems,
-        *(replace(problem, severity=Severity.WARNING) for problem in trial.missing),  # secrets can still be set
-        *trial.warnings,
+        *(problem for _one, trial in trials for problem in _of_trial(trial)),
         *resources.problems,
         *unresolved(bundle, secrets, path, dry_run.check_channel),
         *window_problems(bundle, dry_run.now, path),
@@ -176,8 +177,13 @@ def _rendered(source: JobSource, spec: JobSpec, dry_run: DryRun, *, is_whole: bo
     ]
     if spec.schedule.text:  # otherwise each run is checked, because its request can set a window
         found += empty_window_problems(bundle, assets, archives)
-    if is_whole and not trial.problems:
+    if is_whole and not any(trial.problems for _one, trial in trials):
         found += likely_mistakes(bundle, assets, archives, parsed.positions)
     if dry_run.check_cluster is not None:
-        found += dry_run.check_cluster(bundle, trial.planned, resources)
+        found += dry_run.check_cluster(bundle, trials[0][1].planned, resources)
     return Findings([relocate(problem, path, parsed.positions, assets) for problem in found], resources)
+
+
+def _of_trial(trial: Trial) -> list[Problem]:
+    missing = (replace(problem, severity=Severity.WARNING) for problem in trial.missing)  # secrets can still be set
+    return [*trial.problems, *missing, *trial.warnings]

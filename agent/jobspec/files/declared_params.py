@@ -30,7 +30,7 @@ def read_params(job: Reader, timezone: str) -> dict[str, ParamSpec]:
             type=kind, pattern=pattern or UNSET, timezone=timezone if kind is ParamType.DATETIME else UNSET
         )
         spec = replace(spec, choices=_choices(reader, spec) or UNSET, multiple=_is_multiple(reader, kind) or UNSET)
-        default, shown = (_checked(reader, spec, key) for key in ("default", "template_default"))
+        default, shown = (read_value(reader, spec, key) for key in ("default", "template_default"))
         spec = replace(spec, template_default=UNSET if shown is None else shown)
         spec = replace(spec, required=UNSET if reader.boolean("required", True) else False)
         declared[name] = replace(spec, default=default, description=reader.string("description", ""))
@@ -38,8 +38,8 @@ def read_params(job: Reader, timezone: str) -> dict[str, ParamSpec]:
     return declared
 
 
-def _checked(param: Reader, spec: ParamSpec, key: str) -> str | None:
-    """Return the text of a default if the param allows that value."""
+def read_value(param: Reader, spec: ParamSpec, key: str) -> str | None:
+    """Return the text of a default, or of another constant, if the param allows that value."""
     default = _default(param, spec, key)
     if default is None:
         return None

@@ -28,6 +28,8 @@ def _is_start_given(schedule: Reader) -> bool:
 
 def _why_start_matters(job: JobSpec) -> str:
     """Return the setting that makes a job's past runs count, or that takes its run times from the start date."""
+    if job.schedule.entries:  # they imply `needs_ticks: all`, but nothing runs their past
+        return ""
     window = job.task.window
     behavior = job.behavior
     settings = {

@@ -42,7 +42,7 @@ def _with_serial_runs(job: JobSpec) -> JobSpec:
         return job
     if refreshes_on_schedule(job) and not runs_after_successes(job):
         return replace(job, behavior=replace(behavior, overlap=Overlap.LATEST))
-    if runs_after_successes(job) or builds_whole_models(job):
+    if runs_after_successes(job) or builds_whole_models(job) or job.schedule.entries:
         return replace(job, behavior=replace(behavior, max_active_runs=1))
     return job
 

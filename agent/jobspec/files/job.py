@@ -23,6 +23,7 @@ from agent.jobspec.files import channels, params
 from agent.jobspec.files.approval import check_approvals
 from agent.jobspec.files.artifacts import read_artifacts
 from agent.jobspec.files.conditions import check_conditions
+from agent.jobspec.files.cron_entries import WrittenEntry, read_entries, with_entries
 from agent.jobspec.files.declared_params import read_params
 from agent.jobspec.files.default_start import with_start
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
@@ -217,7 +218,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
     """Read the keys of a job."""
     version = _version(reader)
     check_edition(reader)
-    schedule = _schedule(reader.child("schedule"))
+    schedule, entries = _schedule(reader.child("schedule"))
     written = [(item, _dependency(item)) for item in reader.children("dependencies", "; write `- job: NAME`")]
     name = reader.required("name", _JOB_EXPECTED, pattern=JOB_NAME)
     dependencies = (patterns or Patterns()).resolve(name, written)
@@ -260,7 +261,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.problem("window", "has no effect here; move it to task.window", Severity.WARNING)
     job = with_trigger(_with_revision(with_state(job, reader), reader), reader)
     job = with_workdir(with_partitions(job, reader), reader)
-    job = with_explicit_zero(job, reader)
+    job = with_entries(with_explicit_zero(job, reader), entries, reader)
     job = with_start(with_implied_behavior(with_window_zone(job)), reader.child("schedule"))
     job = with_keep(job, reader)
     check_approvals(job, reader)
@@ -325,10 +326,11 @@ def _version(reader: Reader) -> int:
 # --- schedule ------------------------------------------------------------------------------------------------------
 
 
-def _schedule(reader: Reader) -> ScheduleSpec:
+def _schedule(reader: Reader) -> tuple[ScheduleSpec, list[WrittenEntry]]:
     location = read_location(reader, "location", "UTC")
     start, end = (read_date(reader, key, location or "UTC") for key in ("start_date", "end_date"))
-    interval = _interval(reader)
+    entries = read_entries(reader)
+    interval = _interval(reader, entries)
     times = read_times(reader, location or "UTC", start)
     if interval and times:
         reader.problem("times", "conflicts with `interval`; remove one of them")
@@ -356,7 +358,7 @@ def _schedule(reader: Reader) -> ScheduleSpec:
     if after:
         _warn_of_timetable(reader, after)
     reader.close(_MOVED)
-    return ScheduleSpec(
+    schedule = ScheduleSpec(
         start_date=start,
         end_date=end,
         interval=interval,
@@ -364,12 +366,12 @@ def _schedule(reader: Reader) -> ScheduleSpec:
         after=after,
         continuous=continuous or UNSET,
     )
+    return schedule, entries
 
 
-def _interval(reader: Reader) -> str:
+def _interval(reader: Reader, entries: Sequence[WrittenEntry]) -> str:
     """Return one or several intervals and the days without ticks as one text (`cron_sets`)."""
-    found = reader.texts("interval")
-    interval = found.strip() if isinstance(found, str) else "; ".join(text.strip() for text in found)
+    interval = "; ".join(entry.cron for entry in entries)
     if time_lists.WORD in interval:
         reader.problem("interval", f"{time_lists.WORD} is not a schedule macro; list the times in schedule.times")
         return ""

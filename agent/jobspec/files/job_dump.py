@@ -17,6 +17,7 @@ from agent.jobspec.jobspec import CONTINUOUS, JobSpec
 from agent.jobspec.plain_wording import hides_ticks
 from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron import load_location
+from agent.jobspec.timing.cron_sets import EXCEPT
 from agent.jobspec.timing.schedules import NO_START
 
 _RARE_LINE_ENDS = re.compile("[\x85\u2028\u2029]")
@@ -39,6 +40,9 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
     if job.schedule.continuous:
         del plain["schedule"]["continuous"]
         plain["schedule"]["interval"] = CONTINUOUS
+    if job.schedule.entries:
+        del plain["schedule"]["entries"]
+        plain["schedule"] |= _entries(job)
     for param in plain.get("params", {}).values():
         param.pop("timezone", None)
     if time_lists.is_list(job.schedule.interval):
@@ -55,6 +59,14 @@ def plain_job(job: JobSpec) -> dict[str, Any]:
         forms = ({**window, "steps": steps} if key == "task" else {key: value} for key, value in plain.items())
         return {key: value for form in forms for key, value in form.items()}
     return plain
+
+
+def _entries(job: JobSpec) -> dict[str, Any]:
+    """Return the `interval` and `except` of a job whose entries have params."""
+    entries = job.schedule.entries or ()
+    interval = [{"cron": one.cron, "params": dict(one.params)} if one.params else one.cron for one in entries]
+    days = job.schedule.interval.partition(EXCEPT)[2].split()
+    return {"interval": interval} | ({"except": days} if days else {})
 
 
 def dump_job(job: JobSpec) -> str:

@@ -326,16 +326,17 @@ class Reader:
 
     def children(self, key: str, hint: str = "") -> list[Reader]:
         """Return the readers of a list of mappings. Other items are reported with the hint, and left out."""
-        readers = []
-        for index, node in enumerate(self._items(key)):
-            path = f"{self.path(key)}[{index}]"
-            shape = f"{self._shape_of(key)}[]"
-            if isinstance(node, MappingNode):
-                self._reading.positions[path] = node.position
-                readers.append(Reader(node, node.position, self._reading, path, shape))
-            else:
-                self._item_problem(key, index, node, f"expected a mapping, got {kind_of(node)}{hint}")
-        return readers
+        readers = (self.item(key, index, node, hint) for index, node in enumerate(self._items(key)))
+        return [reader for reader in readers if reader is not None]
+
+    def item(self, key: str, index: int, node: Node, hint: str = "") -> Reader | None:
+        """Return the reader of a mapping in a list. Any other item is reported with the hint."""
+        if not isinstance(node, MappingNode):
+            self._item_problem(key, index, node, f"expected a mapping, got {kind_of(node)}{hint}")
+            return None
+        path = f"{self.path(key)}[{index}]"
+        self._reading.positions[path] = node.position
+        return Reader(node, node.position, self._reading, path, f"{self._shape_of(key)}[]")
 
     def named(self, key: str) -> list[tuple[str, Reader]]:
         """Return the readers of a mapping of mappings, by name."""

@@ -28,7 +28,9 @@ def check_on_stale(job: JobSpec, reader: Reader) -> None:
     key = "lookback" if behavior.lookback else "on_stale"
     if contradiction := next(_contradictions(job), ""):
         reader.child("behavior").problem(key, contradiction)
-    if behavior.on_stale is OnStale.IGNORE and job.revision:
+    if job.schedule.entries and job.revision:
+        reader.problem("revision", "has no effect, because no repair reruns entries with `params`", Severity.WARNING)
+    elif behavior.on_stale is OnStale.IGNORE and job.revision:
         message = "does not mark this job's ticks stale, because of `on_stale: ignore`; use `prime backfill --again`"
         reader.problem("revision", message, Severity.WARNING)
 

@@ -14,7 +14,7 @@ import msgspec
 
 from agent.jobspec import file_params
 from agent.jobspec.files import param_pattern
-from agent.jobspec.jobspec import ParamSpec, ParamType
+from agent.jobspec.jobspec import CronEntry, ParamSpec, ParamType
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.yaml_document import nearest, shorten
 from agent.util import booleans, dates
@@ -205,6 +205,11 @@ def _bounded(value: int) -> int:
 def defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:
     """Return the values of the parameters that have a default."""
     return {name: _stored(spec, spec.default) for name, spec in declared.items() if spec.default is not None}
+
+
+def of_entry(declared: Mapping[str, ParamSpec], entry: CronEntry) -> dict[str, Value]:
+    """Return the values that an entry of `cron` sets."""
+    return {name: _stored(declared[name], text) for name, text in entry.params}
 
 
 def _stored(spec: ParamSpec, default: str) -> Value:

@@ -13,6 +13,7 @@ from functools import cache
 from typing import Final
 
 from agent.jobspec.bundle import Bundle, spec_of
+from agent.jobspec.cron_entries import scheduled_bundles
 from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
 from agent.jobspec.files.project import BIGQUERY_PROJECT
@@ -96,6 +97,12 @@ def tried_resources(
     bundle: Bundle, at: datetime, secrets: Mapping[str, str], assets: Mapping[str, bytes]
 ) -> Resources | None:
     """Render the task or the steps and return their `job_resources`, None if none can be rendered."""
+    found = (_tried(one, at, secrets, assets) for one in scheduled_bundles(bundle))
+    known = [one for one in found if one is not None]
+    return joined(known) if known else None
+
+
+def _tried(bundle: Bundle, at: datetime, secrets: Mapping[str, str], assets: Mapping[str, bytes]) -> Resources | None:
     names = (name for name, task in tasks_of(bundle.job).items() if not bundle.job.steps or _has_tables(bundle, task))
     tasks = list(filter(None, (_Trials(bundle, name, secrets, assets).task(at, None) for name in names)))
     return job_resources(bundle, tasks, at, secrets, assets) if tasks or bundle.job.steps else None

@@ -154,11 +154,15 @@ def _rule(text: str, zone: ZoneInfo, start: datetime | None) -> Rule:
         return _every(text, words[1:], zone, start)
     if text.lower() == _ONCE:
         return ListRule((_start(start, zone),), _ONCE)
-    macro = _MACROS.get(text.lower())
-    if macro is None and text.startswith("@"):
+    if text.lower() not in _MACROS and text.startswith("@"):
         known = ", ".join([*_MACROS, _ONCE])
         raise ValueError(f'cron "{text}" is not a known macro: expected one of {known} or "@every 1h30m"')
-    return _CronRule(read_fields(macro or text), zone.key)
+    return _CronRule(fields_of(text), zone.key)
+
+
+def fields_of(text: str) -> Fields:
+    """Return the fields of one cron expression, or of a macro such as `@daily`. Raises ValueError."""
+    return read_fields(_MACROS.get(text.lower(), text))
 
 
 @lru_cache(maxsize=1024)

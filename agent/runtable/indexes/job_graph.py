@@ -131,8 +131,8 @@ class JobGraph:
     """The dependencies of all applied jobs at one moment.
 
     A job depends on those that write a resource that it reads. Jobs without a schedule are no upstreams in this way,
-    because nothing says when they run. If dependencies form a circle, the least certain inferred one does not count,
-    and of several such the alphabetically last.
+    because nothing says when they run. Jobs whose entries have params count as such. If dependencies form a circle, the
+    least certain inferred one does not count, and of several such the alphabetically last.
 
     Attributes:
         dropped: the inferred dependencies that do not count.
@@ -313,7 +313,7 @@ class JobGraph:
         named = tuple(dict.fromkeys(self._resolved(job))) if self._families else declared
         row = self._resources.get(project, {}).get(name, _NONE)
         row = row if project in alone else claims.granted(project, job.namespace, row)
-        group = (project if project in alone else "", bool(job.interval))
+        group = (project if project in alone else "", job.can_be_awaited)
         return (
             _Facts(named, row, group, job.family, job.partition, declared)
             if declared or job.family or row != _NONE

@@ -97,6 +97,7 @@ class Job(FrozenRow, frozen=True):
         source: hash of the blob with its files, for a rollback; "" = they are unknown.
         deployment: the one that stored this version; None = it was not recorded.
         former_names: each with the time until which it had it, for lists of runs. Even a job without ticks has them.
+        has_entries: entries of its `cron` set params, so its runs differ, and no job waits for it.
     """
 
     namespace: str
@@ -114,6 +115,12 @@ class Job(FrozenRow, frozen=True):
     source: str = ""
     deployment: Stamp | None = None
     former_names: tuple[tuple[str, int], ...] = ()
+    has_entries: bool = False
+
+    @property
+    def can_be_awaited(self) -> bool:
+        """Whether the jobs that read its tables wait for its ticks."""
+        return bool(self.interval) and not self.has_entries
 
 
 class TableRead(FrozenRow, frozen=True):

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Literal
 
 from agent.errors import Refusal
+from agent.lineage.job_keys import has_entries
 from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.handlers.renames import with_present_names
@@ -152,6 +153,8 @@ async def refuse_unfinished(context: Context, run: Run) -> None:
     """Raise Refusal("run_not_final") for a run that has not ended."""
     if not run.final:
         text = f"run {run.id} has not finished: {run.state}; cancel it first, or wait"
+        if has_entries(context.replica.table, (run.project, run.job)):  # no repair runs it
+            raise Refusal("run_not_final", text, 409)
         if run.only_waits and run.origin in TICK_ORIGINS:
             key = f"{run.project}/{run.job}"
             windows = await _windows(context, key)

@@ -104,7 +104,10 @@ def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: date
         found = tried_resources(scope.bundle(blob), trial_time(spec, now), scope.secrets, assets)
     except Refusal, PluginError:  # its plugin is not applied yet
         found = None
-    job = Job(scope.namespace, "", "", "", spec.schedule.text, "", 0, dependency_rows(scope.project, spec))
+    upstreams = dependency_rows(scope.project, spec)
+    job = Job(
+        scope.namespace, "", "", "", spec.schedule.text, "", 0, upstreams, has_entries=bool(spec.schedule.entries)
+    )
     resources = resource_row(found) if found is not None else None
     return msgspec.msgpack.encode(_Draft(spec.name, job, resources, terms_of(scope.project, spec)))
 
@@ -204,7 +207,7 @@ def as_graph_reads(jobs: Mapping[str, Job], resources: Mapping[str, JobResources
     """Return the parts of these jobs from which the dependency graph is derived."""
     none = JobResources()
     return {
-        name: (job.namespace, bool(job.interval), job.dependencies, resources.get(name, none))
+        name: (job.namespace, job.can_be_awaited, job.dependencies, resources.get(name, none))
         for name, job in jobs.items()
     }
 

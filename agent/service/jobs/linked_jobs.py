@@ -16,7 +16,7 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.tables import dbt_models
 from agent.lineage import job_links
 from agent.lineage.graph_warnings import seen_resource
-from agent.lineage.job_keys import key_meant, path_of, schedule_of
+from agent.lineage.job_keys import key_meant, path_of, record_of, schedule_of
 from agent.lineage.partitions import family_key
 from agent.project.checks.between.all_checks import concerns_readers, errors_between, warnings_between
 from agent.project.checks.between.job_set import Finding, JobSet, LinkedJob
@@ -27,6 +27,7 @@ from agent.runtable.rows.schedule_rows import Starts
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.entry_failures import hidden_failure_problem
 from agent.service.jobs.job_validation import placed
 from agent.service.jobs.kept_moves import move_problem
 from agent.service.schedules.terms import followed_key
@@ -61,6 +62,7 @@ class LinkedJobs:
             await self._load(
                 [(project, name) for name, row in rows if row.keep and name not in deleted], lambda _key: ()
             )
+        jobs = replace(jobs, renamed=await self._load_around_entries(blobs, deleted))
         has_triggers = table.rows.triggered or any(blob.job.trigger or blob.job.schedule.continuous for blob in blobs)
         applied = families.definitions(table.rows, project) if has_triggers else {}
         others = {name: _links(table, project, name, row) for name, row in applied.items()}
@@ -70,7 +72,21 @@ class LinkedJobs:
             moves = row is not None and row.namespace != namespace and (project, name) in jobs.checked
             if row and moves and (problem := await move_problem(self._catalog.file_store, project, name, row)):
                 found.append(Finding(name, problem))
-        return self._placed(found)
+        hidden = ((blob.job.name, hidden_failure_problem(table, project, blob.job)) for blob in blobs)
+        return self._placed([*found, *(Finding(name, problem) for name, problem in hidden if problem)])
+
+    async def _load_around_entries(self, blobs: Sequence[JobBlob], deleted: Collection[str]) -> dict[JobKey, JobKey]:
+        """Load the jobs for `entry_dependencies`, and return `JobSet.renamed`."""
+        table, project = self._table, self._project
+        named = (followed_key(project, one.job) for blob in blobs for one in blob.job.dependencies if one.job)
+        rows = ((key, self._catalog.applied(*key)) for key in set(map(self._defining, named)))
+        with_entries = [key for key, row in rows if row is not None and row.has_entries]
+        new = [(project, blob.job.name) for blob in blobs if blob.job.schedule.entries]
+        readers = [reader for key in new for reader in self._downstreams(key)]
+        gone = {(project, name) for name in deleted}
+        await self._load([key for key in (*with_entries, *readers) if key not in gone], lambda _key: ())
+        former = ((key[0], one.name) for key in (*with_entries, *new) for one in record_of(table, key).names)
+        return {name: self._defining(name) for name in former}
 
     async def before_apply(self, blobs: Sequence[JobBlob], namespaces: Mapping[str, str]) -> JobSet:
         """Return new versions of jobs, with those that they follow, exchange values with or may await in vain."""

@@ -14,6 +14,7 @@ from weakref import ref
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.cron_entries import NOT_REPEATED
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import CHARACTERS
 from agent.jobspec.files.partitions import FAMILY_NAME_MAX
@@ -297,6 +298,9 @@ class Schedules:
         if self._catalog.defined(project, new_name) is not None:
             raise Refusal("exists", f"project {project} already has a job named {new_name!r}", 409)
         refuse_foreign_names(table, project, [new_name], caller.rights, Role.USER)
+        if row.has_entries and table.graph.downstreams((project, new_name)):
+            text = f"another job depends on the name {new_name}, but none can depend on {name}, because {NOT_REPEATED}"
+            raise Refusal("name_in_use", text, 409, hint="choose another name, or remove that dependency first")
         for changed in (name, new_name):
             family_hints.refuse_member(table.rows, project, changed)
         generated_watchers.refuse_watcher(table, project, name)

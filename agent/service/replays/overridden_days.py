@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from agent.jobspec import bundle as bundles
+from agent.jobspec.cron_entries import names_set
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files import params
 from agent.leader.schedules.timelines import timeline_of
@@ -120,7 +121,8 @@ def _successes(history: History, project: str, job: str) -> list[Run]:
 def _overridden_keys(bundle: bundles.Bundle) -> tuple[str, ...]:
     defaults = params.defaults(bundle.job.params)
     keys = [f"config {key}" for key in bundle.overrides.keys() - OWN_CONFIG]
-    keys += [f"param {name}" for name, value in bundle.params.items() if value != defaults.get(name)]
+    given = {name: value for name, value in bundle.params.items() if name not in names_set(bundle.job)}
+    keys += [f"param {name}" for name, value in given.items() if value != defaults.get(name)]
     return tuple(sorted(map(printable, keys)))
 
 

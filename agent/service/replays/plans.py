@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.cron_entries import INSTEAD, NOT_REPEATED
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.reads import Reader, readers
@@ -123,6 +124,8 @@ class ReplayPlans:
         blob = await self._catalog.with_ticks(request.project, await self._catalog.job_blob(row))
         if blob.job.state:
             raise Refusal("invalid", f"cannot replay {request.job}: {why_not_repeated(request.job)}", 422)
+        if row.has_entries:
+            raise Refusal("invalid", f"cannot replay {request.job}, because {NOT_REPEATED}", 422, hint=INSTEAD)
         namespace_scope = cache(self._runs.scope)
         scope = namespace_scope(request.project, row.namespace)
         job, notes = _requested_job(request, self._catalog.with_timeline(scope.bundle(blob), again=True), self._now())
@@ -201,6 +204,8 @@ class ReplayPlans:
         blob = await self._catalog.with_ticks(project, await self._catalog.job_blob(row))
         if blob.job.state:
             return _left_out(draft, key, why_not_repeated(name))
+        if row.has_entries:
+            return _left_out(draft, key, NOT_REPEATED)
         scope = namespace_scope(project, row.namespace)
         bundle = self._catalog.with_timeline(scope.bundle(blob), again=True)
         bundle = dataclasses.replace(bundle, upstreams=self._catalog.inferred_upstreams(*key))

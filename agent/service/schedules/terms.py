@@ -72,7 +72,7 @@ def followed_key(project: str, after: str) -> JobKey:
 def _obstacle(job: JobSpec) -> str:
     """Return why the schedule cannot give a run to any tick, or ""."""
     missing = [name for name, param in job.params.items() if param.must_be_set]
-    if not missing:
+    if not missing or job.schedule.entries:  # each entry sets them
         return ""
     return f"a scheduled run needs a default for each parameter, and params.{missing[0]} has none"
 

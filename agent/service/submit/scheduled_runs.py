@@ -16,7 +16,9 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.cron_entries import entry_at
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import CronEntry
 from agent.jobspec.timeline import FOLLOWED_MAX, Timeline
 from agent.leader.schedules.scheduler import Tick, Unrunnable
 from agent.leader.schedules.tick_deadlines import without_superseded
@@ -49,6 +51,7 @@ RENEWED_MS: Final = 86_400_000
 WAIT_MS: Final = 30 * 86_400_000  # how long a run that catches up may wait for slots and upstream runs
 
 ScopeRows = tuple[Project, tuple[Plugin, ...], Policy | None]
+_ByEntry = dict[CronEntry | None, Prepared]
 
 
 class _Origin(NamedTuple):
@@ -67,16 +70,20 @@ class _Prepared:
 
     Args:
         made_ms: when it was made.
-        run: the run without id, time and gates.
+        runs: the run without id, time and gates, for each entry of the job's `cron`, or else under None.
         location: the zone of the job's schedule.
-        bundle: only if the job has dependencies, to compute its gates.
+        bundle: only if the job has dependencies or entries, to compute a tick's gates and find its entry.
     """
 
     origin: _Origin
     made_ms: int
-    run: c.SubmitRun
+    runs: dict[CronEntry | None, c.SubmitRun]
     location: str
     bundle: Bundle | None
+
+    def run_at(self, at_ms: int) -> c.SubmitRun | None:
+        """Return the run for a tick. None: the job has entries, and not exactly one set of params is due then."""
+        return self.runs.get(None if self.bundle is None else entry_at(self.bundle.job, moment(at_ms)))
 
     def is_made_of(self, origin: _Origin, now_ms: int) -> bool:
         """Return whether it is still what would be made. Thresholds of notifications are learned anew each day."""
@@ -123,8 +130,12 @@ class ScheduledRuns:
         prepared = self._prepared.get((tick.project, tick.job))
         if prepared is None:
             return Refusal("not_prepared", "too many jobs are due at once", 503)
+        template = prepared.run_at(tick.at_ms)
+        if template is None:
+            text = "no single entry of the job's `cron` is due at this time, so the run's params are unknown"
+            return await self._with_rules(tick, Refusal("invalid", f"{text}; use `prime job run --param`", 422))
         gates: tuple[GatePlan, ...] = ()
-        if prepared.bundle is not None:
+        if prepared.bundle is not None and prepared.bundle.dependencies:
             at = moment(tick.at_ms)
             try:
                 upstreams = await upstreams_of(self._catalog, prepared.bundle, readers=readers)
@@ -137,9 +148,9 @@ class ScheduledRuns:
                 log.exception("no gates for a scheduled run", extra={"project": tick.project, "job": tick.job})
                 return await self._with_rules(tick, Refusal("internal", f"{type(error).__name__}: {error}", 422))
         now_ms = self._context.now_ms()
-        wants = with_deadlines(prepared.run.wants, tick.at_ms, prepared.location)
+        wants = with_deadlines(template.wants, tick.at_ms, prepared.location)
         run = replace(
-            prepared.run,
+            template,
             time_ms=now_ms,
             run_id=new_id(),
             scheduled_at_ms=tick.at_ms,
@@ -175,7 +186,7 @@ class ScheduledRuns:
                 refused[key] = prepared
             else:
                 made[key] = self._shared(origin, prepared)
-                contents[prepared.digest] = prepared.bundle
+                contents |= {one.digest: one.bundle for one in prepared.values()}
         assets = {digest for bundle in contents.values() for digest in bundle.blobs}
         encoded = [bundles.encode(bundle) async for bundle in in_slices(contents.values())]
         try:
@@ -185,11 +196,13 @@ class ScheduledRuns:
         self._keep(made)
         return refused
 
-    async def _try(self, key: JobKey, origin: _Origin, blob: JobBlob | None) -> Prepared | Refusal:
+    async def _try(self, key: JobKey, origin: _Origin, blob: JobBlob | None) -> _ByEntry | Refusal:
         if blob is None:
             return Refusal("blob_missing", f"the definition of job {key[1]} is not on this agent", 503)
         try:
-            return await self._runs.prepare_scheduled(origin.scope, own_blob(origin.row, blob))
+            own = own_blob(origin.row, blob)
+            entries = own.job.schedule.entries or (None,)
+            return {entry: await self._runs.prepare_scheduled(origin.scope, own, entry=entry) for entry in entries}
         except Refusal as refusal:
             return refusal
         except BlobError as error:
@@ -214,13 +227,16 @@ class ScheduledRuns:
             row = table.rows.schedules.get(followed)
         return tuple(found)
 
-    def _shared(self, origin: _Origin, prepared: Prepared) -> _Prepared:
+    def _shared(self, origin: _Origin, prepared: _ByEntry) -> _Prepared:
         """Return what the runs of a job have in common. Jobs with equal plans share them."""
-        run = prepared.command(self._context, SCHEDULE, Origin.SCHEDULE)
-        run = replace(run, instances=self._plans.setdefault(run.instances, run.instances))
-        bundle = prepared.bundle
-        location = bundle.job.schedule.location
-        return _Prepared(origin, self._context.now_ms(), run, location, bundle if bundle.dependencies else None)
+        runs = {}
+        for entry, one in prepared.items():
+            run = one.command(self._context, SCHEDULE, Origin.SCHEDULE)
+            runs[entry] = replace(run, instances=self._plans.setdefault(run.instances, run.instances))
+        bundle = next(iter(prepared.values())).bundle
+        schedule = bundle.job.schedule
+        kept = bundle if bundle.dependencies or schedule.entries else None
+        return _Prepared(origin, self._context.now_ms(), runs, schedule.location, kept)
 
     def _keep(self, found: dict[JobKey, _Prepared]) -> None:
         for key, prepared in found.items():

@@ -65,6 +65,18 @@ async def test_files_that_the_previous_release_cannot_unpack_wait_for_the_last_u
         await agent.ok("POST", JOBS, {"specs": [spec]})
 
 
+@in_loop
+async def test_entries_with_params_wait_for_the_last_upgrade(tmp_path: Path) -> None:
+    keys = "params: {x: {}}\ncron: [{cron: '@yearly', params: {x: a}}]\n"
+    text = f"version: 3\nname: new\nowner: me\nrun: 'true'\n{keys}"
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.PREVIOUS
+        await agent.apply()
+        status, refusal = await agent.call("POST", JOBS, {"specs": [{"path": "new/job.yaml", "yaml": text}]})
+        assert (status, refusal["code"]) == REFUSED
+        assert "schedule.entries" in refusal["detail"]
+
+
 @pytest.mark.parametrize(("zone", "status"), [("Asia/Tokyo", 409), ("UTC", 200)])
 @in_loop
 async def test_an_incremental_window_with_a_zone_waits_for_the_last_upgrade(tmp_path: Path, zone: str, status: int):

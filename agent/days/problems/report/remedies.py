@@ -12,6 +12,7 @@ from agent.days.problems.census.open_ticks import OpenTickFinder
 from agent.days.problems.census.waits import ended_without_success
 from agent.days.problems.removed_keys import dismissal_advice
 from agent.days.problems.report.closed_remedies import add_lost_inputs, is_abandoned, remedy_of_closed
+from agent.days.problems.report.entry_remedies import entry_advice, retry_command
 from agent.days.problems.report.repair_options import (
     Remedy,
     import_command,
@@ -26,7 +27,7 @@ from agent.days.problems.survey.survey import Survey, total
 from agent.days.problems.survey.wait_graph import WaitGraph
 from agent.days.problems.survey.wait_nodes import Node
 from agent.days.problems.tick_ranges import Ticks
-from agent.lineage.job_keys import job_of
+from agent.lineage.job_keys import has_entries, job_of
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
@@ -62,6 +63,7 @@ class _Work:
 
     Attributes:
         to_run: the ticks that need a new run, by their node.
+        of_entries: those that no repair runs, because entries of their job's `cron` have params.
         options: those that these ticks need, such as `older`.
         disabled_jobs: the jobs of the roots whose schedules have disabled themselves, as an ordered set.
         lacks_files: only a hook is left to run for some tick, but its workspace is gone.
@@ -70,6 +72,7 @@ class _Work:
     """
 
     to_run: dict[int, Ticks] = field(default_factory=dict)
+    of_entries: dict[int, Node] = field(default_factory=dict)
     options: set[str] = field(default_factory=set)
     disabled_jobs: dict[str, None] = field(default_factory=dict)
     lacks_files: bool = False
@@ -112,10 +115,14 @@ def remedy_of(
         return Remedy()
 
     work = yield from _find_work(survey, roots, below)
-    if all(number in work.to_run and _is_done(graph.nodes[number]) for number in roots):
+    ended = work.to_run.keys() | work.of_entries.keys()
+    if all(number in ended and _is_done(graph.nodes[number]) for number in roots):
         run = positional(graph.nodes[roots[0]].run_id, "success")
         return Remedy(SuggestedCommand(Verb.MARK, run, (Argument("reason", "its work is done"),)), advice=[_IS_DONE])
     remedy = Remedy(repairable=bool(work.to_run), options=sorted(work.options), replay=work.replay)
+    if of_entries := list(work.of_entries.values()):
+        remedy.command = retry_command(finder.table, of_entries)
+        remedy.advice += entry_advice(finder.table, of_entries, windows, dismiss_command(group))
     if work.to_run:
         starts = work.starts(roots)
         has_all_roots = len(roots) == len(group.roots)
@@ -195,6 +202,9 @@ def _needs_new_run(finder: OpenTickFinder, node: Node) -> bool:
 
 def _add_work(work: _Work, finder: OpenTickFinder, number: int, node: Node) -> None:
     """Note that a node needs a new run, with which options, and whether the files of its successful task are gone."""
+    if has_entries(finder.table, node.ticks.key):
+        work.of_entries[number] = node
+        return
     work.to_run[number] = node.ticks
     work.options.update(needed_options(finder, node.ticks))
     ending = node.ending

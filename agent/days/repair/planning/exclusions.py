@@ -25,8 +25,9 @@ from agent.days.repair.planning.plan import (
 )
 from agent.days.repair.planning.planning import Candidate, Planning
 from agent.days.repair.selection.cursors import needs_first_load
+from agent.jobspec.cron_entries import INSTEAD, NOT_REPEATED
 from agent.jobspec.state import why_not_repeated
-from agent.lineage.job_keys import key_meant, path_of, relative_name
+from agent.lineage.job_keys import has_entries, key_meant, path_of, relative_name
 from agent.lineage.partitions import family_key
 from agent.lineage.times import Tick
 from agent.runtable.indexes.dependencies import JobKey
@@ -161,11 +162,13 @@ class Exclusions:
         return below_input(self._planning, tick, obstacle, "its catch-up is blocked by")
 
     def _excepted(self, tick: PlannedTick) -> Exclusion | None:
-        """Return a reason if a tick's job may not run: because of its state, `--except`, or the caller's rights.
+        """Return a reason if a tick's job may not run: for its entries, its state, `--except` or the caller's rights.
 
         A job with state never repeats a success, because its state has moved on. A backfill runs it only if it has
         never run.
         """
+        if has_entries(self._table, tick.key):
+            return Exclusion(LeftOut.EXCEPTED, NOT_REPEATED, INSTEAD)
         schedule = self._table.rows.schedules.get(tick.path)
         if schedule is not None and schedule.terms.has_state:
             has_succeeded = state_of(self._table, *tick.key, tick.tick_ms) is TickState.SUCCESS

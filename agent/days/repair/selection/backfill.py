@@ -18,8 +18,9 @@ from agent.days.repair.selection.gap_ticks import GapTicks
 from agent.days.repair.selection.request import Backfill, RepairRequest, Selection, named_jobs
 from agent.days.stale.tick_links import parts
 from agent.errors import Refusal
+from agent.jobspec.cron_entries import NOT_REPEATED
 from agent.jobspec.data_windows import DataWindows
-from agent.lineage.job_keys import has_record, path_of
+from agent.lineage.job_keys import has_entries, has_record, path_of
 from agent.lineage.times import Stretch
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.replay_rows import TICKS_MAX
@@ -56,6 +57,9 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
         if not has_record(table, key):  # it has never had a schedule
             if choice.jobs:  # the request names its jobs, so say why this one is missing
                 ticks.note(key, "no schedule, so no days to load; use `prime job run`, with --day if it has a window")
+            continue
+        if has_entries(table, key):
+            ticks.note(key, f"left out, because {NOT_REPEATED}")
             continue
         try:
             windows[key] = DataWindows.of(await catalog.timing_of_runs(*key, again=days.again))

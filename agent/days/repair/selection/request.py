@@ -9,7 +9,9 @@ from typing import Final, NamedTuple
 
 from agent.days.problems.tick_ranges import Ticks, Timelines
 from agent.errors import Refusal
+from agent.jobspec.cron_entries import INSTEAD, NOT_REPEATED
 from agent.jobspec.job_patterns import is_pattern
+from agent.lineage.job_keys import has_entries
 from agent.lineage.times import Stretch, Tick, intersection
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Role
@@ -240,11 +242,18 @@ def select(
 
 
 def named_jobs(table: Table, request: RepairRequest) -> set[JobKey]:
-    """Return the jobs that a request has by their own names. A pattern names no job, nor does `--all`."""
+    """Return the jobs that a request has by their own names. A pattern names no job, nor does `--all`.
+
+    Raises Refusal("invalid") for a job whose `cron` has entries with params.
+    """
     if request.all_listed:  # so it never repeats a job with `on_stale: ignore`
         return set()
     names = [name for name in request.choice.jobs if not is_pattern(name)]
-    return set(request.choice.called(table, Reach.of(request.rights), names))
+    named = set(request.choice.called(table, Reach.of(request.rights), names))
+    for _project, name in sorted(key for key in named if has_entries(table, key)):
+        verb = "repair" if request.backfill is None else "backfill"
+        raise Refusal("invalid", f"cannot {verb} {name}, because {NOT_REPEATED}", 422, hint=INSTEAD)
+    return named
 
 
 def _requested_times(

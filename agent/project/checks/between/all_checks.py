@@ -9,6 +9,7 @@ from agent.jobspec.checks.review import review
 from agent.jobspec.checks.trigger_checks import Links, conflicts
 from agent.jobspec.errors import Problem, Severity, as_forecast
 from agent.jobspec.jobspec import JobSpec, NeedsTicks, OnStale
+from agent.project.checks.between.entry_readers import entry_dependencies
 from agent.project.checks.between.event_readers import event_dependencies, event_reader_warnings
 from agent.project.checks.between.fan_in_capacity import capacity_warnings
 from agent.project.checks.between.followers import chain_warnings, window_misfits, window_seams
@@ -26,6 +27,7 @@ _REJECTING: Final[tuple[Check, ...]] = (
     window_misfits,
     window_seams,
     event_dependencies,
+    entry_dependencies,
     shared_kept_paths,
 )
 _WARNING: Final[tuple[Check, ...]] = (

@@ -65,6 +65,7 @@ class JobSet:
         checked: the jobs of `project` to report on.
         jobs: these and their neighbours. A link can name a job that is missing here.
         pools: the slots of the project's pools.
+        renamed: the jobs with entries in their `cron`, by their former names.
     """
 
     project: str
@@ -72,6 +73,7 @@ class JobSet:
     jobs: Mapping[JobKey, LinkedJob]
     now: datetime
     pools: Mapping[str, int] = field(default_factory=dict)
+    renamed: Mapping[JobKey, JobKey] = field(default_factory=dict)
     _timings: dict[JobKey, Bundle] = field(default_factory=dict, init=False)
 
     def name_of(self, key: JobKey) -> str:

@@ -44,10 +44,13 @@ class BatchReaders:
         needing_all = (blob.job.name for blob in blobs if blob.job.behavior.needs_ticks is NeedsTicks.ALL)
         schedules = {name: rows.schedules.get(f"{project}/{name}") for name in needing_all}
         switching = [name for name, schedule in schedules.items() if schedule and schedule.terms.whole_function]
-        if not switching:
+        with_entries = (blob.job.name for blob in blobs if blob.job.schedule.entries)
+        splitting = [name for name in with_entries if (schedule := schedules[name]) and schedule.terms.can_build]
+        if not (switching or splitting):
             return {}
         jobs = await LinkedJobs(self._catalog, project).before_apply(blobs, namespaces)
         keys = {name: f"{project}/{name}" for name in switching if cursor_in(jobs, name)}
+        keys |= {name: f"{project}/{name}" for name in splitting}
         found = {name: _before_last_success(key, rows.records.get(key, TickRecord())) for name, key in keys.items()}
         return {name: spans for name, spans in found.items() if spans}
 

@@ -19,7 +19,7 @@ async def former_build_warnings(deployment: Deployment) -> list[Problem]:
     warnings = []
     for name, blob in deployment.blobs.items():
         old = deployment.replaced.schedules.get(name)
-        if old is None or not old.terms.can_build:
+        if old is None or not old.terms.can_build or blob.job.schedule.entries:
             continue
         has_built = TickState.SUCCESS in record_of(table, (deployment.project, name)).states.states
         if has_built and not kind_of(blob.job, table.rows.projects[deployment.project].presets).closes_earlier:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from agent.jobspec.check_names import Check, warning_of
 from agent.jobspec.checks.review import review
+from agent.jobspec.cron_entries import names_set
 from agent.jobspec.errors import Problem
 from agent.jobspec.jobspec import EVENT, HEADERS, JobSpec
 from agent.jobspec.python_calls import is_dag
@@ -40,7 +41,8 @@ def _locked_params(job: JobSpec) -> list[str]:
     if is_dag(job):
         return []
     generated = (EVENT, HEADERS) if job.trigger and job.trigger.sends_event else ()
-    return [name for name, param in job.params.items() if param.is_free_text and name not in generated]
+    constants = {*generated, *names_set(job)}
+    return [name for name, param in job.params.items() if param.is_free_text and name not in constants]
 
 
 def _has_operators(table: Table, project: str, namespace: str, now_ms: int) -> bool:
