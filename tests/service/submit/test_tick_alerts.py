@@ -54,7 +54,7 @@ async def test_a_disabled_schedule_is_told_of_when_the_deadline_of_a_tick_passes
 async def test_a_job_of_which_no_run_can_be_made_is_told_of_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def refuse(*_args: object) -> None:
+    async def refuse(*_args: object, **_options: object) -> None:
         raise Refusal("spec_invalid", "its hooks wait for each other", 422)
 
     async with prime(tmp_path) as agent:
