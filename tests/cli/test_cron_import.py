@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import codecs
+import email
+import fcntl
 import re
 import shutil
 import subprocess
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 import yaml
 
 from agent.cli.commands.catalog import secrets_in
+from agent.cli.cron import mail
 from agent.cli.cron.crontab import read_crontab
+from agent.cli.cron.errors import CannotImport
 from agent.cli.cron.hidden_failures import fails_when_skipped, hidden_failures
 from agent.cli.cron.host import Cron, Owner, find_cron
 from agent.cli.cron.jobs import convert
+from agent.cli.cron.locks import fails_when_locked, with_quiet_skip
 from agent.cli.cron.names import job_name
 from agent.cli.cron.schedules import split_entry
 from agent.cli.cron.secrets import has_password
@@ -151,7 +157,7 @@ def test_a_second_import_gets_its_own_project(run_import, tmp_path):
         "variable-changed": CRONTAB.replace("eu west", "us"),
     }
     for folder, crontab in others.items():
-        run_import(crontab, "--out", folder)
+        run_import(crontab, "--out", folder, "--again")
     names = {project_in(tmp_path, folder)["project"] for folder in ("first", *others)}
     assert len(names) == 5
     assert all(name.startswith("cron-web1-3fa2-deploy-") for name in names)
@@ -159,7 +165,7 @@ def test_a_second_import_gets_its_own_project(run_import, tmp_path):
 
 def test_a_line_that_was_moved_and_added_again_gets_its_own_project(run_import, tmp_path):
     run_import("@daily ./export.sh\n", "--out", "first")
-    run_import((tmp_path / "first/after.cron").read_text() + "@daily ./export.sh\n")
+    run_import((tmp_path / "first/after.cron").read_text() + "@daily ./export.sh\n", "--again")
     assert project_in(tmp_path)["project"] == project_in(tmp_path, "first")["project"] + "-2"
 
 
@@ -174,13 +180,18 @@ def test_a_line_that_was_moved_and_added_again_gets_its_own_project(run_import, 
     ],
     ids=["reinstalled", "rescheduled", "added-again", "other-command", "unchanged"],
 )
-def test_a_command_that_was_imported_before_is_reported(run_import, tmp_path, keeps_comments, lines, repeated):
+def test_a_command_that_was_imported_before_needs_again(run_import, tmp_path, keeps_comments, lines, repeated):
     run_import(CRONTAB, "--out", "first")
     first = project_in(tmp_path, "first")["project"]
     if keeps_comments:
         lines = (tmp_path / "first/after.cron").read_text() + lines
         shutil.rmtree(tmp_path / "first")
-    assert re.findall(r"job disable (\S+) -p (\S+)", run_import(lines).err) == [(job, first) for job in repeated]
+    result = run_import(lines)
+    if repeated:
+        assert (result.code, (tmp_path / "crontab").exists()) == (2, False)
+        result = run_import(lines, "--again")
+    assert result.code == 0
+    assert re.findall(r"job disable (\S+) -p (\S+)", result.err) == [(job, first) for job in repeated]
 
 
 def test_text_stays_text(run_import, tmp_path):
@@ -228,6 +239,24 @@ DB_PASSWORD=sesame4
         ("PGPASSWORD=sesame pg_dump shop", True),
         ("curl -u etl:sesame https://example.com", True),
         ("curl 'https://example.com/run?token=sesame'", True),
+        ("sqlplus -s etl/sesame@warehouse @load.sql", True),
+        ("expdp userid=etl/sesame schemas=shop", True),
+        ("/opt/mssql-tools/bin/sqlcmd -S db -U etl -P sesame", True),
+        ("redis-cli -a 'sesame' save", True),
+        ("lftp -u etl,sesame files.example.com", True),
+        ("smbclient //files/in -U etl%sesame", True),
+        ("mongodump -u etl -p sesame", True),
+        ("sshpass  -p sesame ssh files", True),
+        ("curl 'https://example.com/?a=1&b=2' -su etl:sesame", True),
+        ("openssl enc -aes256 -pass pass:sesame", True),
+        ("sshpass -f pw.txt ssh -p 2222 files", False),
+        ("sqlplus -s /@warehouse @sql/load.sql > logs/load.log", False),
+        ("sqlplus etl/$DB_PASSWORD@warehouse", False),
+        ('sqlcmd -U etl -P "$DB_PASSWORD"; cp -P a b', False),
+        ("redis-cli -p 6380 save && rsync -a data/ backup/", False),
+        ("lftp -u etl files.example.com -e 'mirror a,b'", False),
+        ("mysql shop < load.sql; cp -pr a b", False),
+        ("gpg --passphrase-file pw.txt -c dump", False),
         ('mysqldump -u etl -p"$DB_PASSWORD" shop', False),
         ('curl -H "Authorization: Bearer $TOKEN" https://example.com', False),
         ("mkdir -p out && ./keys.sh --key=/etc/key.pem", False),
@@ -235,18 +264,107 @@ DB_PASSWORD=sesame4
 )
 def test_passwords_in_commands_are_noticed(command, expected):
     assert has_password(command) is expected
+    escaped = command.replace("%", r"\%")
+    assert bool(converted(f"@daily {escaped}").staying) is expected
+    assert converted(f"@daily {escaped} # not a secret").staying == {}
+
+
+def test_a_very_long_comment_is_searched_for_passwords():
+    """A search that began again at each `curl` would take hours."""
+    comment = "# " + "curl x " * 140_000
+    assert (has_password(comment), has_password(f"{comment}-u etl:sesame")) == (False, True)
+
+
+def test_a_key_that_is_added_to_a_job_cannot_discard_the_shared_settings(run_import, tmp_path):
+    run_import("DB_PASSWORD=sesame\n" + CRONTAB)
+    folder = tmp_path / "crontab"
+    text = (folder / "prime.yaml").read_text()
+    for key in ("behavior: {overlap: skip}", "env: {A: b}", "metadata: {pull: never}", "secrets: [OTHER]"):
+        (folder / "prime.yaml").write_text(text.replace("  export:\n", f"  export:\n    {key}\n"))
+        assert prime("--host", UNUSED_URL, "job", "validate", folder=folder).code != 0
+    (folder / "prime.yaml").write_text(text.replace("{<<: *behavior}", "{<<: *behavior, overlap: skip}"))
+    behavior = find_job(load_folder(folder), "export")[1].behavior
+    assert (behavior.overlap, behavior.starts_disabled) == ("skip", True)
+
+
+@pytest.mark.parametrize(
+    ("command", "sendmail_code", "code", "mailed"),
+    [
+        ("echo refused >&2 | /bin/cat", 0, 0, "refused\n"),
+        ("echo $PATH; exit 3 # a comment", 0, 3, "/nowhere\n"),
+        ("exec /bin/false", 0, 1, None),
+        ("echo report", 1, 75, "report\n"),
+        ("-n echo fine", 0, 0, None),
+        ("-n echo broken; exit 4", 0, 4, "broken\n"),
+    ],
+)
+def test_any_output_is_mailed_and_logged_and_the_exit_code_stays(tmp_path, command, sendmail_code, code, mailed):
+    crontab = f"MAILTO=ops@example.com, dba\nHOME={tmp_path}\nPATH=/nowhere\n@daily {command}"
+    (job,) = converted(crontab, replace(CRONIE, has_sendmail=True)).jobs
+    (tmp_path / "in").mkdir()
+    stand_in = f"sendmail() {{ cat > {tmp_path}/mail; return {sendmail_code}; }}\n"  # never the host's own
+    (tmp_path / "in" / mail.ASSET).write_text(stand_in + mail.SCRIPT)
+    script = tmp_path / "script"
+    script.write_text("\n".join(job.script))
+    script.chmod(0o755)
+    environment = {**job.settings.env, "JOB_DIR": str(tmp_path), "PRIME_JOB": job.name}
+    done = subprocess.run([script], env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, (tmp_path / "mail").exists()) == (code, mailed is not None)
+    if mailed is not None:
+        message = email.message_from_string((tmp_path / "mail").read_text())
+        assert (message["To"], message.get_payload(), done.stdout) == ("ops@example.com, dba", mailed, mailed)
+
+
+def test_an_imported_job_mails_the_error_that_a_pipe_hides(run_import, tmp_path):
+    (tmp_path / "sendmail").touch(0o755)
+    run_import(f"MAILTO=ops@example.com\nPATH={tmp_path}:/usr/bin:/bin\n@daily ls missing | gzip > dump.gz\n")
+    file = tmp_path / "crontab/prime.yaml"
+    file.write_text(file.read_text().replace("&mail |\n", f"&mail |\n  sendmail() {{ cat > {tmp_path}/mail; }}\n"))
+    (name,) = project_in(tmp_path)["jobs"]
+    assert prime("job", "exec", name, folder=file.parent).code == 0
+    message = email.message_from_string((tmp_path / "mail").read_text())
+    assert (message["Subject"].endswith(name), "missing" in message.get_payload()) == (True, True)
+
+
+def test_a_line_whose_mail_cannot_be_kept_stays_unless_a_channel_replaces_it():
+    entries = read_crontab(b"PATH=/nowhere\nMAILTO=ops\n@daily ./a\nMAILTO=\n@daily ./b").entries
+    owner = Owner("deploy", "/home/deploy")
+    assert list(convert(entries, owner, DEBIAN).staying) == [3]
+    assert [job.mails_output for job in convert(entries, owner, DEBIAN, has_channel=True).jobs] == [False, False]
+    with_sendmail = replace(DEBIAN, has_sendmail=True)
+    assert [job.mails_output for job in convert(entries, owner, with_sendmail).jobs] == [True, False]
+    assert list(converted("MAILTO=$USER@example.com\n@daily ./a", with_sendmail).staying) == [2]
+
+
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("flock -n lock touch ran", 0),
+        ("cd . && nice -n 5 /usr/bin/flock -xn lock -c 'touch ran' > log 2>&1 # flock it", 0),
+        ("echo flock it; flock --nonblock lock touch ran", 0),
+        ("flock -w 0 lock touch ran", 0),
+        ("flock -n -E 9 lock touch ran", 9),
+        ("flock -n lock true && touch ran", 1),
+    ],
+)
+def test_a_held_lock_skips_the_work_and_fails_no_run_unless_reported(tmp_path, command, code):
+    line = with_quiet_skip(command)
+    with (tmp_path / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert subprocess.run(["sh", "-c", line], cwd=tmp_path, check=False).returncode == code
+    assert (fails_when_locked(line), (tmp_path / "ran").exists()) == (code == 1, False)
+    assert converted(f"@daily {command}").jobs[0].script[-1] == line
 
 
 @pytest.mark.parametrize(
     ("crontab", "subject"),
     [
-        ("@daily mysqldump -psesame shop", "password"),
+        ("@daily flock -n lock ./load.sh && ./send.sh", "flock"),
         ("@daily ./load.sh || true", "cannot see"),
         ("@daily ./dump.sh | psql", "pipefail"),
         ("@daily [ -f new.csv ] && ./load.sh", "if TEST"),
         ("@daily ./load.sh --name O'Brien", "cannot tell"),
         ("@daily case $REGION in eu) ./load.sh;; esac", "cannot tell"),
-        ("MAILTO=ops@example.com\n@daily ./load.sh", "MAILTO"),
         ("PATH=$PATH:/opt/bin\n@daily ./load.sh", "PATH"),
         ("TZ=Pacific/Chatham\n@daily ./load.sh", "TZ"),
         ("@daily ./load.sh\n" * 3, "slots"),
@@ -278,7 +396,7 @@ def test_a_warning_is_about_the_program_behind_a_wrapper(wrapper):
 @pytest.mark.parametrize("out", ["crontab/crontab", "projects/second"])
 def test_an_import_finds_an_earlier_one_that_is_not_next_to_it(run_import, out):
     run_import("@daily ./load.sh\n")
-    assert "prime job disable load " in run_import("@daily ./load.sh\n@daily ./new.sh\n", "--out", out).err
+    assert "prime job disable load " in run_import("@daily ./load.sh\n@daily ./new.sh\n", "--out", out, "--again").err
 
 
 def test_jobs_that_start_at_different_times_need_no_more_slots(run_import):
@@ -362,6 +480,7 @@ def test_a_request_that_ignores_http_errors_is_reported(command, is_hidden):
         *(f"@daily {command}" for command in ("date +%F", "echo '5%'", r"echo \\%", "./load.sh \\", "# nothing")),
         "SHELL=/bin/bash\n@daily ./dump.sh > >(gzip > dump.gz)",
         "@daily bash -c './dump.sh | tee >(gzip > dump.gz)'",
+        "@daily -n ./load.sh",
         "@daily ./load.sh --separator \\ ",
         *(f"@daily {command}" for command in ("sudo ./a", "cd x; A=1 /bin/su -c a", "nice -n 5 sudo a", "reboot")),
         *(f"@daily {command}" for command in ("./a &", "./a & ./b", "./a &> log", "bash -c './a &'", "nohup ./a")),
@@ -429,6 +548,47 @@ def test_only_cronie_schedules_in_cron_tz():
     zones = [converted(crontab, cron).jobs[0].settings.timezone for cron in (DEBIAN, CRONIE)]
     assert zones == ["Europe/Berlin", "Asia/Tokyo"]
     assert converted(crontab, CRONIE).jobs[0].settings.env["TZ"] == CRONIE.zone  # the command keeps the host's zone
+
+
+def test_cronie_skips_and_repeats_the_times_of_a_cron_tz():
+    (job,) = converted("CRON_TZ=Europe/Berlin\n30 2 * * * ./load.sh", CRONIE).jobs
+    year = datetime(2026, 1, 1, tzinfo=UTC), datetime(2027, 1, 1, tzinfo=UTC)
+    spring, autumn = job.schedule.clock_differences("Europe/Berlin", *year)
+    assert [(len(one.only_cron), len(one.only_prime)) for one in (spring, autumn)] == [(0, 1), (1, 0)]
+
+
+def host_with(root, files):
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    return find_cron(root)
+
+
+@pytest.mark.parametrize(
+    ("files", "zone"),
+    [
+        ({"etc/default/cron": "# TZ=UTC\nTZ='Asia/Tokyo'\n"}, "Asia/Tokyo"),
+        ({"etc/default/cron": "TZ=:/etc/localtime\n"}, "UTC"),
+        ({"etc/pam.d/crond": "", "etc/sysconfig/crond": "TZ=:Asia/Tokyo\n"}, "Asia/Tokyo"),
+        ({"etc/systemd/system/cron.service.d/a.conf": '[Service]\nEnvironment=A=1 "TZ=Asia/Tokyo"\n'}, "Asia/Tokyo"),
+        ({"etc/systemd/system/cron.service": "Environment=TZ=UTC\nEnvironmentFile=-/tz", "tz": "TZ=Japan"}, "Japan"),
+    ],
+)
+def test_the_daemons_own_time_zone_moves_the_schedule_but_not_the_command(tmp_path, files, zone):
+    (job,) = converted("@daily ./load.sh", host_with(tmp_path, files)).jobs
+    assert (job.settings.timezone, job.settings.env.get("TZ", zone)) == (zone, "UTC")
+
+
+def test_cronie_passes_on_its_locale_and_has_sbin_in_its_path(tmp_path):
+    cron = host_with(tmp_path, {"etc/pam.d/crond": "", "etc/locale.conf": 'LANG="de_DE.UTF-8"\nLC_TIME=C\nA=1\n'})
+    path = "/usr/bin:/bin:/usr/sbin:/sbin"
+    assert cron.variables == {"PATH": path, "SHELL": "/bin/sh", "LANG": "de_DE.UTF-8", "LC_TIME": "C"}
+
+
+@pytest.mark.parametrize("files", [{"usr/sbin/crond": ""}, {"etc/default/cron": "TZ=JST-9\n"}])
+def test_a_daemon_whose_behaviour_is_unknown_is_refused(tmp_path, files):
+    with pytest.raises(CannotImport):
+        host_with(tmp_path, files)
 
 
 def test_values_are_read_as_debians_cron_reads_them():

@@ -14,9 +14,9 @@ import click
 from agent.cli.common import RUN_FAILED, USAGE, count, fail
 from agent.cli.cron import host, report
 from agent.cli.cron.crontab import BYTES_MAX, Crontab, MovedLine, read_crontab
-from agent.cli.cron.earlier_imports import moved_lines, repeat_warnings
+from agent.cli.cron.earlier_imports import disable_command, moved_lines, repeated_lines
 from agent.cli.cron.errors import CannotImport, StaysInCron
-from agent.cli.cron.jobs import Conversion, convert
+from agent.cli.cron.jobs import Conversion, Job, convert
 from agent.cli.cron.names import slug, unused
 from agent.cli.cron.project_file import Project, project_text
 from agent.cli.cron.secrets import secrets_file
@@ -24,7 +24,7 @@ from agent.cli.cron.validation import validated
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.jobspec.project_files import PRIME_FILE
-from agent.util.text import printable
+from agent.util.text import listed, printable
 
 _SYSTEM_CRONTABS: Final = ("/etc/crontab", "/etc/cron.d/")
 
@@ -40,8 +40,9 @@ def cron() -> None:
 @click.option("--notify", "channels", multiple=True, metavar="CHANNEL", help="Where to send alerts; can be repeated.")
 @click.option("--user", metavar="NAME", help="User whose crontab it is. Default: you.")
 @click.option("--home", metavar="DIR", help="That user's home folder. Default: from the user database.")
+@click.option("--again", is_flag=True, help="Import commands that an earlier import already has.")
 def import_crontab(
-    file: IO[bytes] | None, out: str, channels: tuple[str, ...], user: str | None, home: str | None
+    file: IO[bytes] | None, out: str, channels: tuple[str, ...], user: str | None, home: str | None, *, again: bool
 ) -> None:
     """Convert a crontab to a project, and print the commands that switch to it. Default: `crontab -l`.
 
@@ -49,12 +50,13 @@ def import_crontab(
     changed, and no agent is needed. If no line can become a job, nothing is written, and the exit code is 1.
     """
     try:
-        _import(file, Path(out), tuple(dict.fromkeys(channels)), host.find_owner(user or host.caller(), home))
+        owner = host.find_owner(user or host.caller(), home)
+        _import(file, Path(out), tuple(dict.fromkeys(channels)), owner, again=again)
     except CannotImport as error:
         fail(printable(str(error)), USAGE, hint=error.hint)
 
 
-def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], owner: host.Owner) -> None:
+def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], owner: host.Owner, *, again: bool) -> None:
     source = "the crontab" if file is None else str(getattr(file, "name", "<stdin>"))
     data = host.installed_crontab(owner.name) if file is None else file.read(BYTES_MAX + 1)
     try:
@@ -68,7 +70,7 @@ def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], own
         reason = StaysInCron("a system crontab names a user on each line", "move the line to that user's own crontab")
         conversion = Conversion(staying={entry.number: reason for entry in crontab.entries})
     else:
-        conversion = convert(crontab.entries, owner, daemon)
+        conversion = convert(crontab.entries, owner, daemon, has_channel=bool(channels))
     # Each import gets its own project, because the switch and its undo act on every job in the project.
     name = unused(slug(f"cron-{agent.host}-{owner.name}-{conversion.fingerprint}"), crontab.earlier_projects)
     project = Project(name, agent.host, owner.name, channels)
@@ -76,12 +78,18 @@ def _import(file: IO[bytes] | None, folder: Path, channels: tuple[str, ...], own
     if not conversion.jobs:
         _show_lines(conversion)
         fail(f"nothing was written, because {source} has no line that can become a job", RUN_FAILED)
+    repeated = repeated_lines(conversion.jobs, name, moved_lines(crontab, folder, Path(owner.home)))
+    if repeated and not again:
+        jobs = listed(dict.fromkeys(f"{line.project}/{line.job}" for _job, line in repeated))
+        hint = "remove those lines from the crontab, or pass --again, which prints how to disable the earlier jobs"
+        raise CannotImport(f"an earlier import has the same commands, so they could run twice: {jobs}", hint)
 
     _write_folder(folder, _files(data, crontab, conversion, project))
     _show_lines(conversion)
     _show_warnings(crontab, conversion, project, daemon, agent)
-    _show_repeats(conversion, project, moved_lines(crontab, folder, Path(owner.home)))
+    _show_repeats(repeated)
     click.echo(f"\nWrote {count(len(conversion.jobs), 'job')} to {folder / PRIME_FILE}.")
+    click.echo("Check it for passwords before you apply or commit it, because the import finds only the usual ones.")
     _show_next_steps(conversion, project, agent, folder.absolute())
 
 
@@ -140,10 +148,12 @@ def _show_warnings(
         formatting.note(f"note: {note}")
 
 
-def _show_repeats(conversion: Conversion, project: Project, moved: list[MovedLine]) -> None:
-    for job in conversion.jobs:
-        for warning in repeat_warnings(job, project.name, moved):
-            formatting.note(f"warning: {job.name}: {warning}")
+def _show_repeats(repeated: list[tuple[Job, MovedLine]]) -> None:
+    for job, line in repeated:
+        formatting.note(
+            f"warning: {job.name}: an earlier import has the same command, so it can run twice; "
+            f"if you switched to that import, run `{disable_command(line)}` when you switch to this one"
+        )
 
 
 def _show_next_steps(conversion: Conversion, project: Project, agent: host.LocalAgent, folder: Path) -> None:
@@ -154,6 +164,8 @@ def _show_next_steps(conversion: Conversion, project: Project, agent: host.Local
         )
         return
     _show_command("Store the secrets:", report.secret_commands(conversion, project, folder))
+    if any(channel.startswith("mail://") for channel in project.channels):
+        click.echo(f"\n{report.MAIL_FORMAT}")
     _show_command("Review the jobs, then switch. This takes up to a minute:", report.switch_commands(project, folder))
     _show_command("To undo the switch:", report.undo_commands(project, folder))
 

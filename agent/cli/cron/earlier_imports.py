@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 
 from agent.cli.cron.crontab import Crontab, MovedLine, read_crontab
@@ -50,18 +50,20 @@ def _outside_imports(folder: Path) -> Path:
     return folder
 
 
-def repeat_warnings(job: Job, project: str, moved: Iterable[MovedLine]) -> Iterator[str]:
-    """Yield a warning for each job in another project that has the same command, on any schedule."""
-    command = _command(job.entry.text)
+def repeated_lines(jobs: Iterable[Job], project: str, moved: Iterable[MovedLine]) -> list[tuple[Job, MovedLine]]:
+    """Return the jobs whose command a job in another project has too, on any schedule, each with that job's line."""
+    earlier = defaultdict(list)
     for line in moved:
-        if line.project != project and _command(line.text) == command:
-            yield printable(
-                "an earlier import has the same command, so it can run twice; if you switched to that import, "
-                f"run `prime job disable {line.job} -p {line.project} --reason reimported` when you switch to this one"
-            )
+        if line.project != project:
+            earlier[_command(line.text)].append(line)
+    return [(job, line) for job in jobs for line in earlier[_command(job.entry.text)]]
 
 
-@cache  # every job is compared with every line
+def disable_command(line: MovedLine) -> str:
+    """Return the command that stops the job of an earlier import."""
+    return printable(f"prime job disable {line.job} -p {line.project} --reason reimported")
+
+
 def _command(text: str) -> str:
     try:
         return split_entry(text)[1].strip()

@@ -7,17 +7,20 @@ import posixpath
 import re
 import shlex
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agent.cli.cron.crontab import Entry
 from agent.cli.cron.errors import StaysInCron
 from agent.cli.cron.host import Cron, Owner
+from agent.cli.cron.locks import with_quiet_skip
+from agent.cli.cron.mail import mail_line
 from agent.cli.cron.names import job_name, unused
 from agent.cli.cron.schedules import CronSchedule, split_entry
-from agent.cli.cron.secrets import is_secret, quoted_secret
+from agent.cli.cron.secrets import has_password, is_secret, quoted_secret
 from agent.cli.cron.shell_commands import check_command, unescaped
 from agent.jobspec.timing.cron import load_location
+from agent.project.passwords import EXEMPTION
 
 PRIME_VARIABLE: Final = re.compile(
     r"JOB_(?:DIR|LABELS|DESTINATION)|SCRIPT|DSTART|DEND|EXECUTION_TIME|SCHEDULE(?:D_AT|_TIME|_DATE)"
@@ -39,7 +42,12 @@ class Settings:
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """An imported entry. command: as cron passed it to the shell. script: the lines that the job runs."""
+    """An imported entry.
+
+    Attributes:
+        command: the last of the lines in `script`, which is what cron passed to the shell.
+        mails_output: it needs the asset in `mail.py`.
+    """
 
     name: str
     entry: Entry
@@ -47,6 +55,7 @@ class Job:
     command: str
     script: tuple[str, ...]
     settings: Settings
+    mails_output: bool
     allow: tuple[str, ...] = ()
 
     @property
@@ -70,23 +79,24 @@ class Conversion:
         return hashlib.sha256(repr(content).encode()).hexdigest()[:4]
 
 
-def convert(entries: Iterable[Entry], owner: Owner, cron: Cron) -> Conversion:
-    """Convert the entries of a user's crontab."""
+def convert(entries: Iterable[Entry], owner: Owner, cron: Cron, *, has_channel: bool = False) -> Conversion:
+    """Convert the entries of a user's crontab. has_channel: the jobs will send alerts."""
     conversion = Conversion()
     for entry in entries:
         try:
-            conversion.jobs.append(_job(entry, owner, cron, conversion))
+            conversion.jobs.append(_job(entry, owner, cron, conversion, has_channel=has_channel))
         except StaysInCron as reason:
             conversion.staying[entry.number] = reason
     return conversion
 
 
-def _job(entry: Entry, owner: Owner, cron: Cron, conversion: Conversion) -> Job:
+def _job(entry: Entry, owner: Owner, cron: Cron, conversion: Conversion, *, has_channel: bool) -> Job:
     if entry.unreadable_variable:
         hint = 'write NAME=value or NAME="value", without `export` or a comment'
         raise StaysInCron(f"cannot read the variable on line {entry.unreadable_variable}", hint)
     _check_characters("it", entry.text)
     schedule, rest = split_entry(entry.text)
+    rest, only_failures = _without_option(rest, cron)
     _check_user(rest, owner, cron)
     if cron.is_cronie and "\\\\" in rest:
         raise StaysInCron("cron daemons differ in how they read two backslashes", "move the command to a script")
@@ -94,16 +104,40 @@ def _job(entry: Entry, owner: Owner, cron: Cron, conversion: Conversion) -> Job:
     variables = _variables(entry, owner, cron)
     _check_variables(variables)
     check_command(command, posixpath.basename(variables["SHELL"]))
+    _check_password(command)
+    mail = mail_line(variables, cron, only_failures=only_failures, has_channel=has_channel)
     timezone = _timezone(entry, cron)
 
-    if timezone != cron.zone:  # CRON_TZ moves only the run times, but a job's `timezone` also sets TZ
+    if cron.is_cronie and "CRON_TZ" in entry.variables:  # cronie then neither makes up for a time nor omits a repeat
+        schedule = replace(schedule, follows_clock=True)
+    if timezone != cron.zone:  # cron's zone moves only the run times, but a job's `timezone` also sets TZ
         variables = {"TZ": cron.zone, **variables}
     env, secrets, exports = _place_variables(variables, conversion.secrets)
-    script = [f"#!{variables['SHELL']}", f"cd {shlex.quote(variables.get('HOME', owner.home))} || exit", *exports]
+    script = [f"#!{variables['SHELL']}", *filter(None, [mail])]
+    script += [f"cd {shlex.quote(variables.get('HOME', owner.home))} || exit", *exports]
     read = dict.fromkeys(re.findall(r"\$\{?(\w+)", command))
     script += [f"unset {name}" for name in read if PRIME_VARIABLE.fullmatch(name) and name not in variables]
     name = unused(job_name(command), {job.name for job in conversion.jobs})
-    return Job(name, entry, schedule, command, (*script, command), Settings(timezone, env, secrets))
+    command = with_quiet_skip(command)
+    return Job(name, entry, schedule, command, (*script, command), Settings(timezone, env, secrets), bool(mail))
+
+
+def _without_option(rest: str, cron: Cron) -> tuple[str, bool]:
+    """Return a line's command, and whether it follows cronie's `-n`, which mails only the output of failures."""
+    option = re.match(r"-n[ \t]+(?=\S)", rest) if cron.is_cronie else None
+    command = rest[option.end() :] if option else rest
+    if command.startswith("-"):
+        raise StaysInCron("its command starts with an option that this host's cron does not know", "remove the option")
+    return command, option is not None
+
+
+def _check_password(command: str) -> None:
+    if has_password(command) and EXEMPTION not in command.lower():
+        hint = (
+            "move it to a crontab variable such as DB_PASSWORD, which becomes a secret; "
+            f"if it is harmless, end the line with `# {EXEMPTION}`"
+        )
+        raise StaysInCron("it seems to contain a password, which every viewer of a job could read", hint)
 
 
 def _check_characters(subject: str, text: str) -> None:
@@ -154,7 +188,7 @@ def _check_variables(variables: Mapping[str, str]) -> None:
 
 def _timezone(entry: Entry, cron: Cron) -> str:
     if not cron.is_cronie or "CRON_TZ" not in entry.variables:
-        return cron.zone
+        return cron.own_zone or cron.zone
     try:
         return load_location(entry.variables["CRON_TZ"]).key
     except ValueError:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
+from agent.cli.cron import mail
 from agent.cli.cron.jobs import Job, Settings
 from agent.cli.cron.secrets import has_password
 from agent.util.text import printable
@@ -35,16 +36,16 @@ class Project:
 
 def project_text(project: Project, jobs: Sequence[Job]) -> str:
     """Return the project file for at least one job."""
-    first = jobs[0].settings
+    first = _shared(jobs[0])
     lines = [
         f"# The crontab of {project.user} on {printable(project.host)}. See `prime help from-cron`.",
         f"project: {project.name}",
         "",
         "x-cron: &cron",
-        *_settings(first, None),
+        *_settings(first, "cron"),
         "  files: []  # never upload this folder, which can contain passwords",
         "  metadata:",
-        "    scheduler:",
+        "    scheduler: &scheduler",
         f"      constraints: {{host: {_scalar(project.host)}, user: {_scalar(project.user)}}}",
         *([f"  notify: {_list(project.channels)}"] if project.channels else []),
         _BEHAVIOR,
@@ -52,34 +53,33 @@ def project_text(project: Project, jobs: Sequence[Job]) -> str:
     ]
     distinct = [first]
     for job in jobs:
-        if job.settings not in distinct:
-            distinct.append(job.settings)
+        if _shared(job) not in distinct:
+            distinct.append(_shared(job))
             anchor = _anchor(distinct, job)
-            lines += [f"x-{anchor}: &{anchor}", "  <<: *cron", *_settings(job.settings, first), ""]
+            lines += [f"x-{anchor}: &{anchor}", "  <<: *cron", *_settings(job.settings, anchor), ""]
+    if any(job.mails_output for job in jobs):
+        lines += ["x-mail: &mail |", *(f"  {line}" for line in mail.SCRIPT.splitlines()), ""]
+    lines.append("# `<<` replaces whole keys, so add settings inside a job's `env`, `behavior` and `metadata`.")
     lines.append("jobs:")
     for job in jobs:
         lines += [*_job(job, _anchor(distinct, job)), ""]
     return "\n".join(lines)
 
 
+def _shared(job: Job) -> Settings:
+    """Return the settings that a job takes from an anchor."""
+    return replace(job.settings, secrets=())
+
+
 def _anchor(distinct: list[Settings], job: Job) -> str:
-    position = distinct.index(job.settings)
+    position = distinct.index(_shared(job))
     return f"cron-{position + 1}" if position else "cron"
 
 
-def _settings(settings: Settings, inherited: Settings | None) -> Iterator[str]:
-    """Yield the keys that differ from the inherited ones."""
-    if inherited is None or settings.timezone != inherited.timezone:
-        yield f"  timezone: {_scalar(settings.timezone)}"
-    if inherited is None or settings.env != inherited.env:
-        yield from _env(settings.env)
-    if settings.secrets != (inherited.secrets if inherited else ()):
-        yield f"  secrets: {_list(settings.secrets)}"
-
-
-def _env(env: Mapping[str, str]) -> Iterator[str]:
-    yield "  env:"
-    for name, value in env.items():
+def _settings(settings: Settings, anchor: str) -> Iterator[str]:
+    yield f"  timezone: {_scalar(settings.timezone)}"
+    yield f"  env: &{anchor}-env"
+    for name, value in settings.env.items():
         yield f"    {_scalar(name)}: {_scalar(_literal(value))}"
 
 
@@ -90,8 +90,16 @@ def _job(job: Job, anchor: str) -> Iterator[str]:
     yield f"  {_scalar(job.name)}:"
     yield f"    <<: *{anchor}"
     yield f"    cron: {_scalar(job.schedule.expression)}"
-    if job.start_within_minutes != _USUAL_START_WITHIN_MINUTES:
-        yield f"    behavior: {{<<: *behavior, start_within: {job.start_within_minutes}m}}"
+    # Each job has these keys itself. Otherwise, adding one would silently discard the shared values.
+    yield f"    env: {{<<: *{anchor}-env}}"
+    if job.settings.secrets:
+        yield f"    secrets: {_list(job.settings.secrets)}"
+    is_usual = job.start_within_minutes == _USUAL_START_WITHIN_MINUTES
+    start_within = "" if is_usual else f", start_within: {job.start_within_minutes}m"
+    yield f"    behavior: {{<<: *behavior{start_within}}}"
+    yield "    metadata: {scheduler: {<<: *scheduler}}"
+    if job.mails_output:
+        yield f"    assets: {{{mail.ASSET}: *mail}}"
     if job.allow:
         yield f"    allow: {_list(job.allow)}"
     yield "    run: |"

@@ -13,8 +13,9 @@ from typing import Final
 from agent.cli.cron.hidden_failures import fails_when_skipped, hidden_failures
 from agent.cli.cron.host import Cron, LocalAgent, crontab_program
 from agent.cli.cron.jobs import Conversion, Job, looks_expandable
+from agent.cli.cron.locks import fails_when_locked
 from agent.cli.cron.project_file import Project
-from agent.cli.cron.secrets import has_password, is_secret
+from agent.cli.cron.secrets import is_secret
 from agent.jobspec.shell.parser import parse
 from agent.jobspec.timing.cron import load_location
 from agent.util.text import listed
@@ -22,22 +23,25 @@ from agent.util.text import listed
 BEFORE: Final = "before.cron"
 AFTER: Final = "after.cron"
 SECRETS: Final = "secrets.env"
+MAIL_FORMAT: Final = """\
+NOTIFY_MAIL is your mail server, as in smtp://USER:PASSWORD@HOST:587?from=ADDRESS.
+For a local relay without TLS, enter smtp://localhost:25?from=ADDRESS&tls=no."""
 _YEAR: Final = timedelta(days=366)
 _AT_SECOND_10: Final = "sleep $(( (70 - $(date +%-S)) % 60 ))"  # both schedulers start their commands at second 0
 
 
 def job_warnings(job: Job, now: datetime) -> Iterator[str]:
     """Yield what to know about one job before the switch."""
-    if has_password(job.command):
-        yield (
-            "the command seems to contain a password, which every viewer of the job can read; "
-            "move it to a variable such as DB_PASSWORD in the crontab, and import again"
-        )
     yield from hidden_failures(job.command)
     if fails_when_skipped(job.command):
         yield (
             "the run fails whenever the test before `&&` is false; "
             "if that is not an error, write `if TEST; then COMMAND; fi` in prime.yaml"
+        )
+    if fails_when_locked(job.command):
+        yield (
+            "flock exits with 1 while the lock is held, which can fail the run; "
+            "if that is not an error, move the rest of the line under the lock with `flock -E 0 -n FILE -c '...'`"
         )
     zone = job.settings.timezone
     for change, only_cron, only_prime in job.schedule.clock_differences(zone, now, now + _YEAR):
@@ -56,12 +60,9 @@ def general_warnings(jobs: Sequence[Job], project: Project, cron: Cron, agent: L
     """Yield what to know about all jobs before the switch."""
     variables = dict.fromkeys(variable for job in jobs for variable in job.entry.variables.items())
     if not project.channels:
-        yield (
-            "nothing will alert you when a job fails, because prime ignores MAILTO and does not mail output; "
-            "import with --notify CHANNEL, or add `notify` to prime.yaml"
-        )
-    elif any(name == "MAILTO" and value for name, value in variables):
-        yield "prime ignores MAILTO: it alerts when a command fails, and keeps the output in its logs"
+        yield "prime will not alert you when a job fails; import with --notify CHANNEL, or add `notify` to prime.yaml"
+    if any(job.entry.variables.get("MAILTO") and not job.mails_output for job in jobs):
+        yield "this host has no sendmail, so MAILTO gets no mail; prime alerts on failures, and logs the output"
     starts = Counter(time for job in jobs for time in product(job.schedule.hours, job.schedule.minutes))
     (hour, minute), together = starts.most_common(1)[0]
     if together > agent.slots:

@@ -131,7 +131,7 @@ def test_repeated_imports_give_each_line_to_one_scheduler(tmp_path):
         crontab = [line for line in crontab if draw.random() < 0.7]
         crontab += [entry(draw, number), f"@daily ./five.sh {draw.choice('ab')}"]
         (tmp_path / "saved").write_text("\n".join(crontab))
-        options = ("--user", "deploy", "--home", tmp_path, "--out", str(number))
+        options = ("--user", "deploy", "--home", tmp_path, "--out", str(number), "--again")
         assert prime("cron", "import", "saved", *options, folder=tmp_path).code == 0
 
         where = f"SEED={SEED}: {crontab}"
@@ -170,7 +170,7 @@ class Schedulers:
 
     def import_and_switch(self, out):
         (self.home / "saved").write_text("\n".join(self.crontab))
-        options = ("--user", "deploy", "--home", self.home, "--out", out)
+        options = ("--user", "deploy", "--home", self.home, "--out", out, "--again")
         result = prime("cron", "import", self.home / "saved", *options, folder=self.terminal)
         assert result.code == 0, result.err
         self.terminal = self.terminal / out
