@@ -36,6 +36,8 @@ def names_set(job: JobSpec) -> set[str]:
 
 def is_constant(job: JobSpec, name: str, given: object) -> bool:
     """Return whether a request gives a param the value that an entry gives it."""
+    if name not in names_set(job):
+        return False
     values, wrong = params.values({name: job.params[name]}, {name: given})
     of_entries = (own_values(job, entry) for entry in job.schedule.entries or ())
     return not wrong and name in values and any((name, values[name]) in own.items() for own in of_entries)

@@ -76,6 +76,10 @@ FAULTY = {
         {"load": RUN | {"trigger": {"success": ["total"]}}, "total": RUN | {"trigger": {"success": ["load"]}}},
     ),
     "coinciding entries": Case("due at once", {"load": SCHOOLS | {"cron": ["@hourly", NORTH]}}),
+    "an entry's value": Case(
+        "changed_value",
+        {"load": SCHOOLS | {"run": "load {{ .params.school }}", "cron": [NORTH | {"params": {"school": "St Mary"}}]}},
+    ),
     "a wait for entries": Case(
         "its own params", {"load": SCHOOLS | {"cron": [NORTH]}, "total": NO_WINDOW | {"after": "load"}}
     ),

@@ -6,11 +6,12 @@ import json
 
 import pytest
 
+from agent.leader.schedules.scheduler import Tick, Unrunnable
 from tests.days.project import APPLIED, Project, hours, text_of
 from tests.days.warehouse.api import Refused
 from tests.days.warehouse.specs import PROJECT
 from tests.days.warehouse.tasks import Attempt
-from tests.days.warehouse.timetables import MINUTE
+from tests.days.warehouse.timetables import MINUTE, ms_of
 
 pytestmark = pytest.mark.system
 
@@ -156,6 +157,15 @@ async def test_a_missed_time_is_a_problem_whose_advice_has_the_entrys_params(sch
     problem = await schools.problem()
     assert (problem["command"], problem["repairable"]) == ("", False)
     assert "--param school='St Mary'`" in problem["advice"][0]
+
+
+@story
+async def test_a_tick_without_an_entry_gets_no_run_with_default_params(schools):
+    await schools.deploy()
+    spec = schools.cluster.table.rows.jobs[PROJECT]["load"].spec
+    tick = Tick(PROJECT, "load", ms_of(text_of(NOON + 1.5)), spec)
+    (refusal,) = await schools.api.service.scheduled_runs.make([tick])
+    assert (type(refusal), refusal.code) == (Unrunnable, "invalid")
 
 
 @story

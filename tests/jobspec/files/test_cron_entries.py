@@ -76,6 +76,7 @@ def test_a_value_gets_its_params_type_and_survives_a_dump(param: dict, written: 
     assert parse_job(dump_job(job), "job.yaml").job == job
     assert cron_entries.is_constant(job, "one", written if isinstance(written, str | list) else json.dumps(written))
     assert not cron_entries.is_constant(job, "one", "other")
+    assert not cron_entries.is_constant(job, "two", written)
 
 
 def test_params_are_shown_as_words_for_a_shell() -> None:
