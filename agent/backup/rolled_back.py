@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agent.runtable.rows.model import TableImage
+from agent.runtable.ticks.held_watchers import is_held
 
 
 class RolledBack(NamedTuple):
@@ -20,7 +21,7 @@ def rolled_back(rows: TableImage) -> list[RolledBack]:
     pools = [f"{name}/{pool}" for name, project in rows.projects.items() for pool in project.sizes]
     disabled = {path for path, schedule in rows.schedules.items() if schedule.off and _is_applied(rows, path)}
     for path, triggered in rows.triggered.items():
-        if triggered.off:
+        if triggered.off and not is_held(triggered.off):
             project, _, job = path.partition("/")
             disabled.add(f"{project}/{triggered.starts.target or job}")  # users know a watcher by the job it starts
     with_state = [path for path in rows.states if _is_applied(rows, path)]

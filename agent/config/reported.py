@@ -10,8 +10,8 @@ VALUES: Final = frozenset({
     "advertise", "backup-every", "backup-history", "backup-keep", "bind", "bootstrap-expect", "drain-time",
     "election-time", "ephemeral", "executors", "history-keep", "history-max", "http", "http-connections", "http-rate",
     "join", "keep-ended", "kubernetes-namespace", "kubernetes-task-address", "lease-ttl", "log-format", "log-keep",
-    "log-level", "log-limit", "log-max", "memory-guard", "metrics-open", "pull", "python-cache-max", "slots",
-    "snapshot-every", "task-memory", "task-nice", "tests", "values-keep", "values-max", "warm-starts",
+    "log-level", "log-limit", "log-max", "memory-guard", "metrics-open", "new-cluster", "pull", "python-cache-max",
+    "slots", "snapshot-every", "task-memory", "task-nice", "tests", "values-keep", "values-max", "warm-starts",
 })  # fmt: skip
 URLS: Final = frozenset({"backup-to", "database", "log-archive", "proxy", "public-url"})
 SET_OR_NOT: Final = frozenset({

@@ -152,6 +152,11 @@ class AgentConfig:
     bootstrap_expect: int = _setting(
         0, kinds.NUMBER, "Number of --join agents that create a new cluster. 0: only join an existing one."
     )
+    new_cluster: bool = _setting(
+        True,
+        kinds.YES,
+        "Without --join, create a cluster if the data directory is empty. If false, refuse to start instead.",
+    )
     ephemeral: bool = _setting(
         False,
         kinds.YES,

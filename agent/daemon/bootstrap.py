@@ -19,8 +19,10 @@ from agent.cluster.bootstrap.messages import Founder
 from agent.cluster.bootstrap.promises import PromiseFile
 from agent.cluster.network import Link, open_link
 from agent.config.settings import AgentConfig
+from agent.errors import ConfigError
 from agent.security import keyring
 from agent.store import data_dir as intact
+from agent.store.identity import FILE as IDENTITY
 from agent.store.identity import Identity, load_identity
 
 
@@ -41,6 +43,7 @@ async def enter(config: AgentConfig, stack: AsyncExitStack) -> BootstrapResult:
     """Listen, and wait until this agent belongs to a cluster. `stack` closes everything that was opened."""
     data = config.data_dir
     ephemeral_dir.check(data, ephemeral=config.ephemeral)
+    _refuse_to_found(config)
     epoch = stack.enter_context(ephemeral_dir.renewed(data)) if config.ephemeral else 0
     intact.prepare(data, secret_key(config), run_as=config.run_as)
     identity = load_identity(data)
@@ -76,6 +79,20 @@ async def enter(config: AgentConfig, stack: AsyncExitStack) -> BootstrapResult:
     await asyncio.to_thread(_keep_secret_key, config, link, joined)
     known_members = {member.node: member.address for member in joined.members}
     return BootstrapResult(config, identity, listener, link, runner, joined.founders, known_members)
+
+
+def _refuse_to_found(config: AgentConfig) -> None:
+    """Raise ConfigError if the agent would found a cluster that it must not. The directory stays fit for a restore."""
+    data = config.data_dir
+    if config.join or config.new_cluster:
+        return
+    intact.check(data, secret_key(config))
+    if not (data / IDENTITY).exists() or not load_identity(data).cluster:
+        raise ConfigError(
+            f"{data} contains no cluster, and `new-cluster` is false. If its disk is not mounted, mount it. If the "
+            "data is lost, set `join` to the addresses of the cluster's other hosts, or restore a snapshot "
+            f"(docs/backup.md). To start a new cluster, run `prime cluster init --data-dir {data}`"
+        )
 
 
 def secret_key(config: AgentConfig) -> Path:

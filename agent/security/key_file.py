@@ -27,13 +27,13 @@ class KeyFileMissing(KeyFileError):
     """There is no such file."""
 
 
-def read(path: Path, renew: str, missing: str) -> tuple[str, os.stat_result]:
+def read(path: Path, renew: str, missing: str, *, any_owner: bool = False) -> tuple[str, os.stat_result]:
     """Return the text of a key file and its status. Raises KeyFileError.
 
     renew: what to do if others have had access. missing: what to do if there is no file.
     """
     try:
-        return read_private(path, _BYTES_MAX, "the keys", renew)
+        return read_private(path, _BYTES_MAX, "the keys", renew, any_owner=any_owner)
     except FileNotFoundError as error:
         raise KeyFileMissing(f"key file {path} does not exist{missing}") from error
     except OSError as error:

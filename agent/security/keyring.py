@@ -80,6 +80,11 @@ class Keyring:
                 raise
             create_key_file(path, HEADER + new_key().hex())
             text = key_file_text(path)
+        return cls.parse(text, path)
+
+    @classmethod
+    def parse(cls, text: str, path: Path) -> Keyring:
+        """Return the keys in the text of a key file. Raises KeyFileError."""
         keys: list[bytes] = []
         following = 0
         for _place, key, is_next in keys_in(text, str(path)):
@@ -186,10 +191,10 @@ def _key_id(key: bytes) -> bytes:
     return bytes.fromhex(fingerprint(key))[:_KEY_ID_BYTES]
 
 
-def key_file_text(path: Path) -> str:
-    """Return the text of the key file. Raises KeyFileError."""
+def key_file_text(path: Path, *, any_owner: bool = False) -> str:
+    """Return the text of the key file. any_owner: as in `read_private`. Raises KeyFileError."""
     missing = ". Restore it from a copy; without it the stored secrets cannot be read"
-    return read(path, "add a new key", missing)[0]
+    return read(path, "add a new key", missing, any_owner=any_owner)[0]
 
 
 def derived_key(cluster_key: bytes, cluster: str) -> str:

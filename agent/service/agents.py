@@ -12,7 +12,6 @@ from agent.cluster.former_agents import why_not_stopped
 from agent.config.election_time import shortest_lease_s
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.model import Limits
@@ -105,12 +104,10 @@ class Agents:
         return Accepted(applied.index)
 
     async def resume(self, caller: Caller, *, assume_stopped: bool) -> Accepted:
-        """End the pause of a restored cluster. Raises Refusal: "not_paused", "saved_cluster_runs"."""
+        """Resume a restored cluster, or only its watchers. Raises Refusal: "not_paused", "saved_cluster_runs"."""
         context = self._context
         rows = self._context.replica.table.rows
-        if rows.pause is None:
-            raise Refusal("not_paused", REFUSALS["not_paused"], 409)
-        if not assume_stopped:
+        if rows.pause is not None and not assume_stopped:
             why = await asyncio.to_thread(why_not_stopped, rows.pause.saved, list(rows.agents.values()))
             if why is not None:
                 raise Refusal("saved_cluster_runs", f"the original cluster may still be running: {why}", 409)

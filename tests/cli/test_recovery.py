@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -126,3 +127,11 @@ def test_the_groups_list_them() -> None:
     assert all(f"  {name} " in told for name in ("init", "recover", "snapshot"))
     told = prime("cluster", "snapshot", "--help").out
     assert all(f"  {name} " in told for name in ("inspect", "restore", "save"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can read another user's private file")
+def test_root_restores_with_a_key_that_another_user_has_copied(file: Path) -> None:
+    key, target = key_beside(file), file.with_name("new")
+    os.chown(key, 12345, 12345)
+    assert prime(*RESTORE, file, "--data-dir", target, "--secret-key", key, "--assume-stopped").code == 0
+    assert Keyring.open(target / "secret.key", create=False).ids == Keyring.parse(key.read_text(), key).ids

@@ -13,7 +13,7 @@ from agent.daemon.main import serve
 
 
 @asynccontextmanager
-async def running(data_dir: Path, archive: str = "", **settings: float) -> AsyncIterator[Components]:
+async def running(data_dir: Path, archive: str = "", **settings: object) -> AsyncIterator[Components]:
     config = AgentConfig(
         data_dir=data_dir, http="127.0.0.1:0", bind="127.0.0.1:0", executors=("mock",), log_archive=archive, **settings
     )

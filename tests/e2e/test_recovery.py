@@ -197,7 +197,7 @@ def test_a_saved_cluster_goes_on_elsewhere(
     run_id = old.submit("gated", "gated")
     evidence.wait(run_id, 1)
     file = tmp_path / "saved"
-    told = done("--host", old.url, "cluster", "snapshot", "save", file, "--history").out
+    told = done("--host", old.url, "cluster", "snapshot", "save", file).out
     assert file.stat().st_mode & 0o777 == 0o600
     found = done("cluster", "snapshot", "inspect", file, "-o", "json").json()
     assert (found["sound"], found["jobs"], found["finished_runs"], found["unfinished_runs"]) == (

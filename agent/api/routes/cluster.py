@@ -229,7 +229,7 @@ async def _transfer(request: web.Request, sent: c.TransferBody) -> s.AppliedView
 
 @ROUTES.admin("POST", "/api/v1/cluster/resume", "resumeCluster", body_optional=True, refusals=(409,))
 async def _resume(request: web.Request, sent: c.ResumeClusterBody) -> s.AppliedView:
-    """Resume a cluster restored with `--paused`."""
+    """Resume the watchers of a restored cluster, or all of it after `--paused`."""
     agents = context_of(request).service.agents
     return views.applied(await agents.resume(caller(request), assume_stopped=sent.assume_stopped))
 
@@ -298,9 +298,9 @@ async def _audit(request: web.Request, _parameters: s.ReadQuery) -> c.ChangesAns
 
 
 class SnapshotQuery(s.Request, frozen=True):
-    """What the snapshot contains. With `history` it has the finished runs and their blobs too."""
+    """What the snapshot contains. With `history=false` it omits the finished runs and their blobs."""
 
-    history: bool = False
+    history: bool = True
 
 
 @ROUTES.admin("GET", "/api/v1/cluster/snapshot", "clusterSnapshot", media=SNAPSHOT_TYPE)

@@ -63,10 +63,10 @@ def snapshot() -> None:
 
 @snapshot.command()
 @PLACE
-@click.option("--history", is_flag=True, help="Include finished runs and their files.")
+@click.option("--history/--no-history", default=True, help="Include finished runs and their files (the default).")
 @online
 def save(client: api.Client, file: str, history: bool) -> None:  # noqa: FBT001  click gives flags so
-    """Save the cluster's run table, jobs, encrypted secrets and unfinished runs. Works through any agent.
+    """Save the cluster's run table, jobs, encrypted secrets and runs. Works through any agent.
 
     FILE can be a URL with an extension, such as s3://bucket/before.snapshot. A folder or any other URL is treated as a
     backup store, like backup-to. prime never deletes snapshots saved this way.
@@ -173,10 +173,12 @@ def restore(file: str, data_dir: Path, secret_key: Path, *, newest: bool, paused
 @ASSUME_STOPPED
 @online
 def resume(client: api.Client, assume_stopped: bool) -> None:  # noqa: FBT001  click gives flags so
-    """Resume a cluster that was restored with --paused. It cannot be paused again.
+    """Start the watchers of a restored cluster, or the whole cluster if it was restored with --paused.
 
-    Fails if any agent from the original cluster responds. Past ticks are not run, and the timeouts of waiting runs
-    restart.
+    Watchers continue from the snapshot, so they load the files that arrived after it again.
+
+    After --paused, the command fails if any agent from the original cluster responds. Past ticks are not run, and the
+    timeouts of waiting runs restart.
     """
     response = client.post(("cluster", "resume"), {"assume_stopped": assume_stopped})
     formatting.advice(
@@ -265,6 +267,9 @@ def _print_next_steps(restored: NewCluster, data_dir: Path) -> None:
         f"cluster {rows.cluster} begins generation {rows.generation} with the agent {restored.identity.agent} alone"
     )
     _warn_missing(restored.lacking)
+    _print_labels(restored.labels)
+    if rows.awaits_admin and rows.tokens:
+        click.echo("the bootstrap token works again until you create an admin token: prime token new NAME --role admin")
     if rows.pause is not None:
         click.echo("the cluster is paused: it starts, sends, mirrors and deletes nothing until `prime cluster resume`")
         click.echo("to inspect it, start it without the settings and ports of a live agent:")
@@ -280,8 +285,26 @@ def _print_next_steps(restored: NewCluster, data_dir: Path) -> None:
     if rows.hold_ms:
         click.echo(f"work is assigned {rows.hold_ms / 1000:g} s after the start, once the old leases have expired")
     click.echo("schedules continue with their next tick. Do not restart the old agents")
+    _print_held_watchers(restored)
     click.echo("later deployments and repairs are lost: run `prime job apply`, and then `prime repair --all`")
     _print_rolled_back(restored)
+
+
+def _print_labels(labels: dict[str, list[str]]) -> None:
+    if labels:
+        click.echo("these jobs only run on an agent that has their label, so add it to that agent's `labels` setting:")
+    for label, jobs in labels.items():
+        click.echo(f"  {label}: {listed(jobs)}")
+
+
+def _print_held_watchers(restored: NewCluster) -> None:
+    from agent.runtable.ticks import held_watchers
+
+    rows = restored.table.rows
+    if held := held_watchers.paths(rows):
+        jobs = [f"{path.partition('/')[0]}/{rows.triggered[path].starts.target}" for path in held]
+        click.echo(f"these jobs' watchers wait, because they would load later files again: {listed(jobs)}")
+        click.echo("  move away the files that must not be loaded twice, then run: prime cluster resume")
 
 
 def _print_rolled_back(restored: NewCluster) -> None:

@@ -1,7 +1,7 @@
 """The jobs that are not working: a continuous job's latest run failed, or a job that is due cannot start a run.
 
 The run table is the only record. For a triggered job, the next success closes the problem, and so does disabling the
-job. The problem of a stuck run ends with that run.
+job. The problem of a stuck run ends with that run. A watcher that waits after a restore is not working either.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from agent.days.problems.survey.endings import Ending, Endings, RunEnd
 from agent.lineage.job_keys import job_of
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
-from agent.runtable.ticks import triggered
-from agent.util.timestamps import moment
+from agent.runtable.ticks import held_watchers, triggered
+from agent.util.timestamps import moment, timestamp
 
 OVERDUE_MS: Final = 600_000  # how long a job may be due without getting a run
 
 
 def failing_paths(table: Table, now_ms: int) -> list[str]:
     """Return the jobs that are not working, by name."""
-    return sorted({*_failing_triggered(table, now_ms), *stuck_runs(table, now_ms)})
+    return sorted({*_failing_triggered(table, now_ms), *stuck_runs(table, now_ms), *held_watchers.paths(table.rows)})
 
 
 def _failing_triggered(table: Table, now_ms: int) -> set[str]:
@@ -62,6 +62,8 @@ async def failing_views(table: Table, endings: Endings, paths: Sequence[str], no
 def _view(table: Table, path: str, now_ms: int) -> FailingJobView:
     project, name = job_of(path)
     row = table.rows.triggered[path]
+    if row.off is not None and held_watchers.is_held(row.off):
+        return _held_view(table, path, row.starts.target, row.off.at_ms)
     overdue_ms = overdue_since_ms(table, path, now_ms)
     run = row.failed_run if overdue_ms is None else None
     return FailingJobView(
@@ -75,6 +77,22 @@ def _view(table: Table, path: str, now_ms: int) -> FailingJobView:
         run=run,
         why=row.obstacle or "the leader cannot create its run; see the leader's log",
         command=f"prime run logs {run}" if run else f"prime job show {project}/{row.starts.target or name}",
+    )
+
+
+def _held_view(table: Table, path: str, target: str, since_ms: int) -> FailingJobView:
+    project, name = job_of(path)
+    return FailingJobView(
+        project=project,
+        namespace=table.rows.jobs[project][name].namespace,
+        job=name,
+        watcher_of=target,
+        since=moment(since_ms),
+        failures=0,
+        disabled=False,
+        run=None,
+        why=f"the cluster was restored at {timestamp(since_ms)}; {held_watchers.WHY}",
+        command=f"prime job show {project}/{target}",
     )
 
 

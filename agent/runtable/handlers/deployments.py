@@ -20,7 +20,7 @@ from agent.runtable.rows.deployment_rows import KEPT_PER_NAMESPACE, Deployed, De
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import OffCause, ScheduleTerms, Timetable
 from agent.runtable.table import Table
-from agent.runtable.ticks import awaited_ticks, schedules
+from agent.runtable.ticks import awaited_ticks, held_watchers, schedules
 from agent.util.stamps import Stamp
 
 QUIET: Final = "the environment has `schedules: false`"
@@ -59,8 +59,8 @@ def _keep_quiet(table: Table, project: str, holders: Collection[str]) -> None:
     """Disable the enabled jobs in some namespaces, or in all. The leader has not seen the new ones yet."""
     rows = table.rows
     jobs = rows.jobs.get(project, {}) | families.definitions(rows, project)
-    switches = {name: schedules.switch_of(rows, f"{project}/{name}") for name in jobs}
-    enabled = [name for name, switch in switches.items() if switch is not None and switch.off is None]
+    offs = {name: switch.off for name in jobs if (switch := schedules.switch_of(rows, f"{project}/{name}"))}
+    enabled = [name for name, off in offs.items() if off is None or held_watchers.is_held(off)]
     names = tuple(name for name in enabled if not holders or jobs[name].namespace in holders)
     _switch(table, c.DisableSchedules(0, project, names, QUIET, By(BY_APPLY), cause=OffCause.ENVIRONMENT))
 

@@ -18,7 +18,7 @@ from agent.runtable.rows.model import InstanceState, Run, TableImage
 from agent.runtable.runs import sensors
 from agent.runtable.runs.lifecycle import TEARDOWN_MS
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedules
+from agent.runtable.ticks import held_watchers, schedules
 
 FORMER_MAX: Final = 2048  # agents (P12)
 
@@ -39,14 +39,23 @@ def begin(table: Table, saved: SavedCluster) -> None:
 
 
 def resume(table: Table, cmd: c.ResumeCluster) -> str:
+    """Start whatever has waited since a restore: the watchers, or the whole cluster."""
+    rows = table.rows
+    if rows.pause is None and not held_watchers.paths(rows):
+        return "not_paused"
+    held_watchers.release(table)
+    if rows.pause is not None:
+        _end(table, rows.pause, assume_stopped=cmd.assume_stopped)
+    record_change(table, cmd.by, f"resume the cluster{' (assumed stopped)' if cmd.assume_stopped else ''}")
+    return "ok"
+
+
+def _end(table: Table, pause: Pause, *, assume_stopped: bool) -> None:
     """End the pause. Its ticks get no run, because the saved cluster may have run them. No time limit ends in it."""
     rows = table.rows
-    pause = table.rows.pause
-    if pause is None:
-        return "not_paused"
     rows.generation_ms = rows.time_ms
     rows.pause = None
-    if cmd.assume_stopped and pause.saved.alone:
+    if assume_stopped and pause.saved.alone:
         rows.hold_ms = 0
     schedules.restored(table)
     for run in rows.runs.values():
@@ -56,8 +65,6 @@ def resume(table: Table, cmd: c.ResumeCluster) -> str:
     for event in tuple(rows.events.values()):
         if event.give_up_ms > pause.since_ms:
             table.add_event(replace(event, give_up_ms=rows.time_ms + GIVE_UP_MS))
-    record_change(table, cmd.by, f"resume the cluster{' (assumed stopped)' if cmd.assume_stopped else ''}")
-    return "ok"
 
 
 def _restart_run(table: Table, run: Run, since_ms: int) -> None:

@@ -912,6 +912,7 @@ class TableImage(Row):
     first_successes: dict[str, Count] = {}  # when each applied job first succeeded, by `project/job`
     deployments: dict[str, Deployments] = {}  # by project
     quiet: dict[str, Count] = {}  # by project with `schedules: false`: since when
+    awaits_admin: bool = False  # it was restored, and no admin token was created since; the earlier ones may be lost
 
 
 def first_image(cluster: str = "", agents: Mapping[str, Agent] | None = None) -> TableImage:

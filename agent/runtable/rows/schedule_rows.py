@@ -153,6 +153,7 @@ class OffCause(IntEnum):
     NAME = 1
     ALL = 2  # `job disable --all`
     ENVIRONMENT = 3  # an apply with `schedules: false`
+    RESTORE = 4  # a watcher, until `cluster resume` (`held_watchers.py`)
 
 
 class Off(FrozenRow, frozen=True):

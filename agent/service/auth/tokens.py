@@ -96,7 +96,9 @@ class Tokens:
 
     @property
     def has_admin(self) -> bool:
-        """Whether there is a valid admin token."""
+        """Whether there is a valid admin token. Those in a restored snapshot may be lost with its server."""
+        if self._context.replica.table.rows.awaits_admin:
+            return False
         rows = self._context.replica.table.rows.tokens
         return any(row.role is Role.ADMIN and not self.has_expired(name) for name, row in rows.items())
 

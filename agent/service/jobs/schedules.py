@@ -34,7 +34,7 @@ from agent.runtable.rows.state_rows import Shelf
 from agent.runtable.rows.tick_rows import NAMES_MAX, TickState
 from agent.runtable.rows.triggered_rows import Triggered
 from agent.runtable.table import Table
-from agent.runtable.ticks import paused_dags
+from agent.runtable.ticks import held_watchers, paused_dags
 from agent.runtable.ticks.schedules import is_elsewhere, key_of, switch_of
 from agent.runtable.ticks.triggered import has_events, trigger_of, watched_by, watcher_of
 from agent.service import family_hints
@@ -232,7 +232,7 @@ class Schedules:
         here = {name: off for name, off in offs.items() if not is_elsewhere(off)}
         cause = OffCause.ALL if every else OffCause.NAME
         if every:
-            changed = [name for name, off in here.items() if external or off is None]
+            changed = [name for name, off in here.items() if external or off is None or held_watchers.is_held(off)]
         else:
             reasons = {name: {off and (off.text, off.cause) for off in self._offs(project, name)} for name in here}
             changed = [name for name in here if external or reasons[name] != {(reason, cause)}]

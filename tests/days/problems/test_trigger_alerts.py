@@ -13,6 +13,8 @@ from msgspec.structs import replace
 from agent.days.problems import failing_jobs
 from agent.runtable import commands as c
 from agent.runtable.rows.model import RunState
+from agent.runtable.ticks import held_watchers
+from agent.util.timestamps import timestamp
 from tests.api.harness import Prime, in_loop
 from tests.api.webhooks import SECRET, send
 from tests.cli import terminal
@@ -74,6 +76,28 @@ async def test_a_job_that_gets_no_run_is_a_problem(tmp_path: Path, monkeypatch: 
         (job,) = (await agent.ok("GET", PROBLEMS))["failing_jobs"]
         assert (job["job"], job["run"]) == ("poll", None)
         assert [one["problem"]["kind"] for one in await told.news()] == ["failing_jobs"]
+
+
+@in_loop
+async def test_a_watcher_that_waits_after_a_restore_alerts_until_it_is_resumed(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent = told.house.agent
+        table = agent.replica.table
+        later = {"interval": "@continuous", "start_date": "2099-01-01"}
+        await told.house.apply(tickless(told, "load"), tickless(told, "poll", schedule=later))
+        row = table.rows.triggered["p/poll"]
+        table.put_triggered("p/poll", replace(row, starts=replace(row.starts, target="load")))
+        held_watchers.hold(table)
+        restored_at = timestamp(table.rows.time_ms)
+        await agent.ok("PUT", "/api/v1/projects/p/secrets/ANY", {"value": "wakes the leader's loops"})
+        (alert,) = await told.news()
+        assert (alert["problem"]["jobs"], restored_at in alert["problem"]["why"]) == (["p/load"], True)
+        listed = await typed(agent, "problems", "--check")
+        assert (listed.code, "prime cluster resume" in listed.out) == (1, True)
+
+        assert (await typed(agent, "cluster", "resume")).code == 0
+        assert [one["state"] for one in await told.news()] == ["gone"]
+        assert (await agent.ok("GET", PROBLEMS))["findings"] == []
 
 
 def full_table(agent: Prime) -> c.SetLimits:
