@@ -56,6 +56,17 @@ class WorkspaceStore(Protocol):
         """Delete workspaces early, unless a run uses them again. Return those that were deleted."""
 
 
+class EndedAttempts(Protocol):
+    """The folders of ended attempts, which are kept for inspection (`worker/cleanup.py`)."""
+
+    @property
+    def folder_count(self) -> int:
+        """How many there are."""
+
+    async def evict(self, count: int) -> None:
+        """Delete the oldest ones early."""
+
+
 @dataclass(frozen=True, slots=True)
 class ValueLimits:
     """The settings `values-max` and `values-keep`."""
@@ -84,7 +95,7 @@ class LocalValues:
         demand: returns how much a value is still wanted.
         unread_batches: returns those of a job's results that must never be deleted, see `Needs`.
         upload_uses: finds the uploads of unfinished runs. None until the worker sets it.
-        workspaces: None until the worker sets them.
+        workspaces, ended_attempts: None until the worker sets them.
         evictions: how many values and workspaces were deleted early since the agent started, by kind.
     """
 
@@ -99,6 +110,7 @@ class LocalValues:
         for held in stored:
             self._add(held)
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
+        self._linked: dict[str, Held] = {}  # new values whose bytes their task has already put on the disk
         results = sorted((held for held in stored if held.kind is Kind.RESULT), key=lambda held: held.size)
         self.sizes = {(held.project, held.job): held.size for held in results}
         self.demand: DemandOf = _unknown_demand
@@ -106,6 +118,7 @@ class LocalValues:
         self.upload_uses: UploadUses | None = None
         self.causes: dict[str, str] = {}
         self.workspaces: WorkspaceStore | None = None
+        self.ended_attempts: EndedAttempts | None = None
         self.evictions = Counter(dict.fromkeys(KINDS, 0))
         self._evicting = asyncio.Lock()
 
@@ -150,22 +163,25 @@ class LocalValues:
             self.changes.add(f"{held.project}/{held.job}")
         try:
             async with self._evicting:
+                if opener is not None and await asyncio.to_thread(self._store.link, held, opener):
+                    self._linked[held.id] = held
                 await self._make_room(held)
                 self._coming[held.id] = held
-            held = await self._write(held, pieces, opener)
+            held = await self._write(held, pieces)
             await asyncio.to_thread(self._store.complete, held)
             self._add(held)
         except OSError as error:
             raise NoRoom(f"an agent could not store it: {error.strerror or error}") from error
         finally:
-            if held.id in self._coming and held.id not in self.held:
+            is_linked = self._linked.pop(held.id, None) is not None
+            if (is_linked or held.id in self._coming) and held.id not in self.held:
                 with suppress(OSError):  # the next start deletes it
                     await asyncio.to_thread(self._store.remove, [held.id])
             self._coming.pop(held.id, None)
         return held
 
-    async def _write(self, held: Held, pieces: AsyncIterable[bytes], opener: Opener | None) -> Held:
-        is_linked = opener is not None and await asyncio.to_thread(self._store.link, held, opener)
+    async def _write(self, held: Held, pieces: AsyncIterable[bytes]) -> Held:
+        is_linked = held.id in self._linked
         checksums = []
         if not held.size:  # an empty upload has no piece
             await asyncio.to_thread(self._store.append, held.id, b"")
@@ -244,8 +260,11 @@ class LocalValues:
     async def snapshot(self) -> Snapshot:
         """Return the state of the disk, without what runs need. Raises OSError."""
         free_bytes, disk_bytes = await asyncio.to_thread(self._store.disk)
+        free_bytes += disk_budget.total_size(self._linked.values())  # plans count them as yet to come
         folders = [] if self.workspaces is None else self.workspaces.folders
-        return Snapshot(self.limits.bytes_max, free_bytes, disk_bytes, self.stored, [*self._coming.values()], folders)
+        ended = 0 if self.ended_attempts is None else self.ended_attempts.folder_count
+        coming = [*self._coming.values()]
+        return Snapshot(self.limits.bytes_max, free_bytes, disk_bytes, self.stored, coming, folders, attempts=ended)
 
     async def needs(self) -> Needs:
         """Return what the unfinished runs need, and the unread batches."""
@@ -289,6 +308,8 @@ class LocalValues:
         if snapshot.shortage(size) <= 0:
             return snapshot
         wanted = await self._wanted(snapshot.shortage(size), self.demand)
+        if snapshot.disk_shortage(size) > 0:
+            snapshot = replace(snapshot, shared=await asyncio.to_thread(self._store.shared, [*self.held]))
         needs = await self.needs()  # runs may have begun meanwhile
         return replace(snapshot, values=self.stored, coming=[*self._coming.values()], needs=needs, wanted=wanted)
 
@@ -299,11 +320,15 @@ class LocalValues:
             snapshot = await self._snapshot_to_fit(size)
             folders = [folder for folder in snapshot.folders if folder.name not in tried]
             plan = make_plan(replace(snapshot, folders=folders))
-            if not plan.folders:
+            if plan.attempts:
+                assert self.ended_attempts is not None
+                await self.ended_attempts.evict(plan.attempts)
+            elif plan.folders:
+                tried.update(folder.name for folder in plan.folders)
+                await self._evict_folders(plan.folders)
+            else:
                 await self._evict(plan.values, snapshot.wanted)
                 return plan.refusal
-            tried.update(folder.name for folder in plan.folders)
-            await self._evict_folders(plan.folders)
 
     async def _make_room(self, new: Held) -> None:
         """Delete data so that a new value fits. Raises NoRoom if that cannot make enough room, and OSError."""
@@ -315,7 +340,7 @@ class LocalValues:
         """Make room on the disk for the temporary file of new artifacts, if they would be stored. Raises OSError.
 
         Returns the bytes that the file may take. The free space can lag behind the plan, because a late value may
-        arrive first, and an evicted one keeps its space while it is open or linked from its attempt's folder.
+        arrive first, and an evicted one keeps its space while it is open.
         """
         spare_bytes = await self.spare_bytes()
         if spare_bytes >= artifacts.size:
@@ -333,11 +358,13 @@ class LocalValues:
     async def make_room_for_runs(self, has_room: Callable[[], bool]) -> None:
         """Delete data until the agent can accept runs. Raises OSError.
 
-        Resumable workspaces go after the usual evictions, and values that unfinished runs need are the last resort.
+        The disk may lack only inodes, so folders go whatever their size. What unfinished runs need goes last.
 
         has_room: checks the disk. It blocks.
         """
         await self.give_way()
+        if self.ended_attempts is not None and not await asyncio.to_thread(has_room):
+            await self.ended_attempts.evict(self.ended_attempts.folder_count)
         if self.workspaces is not None:
             await self.workspaces.refresh()
             for folder in disk_budget.folders_for_runs(self.workspaces.folders):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from agent.cluster.connections import removed
@@ -14,6 +14,7 @@ from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.agent_rows import Agent
 from agent.util.clock import loop_time
+from agent.util.ids import AttemptKey
 
 log = logging.getLogger(__name__)
 
@@ -44,6 +45,7 @@ class AgentRegistration:
         describe: Callable[[], Agent],
         settled: Callable[[int], bool],
         is_removed: Callable[[], Awaitable[bool]],
+        finished: Callable[[], Collection[AttemptKey]] = tuple,
     ) -> None:
         """Create the registration.
 
@@ -51,11 +53,13 @@ class AgentRegistration:
             describe: returns this agent's current row.
             settled: whether all work of this epoch and earlier ones has ended.
             is_removed: whether the leader no longer counts this agent as a member.
+            finished: returns the attempts of the lost epoch whose work ended by itself.
         """
         self._replica = replica
         self._describe = describe
         self._settled = settled
         self._is_removed = is_removed
+        self._finished = finished
         self._check = asyncio.Event()
 
     def changed(self) -> None:
@@ -134,7 +138,8 @@ class AgentRegistration:
 
         clean_of: the lost epoch whose work has ended, if any.
         """
-        command = c.AgentUp(self._replica.clock_ms(), self._describe(), clean_of is not None, clean_of or 0)
+        finished = () if clean_of is None else tuple(self._finished())
+        command = c.AgentUp(self._replica.clock_ms(), self._describe(), clean_of is not None, clean_of or 0, finished)
         try:
             applied = await self._replica.propose(command)
         except Refusal as refusal:

@@ -149,7 +149,7 @@ async def _run(
     ending, hurry = signals
     departure = Departure(daemon.replica, daemon.worker, daemon.identity.agent, daemon.log_sender)
     registration = daemon.registration = AgentRegistration(
-        daemon.replica, daemon.describe, daemon.worker.settled, daemon.membership.is_removed
+        daemon.replica, daemon.describe, daemon.worker.settled, daemon.membership.is_removed, daemon.worker.finished
     )
     daemon.worker.on_ended = registration.work_ended
     daemon.leases.is_stopping = daemon.worker.is_stopping

@@ -9,6 +9,7 @@ from __future__ import annotations
 import heapq
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
@@ -20,6 +21,7 @@ from agent.util.value_file import Held, Kind
 
 MIB: Final = 1024 * 1024
 RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
+WORKING_BYTES: Final = 32 * MIB  # the free space with which an agent accepts runs again
 SPARE_MAX: Final = 5000  # P12: spare files can be tiny, and `ListValues` names every file
 ARTIFACTS_MAX: Final = 10_000  # values, each with the files of one attempt
 UPLOADS_MAX: Final = 10_000  # of finished runs
@@ -139,6 +141,9 @@ class Snapshot:
         coming: the values that are being written. Their room is reserved.
         needs: returns whether an unfinished run needs a value. By default all results and claimed uploads are needed.
         wanted: the result of `demands`.
+        attempts: how many ended attempts still have their folder, which can hold a hard link to their value.
+        shared: the IDs of the values with a second hard link, whose eviction would free nothing. Empty unless
+            the disk is short, because they do count towards `values-max`.
     """
 
     values_max: int
@@ -149,6 +154,12 @@ class Snapshot:
     folders: Collection[Folder] = ()
     needs: Callable[[Held], bool] = lambda held: rank_of(held) is Rank.ORDINARY
     wanted: Mapping[str, Demand] = field(default_factory=dict)
+    attempts: int = 0
+    shared: Collection[str] = ()
+
+    def must_stay(self, held: Held) -> bool:
+        """Return whether a value is needed, or would be evicted in vain."""
+        return held.id in self.shared or self.needs(held)
 
     def disk_shortage(self, size: int) -> int:
         """Return how many bytes must be freed on the disk before a value of this size fits."""
@@ -167,11 +178,13 @@ class Plan:
         folders: workspaces. Their sizes are estimates, so delete them first, and then make a new plan.
         values: each with the limit to which it gives way.
         refusal: the limit that leaves no room for the new value. The plan then has no values.
+        attempts: how many of the oldest ended attempts' folders to delete. Do only that, and then make a new plan.
     """
 
     folders: list[Folder] = field(default_factory=list)
     values: dict[Held, Limit] = field(default_factory=dict)
     refusal: Limit | None = None
+    attempts: int = 0
 
 
 def total_size(items: Iterable[Held | Folder]) -> int:
@@ -181,7 +194,11 @@ def total_size(items: Iterable[Held | Folder]) -> int:
 
 def spare_bytes(free_bytes: int, disk_bytes: int) -> int:
     """Return the free space of a disk beyond what the log and the history get first."""
-    return free_bytes - min(max(disk_bytes // 20, RESERVE_BYTES[0]), RESERVE_BYTES[1])
+    return free_bytes - _reserve_bytes(disk_bytes)
+
+
+def _reserve_bytes(disk_bytes: int) -> int:
+    return min(max(disk_bytes // 20, RESERVE_BYTES[0]), RESERVE_BYTES[1])
 
 
 # -- plans -------------------------------------------------------------------------------------------------------------
@@ -197,33 +214,37 @@ def plan_for_value(snapshot: Snapshot, new: Held) -> Plan:
         planner.take(too_many, Limit.ARTIFACTS)
     if planner.shortage <= 0:
         return planner.plan
+    if planner.on_disk > 0 and snapshot.attempts:
+        return _older_attempts(snapshot)
     planner.take(planner.surplus_spent(), Limit.VALUES_MAX)
     planner.take_folders(planner.unresumable(planner.on_disk))
-    if new.is_unclaimed and not planner.can_free(planner.shortage):  # without its upload, a run is rejected
-        planner.take_folders(planner.resumable_for_upload(new))
-    limit = Limit.DISK if planner.on_disk > planner.beyond_max else Limit.VALUES_MAX
-    victims = planner.victims(planner.shortage)
-    if not planner.frees(victims, planner.shortage):
-        return Plan(planner.plan.folders, refusal=limit)
-    planner.take(victims, limit)
-    return planner.plan
+    return planner.with_room() or Plan(planner.plan.folders, refusal=planner.limit)
 
 
 def plan_for_limits(snapshot: Snapshot, input_bytes: int = 0) -> Plan:
     """Return what to delete so that `values-max` holds and the disk has its reserve.
+
+    If the reserve is out of reach, the smallest one will do. If that is too, nothing of worth is deleted for the disk.
 
     input_bytes: the size of the files that an attempt needs before it can start.
     """
     if snapshot.shortage(input_bytes) <= 0:
         return Plan()
     planner = _Planner(snapshot, ())
+    if planner.on_disk + input_bytes > 0 and snapshot.attempts:
+        return _older_attempts(snapshot)
     planner.take(planner.victims(planner.beyond_max + total_size(snapshot.coming)), Limit.VALUES_MAX)
     planner.take_folders(planner.unresumable(planner.on_disk + input_bytes))
-    if input_bytes and not planner.can_free(planner.on_disk + input_bytes):
-        planner.make_room_to_start(input_bytes)
-    else:
-        planner.take(planner.victims(planner.on_disk + input_bytes), Limit.DISK)
+    optional_bytes = _reserve_bytes(snapshot.disk_bytes) - RESERVE_BYTES[0]
+    for extra_bytes in sorted({input_bytes, input_bytes - optional_bytes, 0, -optional_bytes}, reverse=True):
+        if plan := planner.with_room(extra_bytes):
+            return plan
     return planner.plan
+
+
+def _older_attempts(snapshot: Snapshot) -> Plan:
+    """Return the older half of the ended attempts. Their sizes are unknown, and halving needs few plans."""
+    return Plan(attempts=(snapshot.attempts + 1) // 2)
 
 
 def folders_for_runs(folders: Collection[Folder]) -> list[Folder]:
@@ -234,14 +255,20 @@ def folders_for_runs(folders: Collection[Folder]) -> list[Folder]:
 
 
 def last_resort(snapshot: Snapshot, unread: Collection[str] = ()) -> Plan:
-    """Return the values that restore the smallest reserve, even if unfinished runs need them.
+    """Return the values without which the agent can accept runs again, even if unfinished runs need them.
 
-    Without room for the log, those runs could never finish, and so would never release their values (P1).
+    Without room for the log, those runs could never finish, and so would never release their values (P1). If all values
+    together are too few, they stay, and the agent waits for space.
 
-    unread: see `Needs`. These stay even now, and the agent waits for space.
+    unread: see `Needs`. These stay even now.
     """
-    victims = evicted(snapshot.values, RESERVE_BYTES[0] - snapshot.free_bytes, Needs(set(unread)))
-    return Plan(values=dict.fromkeys(victims, Limit.DISK))
+    lacking = WORKING_BYTES - snapshot.free_bytes
+    victims = _Planner(snapshot, ()).victims(lacking)
+    if total_size(victims) < lacking:
+        rest = _without(snapshot.values, victims)
+        size = RESERVE_BYTES[0] - snapshot.free_bytes - total_size(victims)
+        victims += evicted(rest, size, lambda held: held.id in unread or held.id in snapshot.shared)
+    return Plan(values=dict.fromkeys(victims, Limit.DISK)) if total_size(victims) >= lacking else Plan()
 
 
 class _Planner:
@@ -273,6 +300,42 @@ class _Planner:
         """The bytes of values that must go for both limits to hold."""
         return max(self.on_disk, self.beyond_max)
 
+    @property
+    def limit(self) -> Limit:
+        """The limit that lacks more."""
+        return Limit.DISK if self.on_disk > self.beyond_max else Limit.VALUES_MAX
+
+    def with_room(self, extra_bytes: int = 0) -> Plan | None:
+        """Return the plan with all that must go for the new value, or for more free bytes. None: all is too little.
+
+        The disk first takes what can be recomputed and costs no consumer anything: spent values, and then workspaces.
+        """
+        trial = copy(self)
+        trial.plan = Plan([*self.plan.folders], {**self.plan.values})
+        return trial.plan if trial.make_room(extra_bytes) else None
+
+    def make_room(self, extra_bytes: int) -> bool:
+        """Extend this plan as `with_room` says, and return whether that was enough. If not, discard the planner."""
+        if not self.frees(self.victims(self._for_values_max), self._for_values_max):
+            return False  # the next plan would reject the value, after workspaces have gone for it
+        self._free_bytes -= extra_bytes
+        if self.on_disk > self._for_values_max:
+            self.take(self._spent(self.on_disk), Limit.DISK)
+        folders = self._resumable(self.on_disk - self._for_values_max)
+        self._free_bytes += total_size(folders)
+        size = max(self.on_disk, self._for_values_max)
+        victims = self.victims(size)
+        if not self.frees(victims, size):
+            return False
+        self.take(victims, Limit.DISK if self._new is None else self.limit)
+        self.plan.folders += _without_excess(folders, -self.on_disk, lambda _folder: True)
+        return True
+
+    @property
+    def _for_values_max(self) -> int:
+        """The bytes of values that must go for the new one, whatever the disk has."""
+        return 0 if self._new is None else max(0, self.beyond_max)
+
     def take(self, values: Sequence[Held], limit: Limit) -> None:
         """Add values to the plan."""
         self.plan.values |= dict.fromkeys(values, limit)
@@ -301,12 +364,12 @@ class _Planner:
         size = min(self.beyond_max, total_size(higher) - snapshot.values_max * 9 // 10)
         if size <= 0 or len(higher) == len(values):
             return []
-        spent = [held for held in self._values if snapshot.wanted.get(held.id) is Demand.SPENT]
-        return evicted(spent, size, snapshot.needs, None, snapshot.wanted)
+        return self._spent(size)
 
-    def can_free(self, size: int) -> bool:
-        """Return whether values of this size can give way."""
-        return self.frees(self.victims(size), size)
+    def _spent(self, size: int) -> list[Held]:
+        snapshot = self._snapshot
+        spent = [held for held in self._values if snapshot.wanted.get(held.id) is Demand.SPENT]
+        return evicted(spent, size, snapshot.must_stay, None, snapshot.wanted)
 
     def frees(self, victims: Sequence[Held], size: int) -> bool:
         """Return whether some victims make room of this size for the new value."""
@@ -314,6 +377,16 @@ class _Planner:
 
     def victims(self, size: int) -> list[Held]:
         """Return the values that give way for so many bytes, or all that may.
+
+        Uploads and artifacts cannot be recomputed, so those stay without which the others are enough.
+        """
+        found = self._in_order(size)
+        if self._new in found:
+            return found
+        return _without_excess(found, total_size(found) - size, lambda held: held.kind is not Kind.RESULT)
+
+    def _in_order(self, size: int) -> list[Held]:
+        """Return the first values that have a size together, or all that may give way.
 
         They go by rank, unless that costs a smaller namespace an artifact or an upload. The largest namespace's
         results without a reader then go instead, until the files of the smaller ones have a tenth of `values-max`.
@@ -346,43 +419,24 @@ class _Planner:
         return largest, [held for held in values if held.kind is not Kind.RESULT and use[held.scope] < most]
 
     def _by_rank(self, values: Sequence[Held], size: int) -> list[Held]:
-        return evicted(values, size, self._snapshot.needs, self._new, self._snapshot.wanted)
+        return evicted(values, size, self._snapshot.must_stay, self._new, self._snapshot.wanted)
 
     def _results_without_reader(self, scope: Scope | None) -> list[Held]:
         """Return the results of a namespace that no known reader will read: spent ones first, then the oldest."""
         wanted = self._snapshot.wanted
         unread = [held for held in self._values if wanted.get(held.id) in (Demand.SPENT, Demand.NO_READER)]
-        own = [held for held in unread if held.scope == scope and not self._snapshot.needs(held)]
+        own = [held for held in unread if held.scope == scope and not self._snapshot.must_stay(held)]
         return sorted(own, key=lambda held: (wanted[held.id], held.at_ms))
 
     def unresumable(self, size: int) -> list[Folder]:
         """Return workspaces of this size in which nothing succeeded, or all of them."""
         return _enough((folder for folder in self._folders(size) if not folder.is_resumable), size)
 
-    def resumable_for_upload(self, new: Held) -> list[Folder]:
-        """Return the resumable workspaces that would let an upload fit. Those of smaller namespaces stay."""
-        use = _use_by_scope([*self._values, *self._incoming, *self._snapshot.folders])
-        folders = self._folders(self.on_disk)
-        candidates = [folder for folder in folders if folder.is_resumable and use[folder.scope] >= use[new.scope]]
-        for size in (self.on_disk - total_size(self.victims(self.shortage)), self.on_disk):
-            found = _enough(candidates, size)
-            if found and self.can_free(max(self.on_disk - total_size(found), self.beyond_max)):
-                return found
-        return []
-
-    def make_room_to_start(self, input_bytes: int) -> None:
-        """Add the resumable workspaces without which an attempt cannot start, if they and the values make enough room.
-
-        An attempt needs only the smallest reserve beside its inputs. If nothing helps, only restore the reserve.
-        """
-        needed_bytes = input_bytes + RESERVE_BYTES[0] - self._free_bytes
-        lacking = needed_bytes - total_size(self.victims(needed_bytes))
-        found = _enough((folder for folder in self._folders(lacking) if folder.is_resumable), lacking)
-        if total_size(found) < lacking:
-            self.take(self.victims(self.on_disk), Limit.DISK)
-            return
-        self.take_folders(found)
-        self.take(self.victims(max(self.on_disk, needed_bytes - total_size(found))), Limit.DISK)
+    def _resumable(self, size: int) -> list[Folder]:
+        """Return resumable workspaces of this size, or all. A new value leaves those of smaller namespaces alone."""
+        use = _use_by_scope([*self._snapshot.values, *self._incoming, *self._snapshot.folders])
+        least = 0 if self._new is None else use[self._new.scope]
+        return _enough((one for one in self._folders(size) if one.is_resumable and use[one.scope] >= least), size)
 
     def _folders(self, lacking: int) -> list[Folder]:
         return folders_for_runs(self._snapshot.folders) if lacking > 0 else []
@@ -402,6 +456,19 @@ def _enough[Item: (Held, Folder)](items: Iterable[Item], size: int) -> list[Item
         found.append(item)
         size -= item.size
     return found
+
+
+def _without_excess[Item: (Held, Folder)](
+    items: Sequence[Item], excess: int, may_stay: Callable[[Item], bool]
+) -> list[Item]:
+    """Return some victims, less those that fit into the bytes by which they overshoot. Later ones are spared first."""
+    found = []
+    for item in reversed(items):
+        if item.size <= excess and may_stay(item):
+            excess -= item.size
+        else:
+            found.append(item)
+    return found[::-1]
 
 
 def _use_by_scope(items: Iterable[Held | Folder]) -> Counter[Scope]:

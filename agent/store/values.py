@@ -92,6 +92,15 @@ class ValueStore:
                 return False
         return True
 
+    def shared(self, value_ids: Iterable[str]) -> set[str]:
+        """Return the values whose file has another name, so that deleting them would free no space."""
+        found = set()
+        for value_id in value_ids:
+            with suppress(FileNotFoundError):
+                if (self._folder / value_id).stat().st_nlink > 1:
+                    found.add(value_id)
+        return found
+
     def append(self, value_id: str, piece: bytes) -> None:
         """Add a piece to an incomplete value."""
         self._folder.mkdir(mode=0o700, exist_ok=True)

@@ -9,9 +9,11 @@ import asyncio
 import logging
 import math
 import os
+import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -45,11 +47,24 @@ class AttemptCleaner:
     # (remove at, name, executor, directory), oldest first
     _waiting: list[tuple[float, str, str, Path]] = field(default_factory=list)
     _added: asyncio.Event = field(default_factory=asyncio.Event)
+    _folders: dict[str, Path] = field(default_factory=dict)  # of the waiting attempts that still have theirs
+    _removing: threading.Lock = field(default_factory=threading.Lock)
 
     def add(self, name: str, executor: str, directory: Path) -> None:
         """Schedule the removal of an ended attempt, `keep_s` seconds from now. executor: "" = none knows it."""
         self._waiting.append((loop_time() + self.keep_s, name, executor, directory))
+        self._folders[name] = directory
         self._added.set()
+
+    @property
+    def folder_count(self) -> int:
+        """How many ended attempts still have their directory."""
+        return len(self._folders)
+
+    async def evict(self, count: int) -> None:
+        """Remove the oldest directories early. The rest waits, because an engine or a full journal may block."""
+        directories = [self._folders.pop(name) for name in [*islice(self._folders, count)]]
+        await asyncio.to_thread(self._remove_directories, directories)
 
     async def run_forever(self) -> None:
         """Remove each attempt when it is due. Ends when cancelled."""
@@ -86,6 +101,8 @@ class AttemptCleaner:
         for _, name, kind, directory in due:
             if directory in left and not await self._is_removed_by_engine(kind, name, directory):
                 removed.remove((name, directory))
+        for _, name, _kind, _directory in due:
+            self._folders.pop(name, None)
         await self.journaled(partial(self.journal.forget, [name for name, _ in removed]))
         del self._waiting[: len(due)]
 
@@ -105,8 +122,9 @@ class AttemptCleaner:
 
     def _remove_directories(self, directories: list[Path]) -> list[Path]:
         """Remove directories, and return those of which something is left."""
-        for directory in directories:
-            AttemptFolder(directory).remove(self.attempts)
+        with self._removing:
+            for directory in directories:
+                AttemptFolder(directory).remove(self.attempts)
         return [directory for directory in directories if os.path.lexists(directory)]
 
     async def _is_removed_by_engine(self, kind: str, name: str, directory: Path) -> bool:

@@ -184,7 +184,7 @@ class AgentProcess:
             self.replica, calls, host.name, host.boottime_s, cast("Any", WatchdogClient(host.watchdog))
         )
         worker = self.worker = self._worker(leases)
-        presence = AgentRegistration(self.replica, self._describe, worker.settled, self._let_go)
+        presence = AgentRegistration(self.replica, self._describe, worker.settled, self._let_go, worker.finished)
         worker.on_ended = presence.changed
         leases.is_stopping = worker.is_stopping
         work: list[Coroutine[Any, Any, None]] = [leases.run_forever(), worker.run_forever(), presence.run_forever()]

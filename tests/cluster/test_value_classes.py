@@ -3,18 +3,23 @@
 import asyncio
 import hashlib
 from contextlib import suppress
+from dataclasses import replace as replace_fields
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
 from agent.cluster.local_values import ValueLimits
 from agent.cluster.value_replication import UNKNOWN_CAUSE, Values
+from agent.maintenance import disk_space
 from agent.store import disk_budget
 from agent.store.disk_budget import MIB, UNCLAIMED_MS, Demand, Needs, evicted, evicted_artifacts
 from agent.store.errors import BlobMissing, NoRoom, ValueGone
 from agent.store.values import ValueStore
 from agent.util.value_file import Held, Kind
+from agent.worker.cleanup import AttemptCleaner
 from tests.cluster.replicas import cluster
+from tests.framework.small_disk import small_disk
 from tests.framework.virtual_time import in_virtual_time
 from tests.framework.waiting import async_until
 from tests.runtable.builders import START_MS
@@ -33,11 +38,11 @@ def values_of(member, **limits):
     return Values(store, store.load(), member.replica, member.calls, ValueLimits(**limits))
 
 
-async def put(values, held):
+async def put(values, held, opener=None):
     async def pieces():
         yield bytes(held.size)
 
-    return await values.local.put(held, pieces())
+    return await values.local.put(held, pieces(), opener)
 
 
 def test_values_give_way_by_class_and_displace_no_higher_class():
@@ -190,9 +195,33 @@ async def test_an_unread_batch_outlives_its_expiry_and_the_last_resort(tmp_path)
         values.local.unread_batches = lambda _job, held: asyncio.sleep(0, [*{*held}.intersection(unread)])
         await values.local.expire()
         assert values.local.stored == [batch]
-        full = disk_budget.Snapshot(values_max=1000, free_bytes=0, disk_bytes=1000, values=[batch])
+        full = disk_budget.Snapshot(1000, disk_budget.WORKING_BYTES - batch.size, 100 * MIB, [batch])
+        assert not disk_budget.last_resort(replace_fields(full, free_bytes=0)).values  # it would not help
         assert not disk_budget.last_resort(full, {batch.id}).values
         assert [*disk_budget.last_resort(full).values] == [batch]
         unread.clear()
         await values.local.expire()
         assert values.local.stored == []
+
+
+def test_the_last_resort_aims_at_the_space_with_which_an_agent_works_again():
+    assert round(disk_space.NEEDED_BYTES * disk_space.HYSTERESIS) == disk_budget.WORKING_BYTES
+
+
+@in_virtual_time
+async def test_values_that_their_attempts_still_link_do_not_evict_each_other(tmp_path):
+    with small_disk(tmp_path / "disk", 100) as disk:
+        async with cluster(tmp_path, 1) as one:
+            member = one.members[1]
+            values = Values(ValueStore(disk / "values"), (), member.replica, member.calls, ValueLimits())
+            cleaner = values.local.ended_attempts = AttemptCleaner({}, None, None, disk / "attempts", 60)
+            results = []
+            for number in range(5):  # there is room for three
+                (folder := disk / "attempts" / str(number)).mkdir(parents=True)
+                (folder / "value").write_bytes(bytes(10 * MIB))
+                held = value(str(number), 10 * MIB, age_ms=9 - number)
+                results.append(await put(values, held, partial((folder / "value").open, "rb")))
+                cleaner.add(str(number), "", folder)
+                await values.local.give_way()
+            assert values.local.stored == results[2:]
+            assert [folder.name for folder in (disk / "attempts").iterdir()] == ["4"]

@@ -148,7 +148,10 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
             assert ("on the disk" in await cause(values, old), await cause(values, new)) == (True, "")
             await values.local.give_way(99 * MIB)
             assert await cause(values, new) == ""  # deleting it would not help
-            fill(disk)
+            ballast = fill(disk)
+            await values.local.give_way()
+            assert await cause(values, new) == ""  # nor would it restore the reserve
+            os.truncate(ballast, ballast.stat().st_size - 62 * MIB)
             await values.local.give_way()
             assert "on the disk" in await cause(values, new)
             with pytest.raises(ValueGone, match="on the disk"):
@@ -156,7 +159,7 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
 
 
 @in_virtual_time
-async def test_artifacts_get_the_room_of_an_evicted_value_that_is_still_linked(tmp_path):
+async def test_a_value_with_a_second_link_is_evicted_only_once_that_would_free_its_space(tmp_path):
     with small_disk(tmp_path / "disk", 72) as disk:
         async with cluster(tmp_path, 1) as one:
             values = values_of(one.members[1], disk / "values")
@@ -164,8 +167,11 @@ async def test_artifacts_get_the_room_of_an_evicted_value_that_is_still_linked(t
             old = await put(values, "old", bytes(7 * MIB))
             os.link(disk / "values" / old.id, disk / "in its attempt's folder")
             artifacts = msgspec.structs.replace(held_of("report", 2 * MIB, "small"), kind=Kind.ARTIFACT)
-            room_bytes = await values.local.make_room_to_pack(artifacts)
-            assert await values.local.spare_bytes() < artifacts.size <= room_bytes
+            assert await values.local.make_room_to_pack(artifacts) < artifacts.size
+            assert values.local.stored == [old]
+            (disk / "in its attempt's folder").unlink()
+            assert await values.local.make_room_to_pack(artifacts) >= artifacts.size
+            assert values.local.stored == []
 
 
 @in_virtual_time
@@ -175,7 +181,10 @@ async def test_a_needed_value_is_evicted_only_if_the_agent_would_stop_accepting_
             values = values_of(one.members[1], disk / "values")
             needed = await put(values, "needed")
             values.local.needs = lambda: asyncio.sleep(0, Needs(_runs={needed.run}))
-            fill(disk)
+            ballast = fill(disk)
+            await values.local.make_room_for_runs(lambda: False)
+            assert await cause(values, needed) == ""  # the agent could not work without it either
+            os.truncate(ballast, ballast.stat().st_size - 30 * MIB)
             await values.local.make_room_for_runs(lambda: True)
             assert await cause(values, needed) == ""
             await values.local.make_room_for_runs(lambda: False)

@@ -96,8 +96,7 @@ def shop(tmp_path):
     with ExitStack() as stack:
         for member in cluster.members:
             stack.enter_context(small_disk(member.data_dir, 200)).chmod(0o700)
-            # The disks turn over within seconds, and an attempt's folder holds on to the space of its value.
-            member.options += ("--log-format", "json", "--keep-ended", "10ms")
+            member.options += ("--log-format", "json")
         stack.callback(cluster.stop)
         cluster.start()
         yield Shop(cluster, tmp_path)

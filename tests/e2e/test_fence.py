@@ -273,6 +273,32 @@ def test_work_that_ended_while_its_agent_was_dead_is_not_done_again_though_the_l
     assert run["state"] == "success"
 
 
+def test_a_lost_agent_reports_the_work_that_finished_but_not_the_work_that_its_watchdog_stopped_p3(
+    three: Cluster, tmp_path: Path
+) -> None:
+    victim, other, _third = three.members
+    assert victim.stop() == 0
+    victim.options += ("--labels", "place=here")
+    victim.start()
+    gate = tmp_path / "gate"
+    scripts = {
+        "finishes": f"while [ ! -e {gate} ]; do sleep 0.1; done",
+        "stopped": f"trap 'exit 0' TERM; touch {tmp_path}/trapped; while [ $PRIME_ATTEMPT = 1 ]; do sleep 0.1; done",
+    }
+    runs = []
+    for name, script in scripts.items():
+        other.apply(name, script, extra="metadata: {scheduler: {constraints: {place: here}}}\n")
+        runs.append(submit(other.client(), name, name))
+        until(lambda: any(one["state"] == "running" for one in attempts(other.client(), runs[-1])), f"{name} runs")
+    until((tmp_path / "trapped").exists, "the trap is set")
+    victim.kill()
+    gate.touch()
+    until(lambda: all(attempts(other.client(), run)[0]["reason"] == "agent_lost" for run in runs), "it is lost")
+    victim.start()
+    ended = [wait_final(other.client(), run)["instances"][0]["attempts"] for run in runs]
+    assert [[one["reason"] for one in some] for some in ended] == [[None], ["agent_lost", None]]
+
+
 def test_a_watchdog_that_hangs_is_replaced_and_work_goes_on(start_agent: Start) -> None:
     agent = start_agent("a", "--executors", "process")
     agent.apply("short", "echo done")

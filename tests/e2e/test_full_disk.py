@@ -49,10 +49,10 @@ def test_an_agent_alone_on_a_full_disk_refuses_new_work_and_does_what_it_has_acc
             agent.leave()
 
 
-def test_a_workspace_with_a_successful_step_goes_only_for_runs_and_its_retry_names_that_step(tmp_path: Path) -> None:
+def test_a_workspace_with_a_successful_step_goes_only_for_room_and_its_retry_names_that_step(tmp_path: Path) -> None:
     fixed = tmp_path / "fixed"
     download = "{name: shell, instance: download, hooktype: pre, config: {SCRIPT: head -c 40M /dev/zero > ledger}}"
-    with small_disk(tmp_path / "disk", 128) as disk:
+    with small_disk(tmp_path / "disk", 160) as disk:
         agent = AgentProcess(disk / "a", "--executors", "process")
         agent.log = tmp_path / "a.log"
         agent.start()
@@ -66,7 +66,7 @@ def test_a_workspace_with_a_successful_step_goes_only_for_runs_and_its_retry_nam
             failed = agent.wait_final(agent.submit("close"))
             until(lambda: any(row["size"] >= 40 * MIB for row in storage()["stored"]), "the workspace is measured")
             assert agent.wait_final(agent.submit("short"))["state"] == "success"
-            assert (storage()["used"]["disk"], storage()["evictions"]["workspace"]) == (1, 0)
+            assert storage()["evictions"]["workspace"] == 0
             ballast = disk / "ballast"
             ballast.write_bytes(bytes(shutil.disk_usage(disk).free - 16 * MIB))
             until(lambda: storage()["evictions"]["workspace"], "the workspace is evicted")

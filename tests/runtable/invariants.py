@@ -23,6 +23,7 @@ from agent.runtable.rows.model import (
     Instance,
     InstanceState,
     Origin,
+    Reason,
     Run,
     RunState,
     TableImage,
@@ -369,6 +370,8 @@ def check_attempts(before: Run, after: Run) -> None:
             if attempt is None:
                 assert old_attempt.waited, f"{where}: an attempt has gone (P4)"
                 continue
+            if _is_reopened(old, old_attempt, attempt):
+                continue
             assert old_attempt.open or old_attempt == attempt, (
                 f"{where}: attempt {old_attempt.number} had ended, and was changed (P4)"
             )
@@ -387,6 +390,13 @@ def check_attempts(before: Run, after: Run) -> None:
                 assert attempt.stop_wanted is old_attempt.stop_wanted, (
                     f"{where}: attempt {old_attempt.number} is not to stop any more"
                 )
+
+
+def _is_reopened(instance: Instance, old: Attempt, new: Attempt) -> bool:
+    """Return whether an agent has returned to report a lost attempt, which nothing has replaced."""
+    was_lost = old.reason is Reason.AGENT_LOST and old.stop_wanted is None and instance.state is InstanceState.SCHEDULED
+    has_returned = (new.agent, new.epoch, new.seq) == (old.agent, old.epoch + 1, old.seq)
+    return was_lost and old is instance.last and has_returned and new.open
 
 
 def check_step(before: dict[str, InstanceState], after: Run, cleared: Collection[str] = ()) -> None:

@@ -712,6 +712,13 @@ class RunTableMachine(RuleBasedStateMachine):
             c.ImportRun(self.driver.now_ms, run_id, "p", "", job, START_MS + tick, state, "me", "a1")
         ).run_id
 
+    @rule(name=AGENTS)
+    def return_with_finished_work(self, name: str) -> None:
+        rows = self.driver.table.rows
+        if (row := rows.agents.get(self._agent(name))) is not None and row.lost:
+            finished = [(run.id, one.plan.name, one.number) for run in rows.runs.values() for one in run.instances]
+            self.driver.say(c.AgentUp(self.driver.now_ms, row, True, row.epoch, tuple(finished)))
+
     @rule(name=AGENTS, slots=st.integers(0, 3), node=st.integers(0, 4), gpu=st.sampled_from(["yes", "no"]), clean=CLEAN)
     def agent_up(self, name: str, slots: int, node: int, gpu: str, clean: bool) -> None:
         unfenceable = ("mock",) if node % 2 else ()

@@ -337,6 +337,25 @@ def test_p9_a_file_that_cannot_be_trusted_is_rebuilt(disk: Disk, fault: str) -> 
     assert disk.candidates("customer=acme") == ["acme"]
 
 
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "UPDATE entry SET key = key + 1",
+        "UPDATE entry SET created_at_ms = created_at_ms + (1 << 40)",
+        "UPDATE entry SET created_at_ms = 'text'",
+        "UPDATE entry SET log_index = log_index + 64",
+        "UPDATE subtotal SET key = key + 1",
+    ],
+)
+def test_p9_a_bit_that_flips_while_the_file_is_in_use_hides_no_run(disk: Disk, damage: str) -> None:
+    disk.add("acme", "globex")
+    disk.settle()
+    execute(disk.folder / FILE, damage)
+    assert disk.candidates("customer=acme") == ["globex", "acme"]  # the scan
+    disk.settle()
+    assert disk.candidates("customer=acme") == ["acme"]
+
+
 def test_the_index_of_another_history_is_rebuilt(disk: Disk) -> None:
     disk.add("acme", "globex")
     disk.settle()

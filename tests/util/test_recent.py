@@ -15,3 +15,12 @@ def test_a_dropped_value_frees_its_room() -> None:
     assert [recent.get(key) for key in ("old", "heavy", "new")] == [1, None, 3]
     recent.put("newest", 4)
     assert [recent.get(key) for key in ("old", "new", "newest")] == [None, 3, 4]
+
+
+def test_p12_it_never_holds_more_than_its_weight() -> None:
+    recent = Recent[int, int](10)
+    for number in range(200):
+        weight = number * 7 % 12 + 1  # some values alone are too heavy
+        recent.put(number % 13, weight, weight)
+        assert sum(recent.get(key) or 0 for key in range(13)) <= 10
+        assert recent.get(number % 13) == (weight if weight <= 10 else None)

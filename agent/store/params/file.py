@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 import struct
 import zlib
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -12,7 +13,7 @@ from typing import Final, NamedTuple
 from agent.store.history.file import transaction
 from agent.store.history.rows import Position
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 _WAL_BYTES: Final = 4 * 1024**2  # that stay allocated after a large transaction
 
 # SQLite does not detect a flipped bit in a value, which would hide a run. So triggers keep a sum over all rows (P9).
@@ -20,11 +21,23 @@ _SUMMANDS: Final = {
     "entry": "({0}.key + 3 * {0}.created_at_ms + 8191 * {0}.log_index + 131 * {0}.ordinal) % 2147483647",
     "record": "(8191 * {0}.log_index + 131 * {0}.ordinal + 1) % 2147483647",
 }
+# That sum is too slow to check in each search. So each key has another for each period, of about 17 minutes.
+_PERIOD_BITS: Final = 20
+_SHARE: Final = "coalesce((3 * {0}.created_at_ms + 8191 * {0}.log_index + 131 * {0}.ordinal) % 2147483647 + 1, 0)"
+_PERIOD: Final = f"{{0}}.created_at_ms >> {_PERIOD_BITS}"
+_OF_OLD: Final = f"key = old.key AND period = {_PERIOD.format('old')}"
 _SCHEMA: Final = (
     """CREATE TABLE record (log_index INTEGER, ordinal INTEGER, run_id TEXT, created_at_ms INTEGER, keys BLOB,
         lacks_bundle INTEGER, PRIMARY KEY (log_index, ordinal)) WITHOUT ROWID""",
     """CREATE TABLE entry (key INTEGER, created_at_ms INTEGER, log_index INTEGER, ordinal INTEGER,
         PRIMARY KEY (key, created_at_ms, log_index, ordinal)) WITHOUT ROWID""",
+    "CREATE TABLE subtotal (key INTEGER, period INTEGER, total INTEGER, PRIMARY KEY (key, period)) WITHOUT ROWID",
+    f"""CREATE TRIGGER subtotal_new AFTER INSERT ON entry BEGIN
+        INSERT INTO subtotal VALUES (new.key, {_PERIOD.format("new")}, {_SHARE.format("new")})
+        ON CONFLICT (key, period) DO UPDATE SET total = total + excluded.total; END""",  # noqa: S608 - constants only
+    f"""CREATE TRIGGER subtotal_old AFTER DELETE ON entry BEGIN
+        UPDATE subtotal SET total = total - ({_SHARE.format("old")}) WHERE {_OF_OLD};
+        DELETE FROM subtotal WHERE {_OF_OLD} AND total = 0; END""",  # noqa: S608 - constants only
     "CREATE TABLE state (total INTEGER, timezones TEXT, timezones_crc INTEGER)",
     "INSERT INTO state VALUES (0, '', 0)",
     *(
@@ -142,9 +155,31 @@ class IndexFile:
         for key in keys:
             query = f"SELECT created_at_ms {entries} ORDER BY created_at_ms DESC LIMIT 1 OFFSET ?"
             if beyond := self._sql.execute(query, (key, since_ms, last_ms, size)).fetchone():
-                since_ms = beyond[0]
-        query = f"SELECT log_index, ordinal {entries}"
-        return Candidates(since_ms, [row for key in keys for row in self._sql.execute(query, (key, since_ms, last_ms))])
+                since_ms = _within(beyond[0], since_ms, last_ms)
+        return Candidates(since_ms, [one for key in keys for one in self._checked_positions(key, since_ms, last_ms)])
+
+    def _checked_positions(self, key: int, first_ms: int, last_ms: int) -> list[Position]:
+        """Return the records with a key in a range of times. Raises sqlite3.DatabaseError if any may be hidden (P9)."""
+        first, last = first_ms >> _PERIOD_BITS, last_ms >> _PERIOD_BITS
+        rows = self._sql.execute(
+            f"SELECT {_PERIOD.format('entry')}, {_SHARE.format('entry')}, created_at_ms, log_index, ordinal "  # noqa: S608 - constants only
+            "FROM entry WHERE key = ? AND created_at_ms >= ? AND created_at_ms < ?",
+            (key, first << _PERIOD_BITS, (last + 1) << _PERIOD_BITS),
+        ).fetchall()
+        totals = Counter[int]()
+        for period, share, *_rest in rows:
+            totals[period] += share
+        query = "SELECT period, total FROM subtotal WHERE key = ? AND period BETWEEN ? AND ?"
+        if dict(totals) != dict(self._sql.execute(query, (key, first, last)).fetchall()):
+            raise sqlite3.DatabaseError("its entries do not match their checksums")
+        return [(index, ordinal) for _period, _share, at_ms, index, ordinal in rows if first_ms <= at_ms <= last_ms]
+
+
+def _within(at_ms: object, first_ms: int, last_ms: int) -> int:
+    """Return a time that a query has found in a range. Raises sqlite3.DatabaseError, as a damaged file can give any."""
+    if not isinstance(at_ms, int) or not first_ms <= at_ms <= last_ms:
+        raise sqlite3.DatabaseError("its entries are out of order")
+    return at_ms
 
 
 def delete(path: Path) -> None:

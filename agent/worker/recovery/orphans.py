@@ -20,12 +20,14 @@ import msgspec
 from agent.errors import Refusal
 from agent.leases.interface import LeaseGuard
 from agent.replication.replica import Replica
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.model import Reason, Run
 from agent.store.errors import StoreError
 from agent.store.history.history import RunFilter
 from agent.store.journal import Journal
 from agent.store.run_records import run_of
-from agent.worker.attempt import Intent, attempt_name, key_of, name_prefix, open_intents
+from agent.util.ids import AttemptKey
+from agent.worker.attempt import EndNote, Intent, attempt_name, key_of, name_prefix, open_intents
 from agent.worker.cleanup import AttemptCleaner
 from agent.worker.engine_retry import until_stopped
 from agent.worker.start.preparation import Preparer, Settings
@@ -36,6 +38,7 @@ log = logging.getLogger(__name__)
 
 RECENT_RUNS_MAX: Final = 500  # finished runs
 CHECK_S: Final = 600.0  # between checks of engines that agents share
+OWN_REASONS: Final = (None, Reason.EXIT_CODE, Reason.OOM)  # of work that has a result
 CLUSTER_LABEL: Final = "io.prime.cluster"
 
 
@@ -61,6 +64,7 @@ class OrphanCleaner:
     changed: Callable[[], None]
     ended_epoch: int = 0  # all work of this epoch and earlier ones has ended
     closing: set[str] = field(default_factory=set)  # names of unwanted attempts that are not yet proven ended
+    finished: list[AttemptKey] = field(default_factory=list)  # those of `ended_epoch` that ended by themselves
 
     async def end_lost_epoch(self) -> None:
         """End the work of the lost epoch, then wait for the next applied command.
@@ -80,9 +84,44 @@ class OrphanCleaner:
                         and not await self.is_adopted_elsewhere(*intent.key)
                     ):
                         group.create_task(self._end(name, intent))
+            self.finished = await self._finished(row, waiting)
             self.ended_epoch = row.epoch
             self.changed()
         await asyncio.shield(changed)
+
+    async def _finished(self, row: Agent, waiting: Collection[str]) -> list[AttemptKey]:
+        """Return the attempts of a lost agent that have a result of their own. Their work must have ended."""
+        found = []
+        for entry in await self.journaled(self.journal.entries):
+            if entry.payload is None or entry.name in waiting:
+                continue
+            intent = msgspec.msgpack.decode(entry.payload, type=Intent)
+            if (intent.run_id, intent.instance) not in self.replica.table.ready:
+                continue
+            if entry.outcome is not None:
+                has_result = msgspec.msgpack.decode(entry.outcome, type=EndNote).reason in OWN_REASONS
+            else:
+                has_result = await self._has_ended_by_itself(entry.name, intent, row.lost_at_ms or 0)
+            if has_result:
+                found.append(intent.key)
+        return found
+
+    async def _has_ended_by_itself(self, name: str, intent: Intent, lost_at_ms: int) -> bool:
+        """Return whether no stop has reached some ended work. Exit code 0 after a stop is no result (P3)."""
+        executor = self.executors[intent.executor]
+        directory = self.preparer.directory(*intent.key)
+        try:
+            if isinstance(executor, Adoptable) or await executor.attach(name, directory) is None:
+                return False
+            outcome = await executor.wait(name, directory)
+        except ExecutorError as error:
+            log.warning("a lost attempt's result is unknown", extra={"attempt": name, "error": str(error)})
+            return False
+        if outcome.reason not in OWN_REASONS or await self.lease.fenced(name):
+            return False
+        if outcome.stopped is None:  # the engine does not know, but this agent has stopped it only after the loss
+            return outcome.finished_at_ms is not None and outcome.finished_at_ms < lost_at_ms
+        return not outcome.stopped
 
     def _waiting_names(self) -> set[str]:
         """Return attempts that keep running while this agent is lost.

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 MIB = 2**20
 RESERVE = 64 * MIB  # of a disk of up to 1280 MiB
 RUNS_NEED = 24 * MIB
+WORKING = 32 * MIB  # with which a full agent accepts runs again
 
 
 class BrokenRule(AssertionError):
@@ -19,6 +20,7 @@ class Item:
     kind: result, upload, artifact or workspace.
     run: none (an upload that no run has used), unfinished or finished.
     reader: of a result: none, done, failed or scheduled.
+    is_linked: the folder of an attempt that has not ended has a hard link to it.
     """
 
     number: int
@@ -28,6 +30,11 @@ class Item:
     run: str = "finished"
     reader: str = "none"
     has_success: bool = False
+    is_linked: bool = False
+
+    @property
+    def can_go(self):
+        return not (self.is_needed or self.is_linked)
 
     @property
     def is_needed(self):
@@ -51,6 +58,8 @@ class Decision:
     """What was on the disk, what was asked, and what prime did.
 
     occasion: value (`new` arrives), sweep, inputs (an attempt needs `input_bytes`) or full (runs would be rejected).
+    freed: the bytes that the disk really gained from `deleted`.
+    has_ended_attempts: some still have their folder afterwards.
     """
 
     occasion: str
@@ -62,6 +71,10 @@ class Decision:
     input_bytes: int = 0
     deleted: list[Item] = field(default_factory=list)
     is_refused: bool = False
+    freed: int = 0
+    removed_attempts: int = 0
+    freed_by_attempts: int = 0
+    has_ended_attempts: bool = False
 
     @property
     def arriving(self):
@@ -73,7 +86,16 @@ class Decision:
 
     @property
     def disk_lacks(self):
-        return RESERVE + size_of(self.arriving) + self.input_bytes - self.free
+        """The bytes that the disk lacks once the ended attempts have given way."""
+        return RESERVE + size_of(self.arriving) + self.input_bytes - self.free - self.freed_by_attempts
+
+    @property
+    def is_only_for_disk(self):
+        return self.quota_lacks <= 0 and not self.has_too_many_artifacts
+
+    @property
+    def spent(self):
+        return [item for item in self.items if item.is_unread and item.can_go and item.reader == "done"]
 
     @property
     def quota_lacks(self):
@@ -106,27 +128,50 @@ def require(condition, rule):
 
 def check(decision):
     """Raise BrokenRule unless a decision follows every rule."""
-    require(not any(item.is_needed for item in decision.deleted), "what an unfinished run needs stays")
+    if any(item.is_needed for item in decision.deleted):
+        lacks = decision.disk_lacks - RESERVE + WORKING
+        is_last_resort = decision.occasion == "full" and size_of(item for item in decision.items if item.can_go) < lacks
+        require(is_last_resort, "what an unfinished run needs stays while the agent can work")
+    _check_links(decision)
     _check_limits(decision)
     _check_workspaces(decision)
+    _check_files(decision)
     _check_fairness(decision)
     _check_alert(decision)
+
+
+def _check_links(decision):
+    if decision.removed_attempts:
+        require(decision.disk_lacks + decision.freed_by_attempts > 0, "ended attempts go only for the disk")
+    if decision.is_only_for_disk:
+        require(decision.freed == size_of(decision.deleted), "what is evicted frees its space")
+    if decision.disk_lacks > 0 and not decision.has_too_many_artifacts:
+        require(not decision.has_ended_attempts, "ended attempts go first")
 
 
 def _check_limits(decision):
     is_short = decision.disk_lacks > 0 or decision.quota_lacks > 0 or decision.has_too_many_artifacts
     require(is_short or not (decision.deleted or decision.is_refused), "nothing goes while everything fits")
-    fits_disk = size_of(decision.deleted) >= decision.disk_lacks
+    fits_disk = decision.freed >= decision.disk_lacks
     fits_quota = size_of(decision.deleted_values) >= decision.quota_lacks
+    worth = [item for item in decision.deleted if item.kind != "workspace" or item.has_success]
+    most = size_of(item for item in decision.items if item.can_go)
     if decision.is_refused:
-        is_harmless = all(item.kind == "workspace" and not item.has_success for item in decision.deleted)
-        require(is_harmless, "a rejected value displaces nothing of worth")
+        require(not worth, "a rejected value displaces nothing of worth")
     elif decision.occasion == "value":
         require(fits_disk and fits_quota, "an accepted value fits")
-    elif decision.occasion == "sweep" and not (fits_disk and fits_quota):
-        require(all(item.is_needed or item in decision.deleted for item in decision.values), "a sweep frees all it can")
-    elif decision.occasion == "full" and decision.free + size_of(decision.deleted) < RUNS_NEED:
-        require(all(item.is_needed or item in decision.deleted for item in decision.items), "runs get all the room")
+    elif decision.occasion == "full":
+        lacks = decision.disk_lacks - RESERVE + WORKING
+        most = size_of(
+            item for item in decision.items if item.can_go or not (item.is_linked or item.kind == "workspace")
+        )
+        require(decision.freed >= lacks or most < lacks, "runs get all the room")
+        require(decision.freed >= lacks or not decision.deleted_values, "no value goes in vain")
+    else:
+        require(fits_quota, "a sweep keeps values-max")
+        require(fits_disk or most < decision.disk_lacks, "a sweep frees enough if it can")
+        has_reserve = decision.freed >= decision.disk_lacks - decision.input_bytes
+        require(has_reserve or not (worth and decision.is_only_for_disk), "nothing of worth goes in vain")
 
 
 def _check_workspaces(decision):
@@ -135,24 +180,38 @@ def _check_workspaces(decision):
     has_lost_any = any(item in decision.deleted for item in failed + resumable)
     require(decision.disk_lacks > 0 or not has_lost_any, "workspaces go only for the disk")
     is_failed_left = any(item not in decision.deleted for item in failed)
-    if is_failed_left and decision.quota_lacks <= 0 and not decision.has_too_many_artifacts:
+    if is_failed_left and decision.is_only_for_disk:
         require(not (decision.deleted_values or decision.is_refused), "failed workspaces go before any value")
     if any(item in decision.deleted for item in resumable):
         require(not is_failed_left, "failed workspaces go before resumable ones")
-        require(_would_reject_a_run(decision, size_of(failed)), "resumable workspaces go only for runs")
+        require(size_of(failed + decision.spent) < decision.disk_lacks, "spent values go before resumable workspaces")
+        protected = _of_smaller_teams(decision, resumable)
+        require(
+            not any(item in decision.deleted for item in protected), "no new value takes a smaller team's workspace"
+        )
 
 
-def _would_reject_a_run(decision, failed_bytes):
-    stored = [item for item in decision.values if item is not decision.new and not item.is_needed]
-    if decision.occasion == "full":
-        return decision.free + failed_bytes + size_of(stored) < RUNS_NEED
-    if decision.occasion == "inputs":
-        return failed_bytes + size_of(stored) < decision.disk_lacks
-    if decision.occasion == "value" and decision.new.run == "none":
-        own = [item for item in stored if item.kind == "upload" and item.team == decision.new.team]
-        displaceable = [item for item in stored if item.kind == "artifact" or (item in own and item.run == "finished")]
-        return failed_bytes + size_of(displaceable) < decision.disk_lacks
-    return False
+def _of_smaller_teams(decision, workspaces):
+    """Return the workspaces of the teams that store less than the new value's, whatever is deleted."""
+
+    def use(team, without=()):
+        return size_of(
+            item for item in (*decision.items, *decision.arriving) if item.team == team and item not in without
+        )
+
+    return [item for item in workspaces if decision.new and use(item.team) < use(decision.new.team, decision.deleted)]
+
+
+def _check_files(decision):
+    """Uploads and artifacts cannot be recomputed, so none goes if the rest of the decision could spare it."""
+    files = [item for item in decision.deleted_values if item.kind != "result"]
+    if not files or not decision.is_only_for_disk or decision.occasion == "full":
+        return
+    workspaces = decision.dead_workspaces(has_success=True)
+    own = [item for item in workspaces if decision.new is None or item.team == decision.new.team]
+    left = [item for item in (*own, *decision.spent) if item not in decision.deleted]
+    room = decision.freed - decision.disk_lacks + size_of(left)
+    require(all(item.size > room for item in files), "what can be recomputed goes first")
 
 
 def _check_fairness(decision):
@@ -164,6 +223,8 @@ def _check_fairness(decision):
     lacks = max(decision.disk_lacks, decision.quota_lacks)
     files = [item for item in decision.values if item.kind != "result" and item.team != largest]
     unread = [item for item in decision.items if item.team == largest and item.is_unread]
+    if decision.disk_lacks > 0:
+        unread = [item for item in unread if item.can_go]
     # The lead must last, or the teams change places in the middle of the decision.
     is_clearly_largest = all(most - size_of(decision.deleted_values) > use[team] for team in use if team != largest)
     if is_clearly_largest and size_of(files) <= tenth and size_of(unread) >= lacks:
@@ -181,6 +242,7 @@ def _check_yielded_results(decision, largest, tenth):
         return
     require({item.team for item in yielded} == {largest}, "only the largest team yields")
     kept = [item for item in decision.items if item.team == largest and item.is_unread and item not in results]
+    kept = [item for item in kept if item.can_go]
     newest = max(yielded, key=lambda item: item.number)
     require(all(item.number > newest.number for item in kept), "the oldest results yield first")
     was_lacking = max(0, decision.disk_lacks - decision.new.size, decision.quota_lacks - decision.new.size)

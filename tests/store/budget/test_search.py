@@ -9,11 +9,12 @@ from agent.store import disk_budget
 from agent.store.disk_budget import Demand
 from tests.framework.effort import effort
 from tests.store.budget.oracle import BrokenRule
-from tests.store.budget.story import Story
+from tests.store.budget.story import Story, play_on_real_disk
 
 pytestmark = pytest.mark.system
 
 SEEDS = range(effort(short=60, long=3000))
+REAL_SEEDS = range(effort(short=4, long=200))
 LEAD_CHANGES = 1992  # evicting its spent values makes the largest team smaller than the one that uploads
 
 
@@ -31,6 +32,8 @@ BUGS = {
     "unfinished runs need nothing": lambda snapshot: replace(snapshot, needs=lambda _held: False),
     "workspaces are outside the budget": lambda snapshot: replace(snapshot, folders=()),
     "successful steps do not count": lambda snapshot: with_folders(snapshot, is_resumable=False),
+    "ended attempts keep their links": lambda snapshot: replace(snapshot, attempts=0, shared=()),
+    "a linked value counts as freed": lambda snapshot: replace(snapshot, shared=()),
     "every run has finished": lambda snapshot: with_folders(snapshot, ended_ms=0),
 }
 
@@ -41,7 +44,15 @@ def test_every_decision_follows_the_rules():
         story = Story(seed)
         story.play()
         counts.update(story.counts)
-    assert {"yielded results", "rejected values", "evicted workspaces", "evicted resumable workspaces"} <= {*+counts}
+    evicted = {"evicted attempts", "evicted workspaces", "evicted resumable workspaces"}
+    assert {"yielded results", "rejected values", *evicted} <= {*+counts}
+
+
+def test_the_model_agrees_with_a_real_disk(tmp_path):
+    counts = Counter()
+    for seed in REAL_SEEDS:
+        counts.update(play_on_real_disk(seed, tmp_path / f"disk-{seed}"))
+    assert {"evicted attempts", "evicted results", "evicted workspaces"} <= {*+counts}
 
 
 @pytest.mark.parametrize("bug", BUGS)
