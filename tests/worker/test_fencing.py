@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from agent.leases.interface import FOREVER
 from agent.runtable import commands as c
+from agent.runtable.table import Table
 from executors.base import Outcome
 from executors.mock import MockExecutor
 from tests.api.harness import in_loop, prime
@@ -117,6 +119,45 @@ async def test_work_that_ended_while_its_agent_was_dead_is_fenced_only_if_its_wa
             assert attempts(agent, run)[0].reason == "fenced"
         else:  # a final run soon leaves the table
             assert shown(await agent.ended(run["id"])) == [(1, "success", None)]
+
+
+class LostLease(EndedLease):
+    """The lease of an agent that may be lost in a table."""
+
+    def __init__(self, table: Table) -> None:
+        super().__init__()
+        self._table = table
+
+    async def fresh(self) -> bool:
+        return not self._table.rows.agents["agent-1"].lost
+
+
+@in_loop
+@pytest.mark.parametrize("end", ["by itself", "by the watchdog", "by the restarted agent"])
+async def test_a_lost_agent_reports_only_the_work_that_no_stop_has_reached_p3(tmp_path: Path, end: str) -> None:
+    async with prime(tmp_path) as agent:
+        replica = agent.replica
+        run, name = await run_task(agent, MOCK_TERM_EXIT_CODE="0")
+        await kill(agent)
+        if end != "by the restarted agent":
+            agent.engine.release(name)
+            await agent.engine.ended(name)
+        lost_ms = replica.clock_ms() + (end != "by the restarted agent")
+        assert (await replica.propose(c.AgentLost(lost_ms, "agent-1", 1))).ok
+        lease = LostLease(replica.table)
+        lease.stopped = end == "by the watchdog"
+        worker = start(agent, lease=lease)
+        settled = asyncio.Event()
+        worker.on_ended = settled.set
+        await settled.wait()
+        assert worker.finished() == ([(run["id"], "container", 1)] if end == "by itself" else [])
+        row = replica.table.rows.agents["agent-1"]
+        assert (await replica.propose(c.AgentUp(replica.clock_ms(), row, True, 1, tuple(worker.finished())))).ok
+        if end == "by itself":
+            assert shown(await agent.ended(run["id"])) == [(1, "success", None)]
+            assert agent.engine.starts == {name: 1}
+        else:
+            await agent.until(lambda: len(attempts(agent, run)) == 2)
 
 
 @in_loop
