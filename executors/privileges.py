@@ -9,7 +9,9 @@ import ctypes
 import os
 import pwd
 import resource
+import stat
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -198,10 +200,24 @@ def let_through(folder: Path, user: User) -> None:
     folder.chmod(0o710)
 
 
-def become(user: User) -> None:
-    """Become this user for ever, in a process that is about to run the user's program. Raises OSError."""
+def open_to_pass(folder: Path) -> None:
+    """Let all users pass through a closed folder, after closing its entries, which only the folder has protected."""
+    for entry in folder.iterdir():
+        with suppress(FileNotFoundError):  # a temporary file
+            mode = entry.lstat().st_mode
+            if not stat.S_ISLNK(mode) and mode != stat.S_IFDIR | PASSABLE and mode & 0o077:
+                entry.chmod(stat.S_IMODE(mode) & ~0o077)
+    folder.chmod(folder.stat().st_mode | 0o011)
+
+
+def become(user: User, *, is_confined: bool) -> None:
+    """Become this user for ever, in a process that is about to run the user's program. Raises OSError.
+
+    is_confined: set-uid and set-gid programs, such as `sudo` and `sendmail`, gain nothing.
+    """
     os.setgroups(user.groups)
     os.setresgid(user.gid, user.gid, user.gid)
     os.setresuid(user.uid, user.uid, user.uid)
     _libc.prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)  # fails on kernels without ambient capabilities
-    prctl(_PR_SET_NO_NEW_PRIVS, 1)  # no set-uid program can undo this or escape the agent's signals
+    if is_confined:
+        prctl(_PR_SET_NO_NEW_PRIVS, 1)

@@ -205,7 +205,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric(
             "prime_problems",
             "The other entries of `prime problems`: outdated_models, uncovered (gaps), doubtful, failed_events, "
-            "failing_jobs, deadlocks, failed_callbacks, undelivered_alerts, ending_schedules, notes. "
+            "failing_jobs, exposed_keys, deadlocks, failed_callbacks, undelivered_alerts, ending_schedules, notes. "
             "Cached for up to ten minutes.",
             ("kind",),
         ),

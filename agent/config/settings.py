@@ -188,7 +188,7 @@ class AgentConfig:
         "Total memory that process and Docker tasks may reserve, such as 28Gi or 80%: docs/cluster.md. 0: no limit.",
     )
     memory_guard: bool = _setting(
-        False,
+        True,
         kinds.YES,
         "Kill the largest local task before the host or container runs out of memory: docs/cluster.md.",
     )
@@ -204,7 +204,7 @@ class AgentConfig:
         "",
         kinds.TEXT,
         "User that local processes run as. The agent needs root or six capabilities: docs/access.md.",
-        example="prime-jobs",
+        example="prime",
     )
     task_environment: tuple[str, ...] = _setting(
         (),
@@ -377,6 +377,9 @@ class AgentConfig:
     development: bool = _setting(
         False, kinds.YES, "New watchers of remote sources start disabled (development).", hidden=True
     )
+    require_run_as: bool = _setting(
+        False, kinds.YES, "Refuse to run local tasks as root (the systemd unit and the image).", hidden=True
+    )
     plain: bool = _setting(False, kinds.YES, "Run without supervisor and watchdog (development).", hidden=True)
 
     def __post_init__(self) -> None:
@@ -402,6 +405,9 @@ class AgentConfig:
         if bool(self.tls_cert) != bool(self.tls_key):
             name, other = ("tls_cert", "tls_key") if self.tls_cert else ("tls_key", "tls_cert")
             yield Fault((name, other), f"also requires {SETTINGS[other].flag}: TLS needs both a certificate and a key")
+        if self.require_run_as and self._runs_tasks_as_root():
+            reason = "local tasks would run as root; set `run-as` to their user: docs/install.md#as-a-service-systemd"
+            yield Fault(("require_run_as",), reason)
         if self.http_connections < 1:
             yield Fault(("http_connections",), "expected a positive number")
         if self.http_rate < 0:
@@ -418,6 +424,10 @@ class AgentConfig:
             if setting.kind.choices and getattr(self, setting.field) not in setting.kind.choices:
                 *others, last = setting.kind.choices
                 yield Fault((setting.field,), f"expected {', '.join(others)} or {last}")
+
+    def _runs_tasks_as_root(self) -> bool:
+        is_server = not (self.development or self.private)
+        return is_server and "process" in self.executors and not self.run_as and os.geteuid() == 0
 
     def _task_address_faults(self, reached_at: tuple[str, int] | None) -> Iterator[Fault]:
         if not self.kubernetes_task_address:

@@ -39,7 +39,7 @@ from agent.executor_registry import check_kernel
 from agent.leases.first_terms import commit_first_terms, refuse_short_terms
 from agent.maintenance import clock_file, key_rotation
 from agent.preflight.findings import Level
-from agent.preflight.host import exposed_keys, limits
+from agent.preflight.host import exposed_keys, limits, tasks_read_keys
 from agent.replication.replica import Replica
 from agent.security import cluster_keys
 from agent.store.identity import save_identity
@@ -86,6 +86,7 @@ async def serve(
                     return
                 daemon = await build(bootstrap, stack)
                 daemon.access = access
+                daemon.tasks_read_keys = tasks_read_keys(config) and not config.development
                 stack.push_async_callback(_stop_serving, daemon)
                 try:
                     await _run(daemon, stack, (ending, hurry), started)

@@ -27,6 +27,7 @@ from agent.jobspec.coverage.gaps import GapCause
 from agent.lineage.job_keys import job_of
 from agent.runtable.table import Table
 from agent.service.auth.caller import ANONYMOUS, Caller
+from agent.service.auth.isolation import exposed_agents, exposure_text
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.schedules.ending_lists import ending_lists
@@ -228,6 +229,15 @@ async def _ending_schedules(sources: Sources, question: Question, report: Proble
     return Found(report, count=len(ending), entries=len(ending), shown=len(views), is_only_notice=not has_ended)
 
 
+async def _exposed_keys(sources: Sources, question: Question, report: ProblemReport) -> Found:
+    scope = question.scope
+    is_about_data = scope.job is not None or scope.keys is not None or scope.days is not None
+    agents = [] if is_about_data else exposed_agents(sources.table)
+    if not agents:
+        return Found(report, count=0, entries=0, shown=0)
+    return Found(replace(report, exposed_keys=exposure_text(agents)), count=len(agents), entries=1, shown=1)
+
+
 _EMPTY: Final = ProblemReport(
     open_ticks=0, open_jobs=0, stale_ticks=0, problems=[], problem_count=0, stale=[], stale_count=0, unread=0, index=0
 )
@@ -254,6 +264,13 @@ KINDS: Final = (  # the most urgent first
         find=_failed_events,
         words=counted("failed event", "failed events"),
         verdict="Some events have failed",
+        fails_check=True,
+    ),
+    Kind(
+        name="exposed_keys",
+        find=_exposed_keys,
+        words=counted("agent with exposed keys", "agents with exposed keys"),
+        verdict="Tasks can read their agent's keys",
         fails_check=True,
     ),
     Kind(

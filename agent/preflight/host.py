@@ -11,13 +11,15 @@ from typing import Final
 
 from agent.api.access_policy import needs_tokens
 from agent.api.server.connection_limits import connections_allowed
+from agent.cluster.network import OWN_KEY
 from agent.cluster.open_files import AGENTS_MAX, FILES, FILES_PER_SLOT, agents_allowed
 from agent.config.settings import AgentConfig
 from agent.config.sources import LoadedSettings
 from agent.errors import ConfigError
 from agent.executor_registry import check_kernel
 from agent.preflight.findings import Finding, Level, nearest_existing, unwritable
-from agent.store.data_dir import ATTEMPTS
+from agent.security.key_exposure import is_readable
+from agent.store.data_dir import ATTEMPTS, KEY
 from executors import procfs
 from executors.errors import EngineUnreachable
 from executors.local.cgroups import NoCgroups, find_parent, process_limits
@@ -102,13 +104,28 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
 
 def exposed_keys(config: AgentConfig) -> str:
     """Return a warning if local tasks can bypass the tokens that the agent requires, else ""."""
-    if "process" not in config.executors or config.run_as or not needs_tokens(config):
+    if not needs_tokens(config) or not tasks_read_keys(config):
         return ""
     return (
-        "while the cluster has no policy, local tasks run as the agent's user, so every user who may run a job can "
-        "read the agent's keys and act as an admin; set --run-as, or remove `process` from --executors; see "
-        "docs/teams.md#deploy-the-agents"
+        "while the cluster has no policy, local tasks can read the agent's keys, so only admins may change code or "
+        "secrets; set --run-as to another user than the agent's, or remove `process` from --executors; see "
+        "docs/upgrading.md#separate-tasks-from-the-agent"
     )
+
+
+def tasks_read_keys(config: AgentConfig) -> bool:
+    """Return whether local tasks without a policy can read one of the agent's keys."""
+    if "process" not in config.executors:
+        return False
+    if not config.run_as:
+        return True
+    keys = (
+        config.secret_key or config.data_dir / KEY,
+        config.cluster_key or config.data_dir / OWN_KEY,
+        config.bootstrap_token,
+        config.tls_key,
+    )
+    return any(is_readable(Path(key), config.run_as) for key in keys if key)
 
 
 def _task_user(settings: LoadedSettings) -> Iterator[Finding]:

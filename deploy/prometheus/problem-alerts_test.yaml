@@ -18,6 +18,8 @@ tests:
       - {series: 'prime_watcher_blocked_seconds{cluster="PrimeWatcherBlocked",project="p",job_name="load"}', values: 0+60x400}
       - {series: 'prime_problems{cluster="well",kind="failed_events"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeEventRunsFailed",kind="failed_events"}', values: 1+0x400}
+      - {series: 'prime_problems{cluster="well",kind="exposed_keys"}', values: 0+0x390 1+0x9}
+      - {series: 'prime_problems{cluster="PrimeKeysExposed",kind="exposed_keys"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="deadlocks"}', values: 0+0x390 1+0x9}
       - {series: 'prime_problems{cluster="PrimeTasksDeadlocked",kind="deadlocks"}', values: 1+0x400}
       - {series: 'prime_problems{cluster="well",kind="failed_callbacks"}', values: 0+0x390 1+0x9}
@@ -39,6 +41,7 @@ tests:
           - {labels: '{alertname="PrimeJobsFailing",cluster="PrimeJobsFailing"}', value: 1}
           - {labels: '{alertname="PrimeWatcherBlocked",cluster="PrimeWatcherBlocked"}', value: 1}
           - {labels: '{alertname="PrimeEventRunsFailed",cluster="PrimeEventRunsFailed"}', value: 1}
+          - {labels: '{alertname="PrimeKeysExposed",cluster="PrimeKeysExposed"}', value: 1}
           - {labels: '{alertname="PrimeTasksDeadlocked",cluster="PrimeTasksDeadlocked"}', value: 1}
           - {labels: '{alertname="PrimeCallbacksFailed",cluster="PrimeCallbacksFailed"}', value: 1}
           - {labels: '{alertname="PrimeAlertsUndelivered",cluster="PrimeAlertsUndelivered"}', value: 1}

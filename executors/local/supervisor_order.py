@@ -61,6 +61,11 @@ class Order:
     warm: WarmStart | None = None
     memory_guard: bool = False
 
+    @property
+    def is_confined(self) -> bool:
+        """Whether its user comes from a policy. Only then does it have its own umask."""
+        return self.umask is not None
+
     def encode(self) -> bytes:
         """Return the length and the JSON, as sent over the socket."""
         body = json.dumps({"format": FORMAT, **_fields_of(self)}, default=_fields_of).encode()

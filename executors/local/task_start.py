@@ -149,7 +149,7 @@ def _become_task(order: Order, supervisor: int, output: Sequence[int], cgroup: C
                 os.umask(order.umask)
             if order.processes_max is not None:
                 resource.setrlimit(resource.RLIMIT_NPROC, (order.processes_max, order.processes_max))
-            become(order.user)
+            become(order.user, is_confined=order.is_confined)
             _end_with(supervisor)  # a change of user resets this in the kernel
         _check_time(order)
         os.execvpe(order.command[0], order.command, order.environment)  # noqa: S606  no shell is meant

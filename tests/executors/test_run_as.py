@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from agent.worker.workspace_disk import WorkspaceDisk
+from executors.base import Confinement
 from executors.errors import EngineUnreachable, ExecutorError
 from executors.privileges import CAPABILITIES, look_up
 from executors.process import ProcessExecutor, create
@@ -21,6 +22,7 @@ from tests.executors.contract import Work, in_loop, lines_of, run, shell_spec
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can run work as somebody else")
 WHO = "nobody"
+OWN_NO_NEW_PRIVS = Path("/proc/self/status").read_text().partition("NoNewPrivs:")[2].split()[0]
 ROOT = Path(__file__).parents[2]
 
 
@@ -56,7 +58,7 @@ async def test_work_is_the_users_own(root: Path) -> None:
         " ".join(map(str, user.groups)),
         f"{user.home} {WHO} {WHO}",
         "written",
-        *("0" * 16, "0" * 16, "1"),
+        *("0" * 16, "0" * 16, OWN_NO_NEW_PRIVS),
         "1000",
     ]
 
@@ -95,6 +97,24 @@ async def test_a_workspace_is_the_users_alone_and_cannot_be_replaced(root: Path)
         spec = replace(shell_spec(root, "prime-test-1", Work(script)), workspace=files)
         assert (await run(executor, spec)).succeeded
     assert (files.stat().st_uid, files.stat().st_mode & 0o777) == (look_up(WHO).uid, 0o700)
+
+
+@in_loop
+async def test_what_earlier_tasks_left_in_the_data_directory_stays_closed(root: Path) -> None:
+    (root / ".dbt").mkdir(0o755)
+    for file in (root / ".dbt" / "profiles.yml", root / ".netrc"):
+        file.touch()
+        file.chmod(0o644)
+    assert (
+        await said(root, f"test ! -r {root}/.dbt/profiles.yml && test ! -r {root}/.netrc && echo closed") == "closed\n"
+    )
+
+
+@in_loop
+async def test_only_a_policy_disables_set_uid_programs(root: Path) -> None:
+    async with create({"attempts_root": str(root / "attempts")}) as executor:
+        spec = shell_spec(root, "prime-test-1", Work("grep -q 'NoNewPrivs:.1' /proc/self/status"))
+        assert (await run(executor, replace(spec, confinement=Confinement(scope="p/n", user=WHO)))).succeeded
 
 
 def test_who_cannot_be_had_is_said_at_the_start(root: Path) -> None:

@@ -98,7 +98,7 @@ def test_tasks_that_could_read_the_keys_are_a_warning_if_tokens_are_needed(
 ) -> None:
     assert prime("token", "bootstrap", "--out", tmp_path / "token").code == 0
     found = check(tmp_path, "--offline", level="warnings", **{"bootstrap_token": f"{tmp_path}/token", **given})
-    assert any(area == "tasks" and "teams.md" in text for area, text in found) == warned
+    assert any(area == "tasks" and "--run-as" in text for area, text in found) == warned
 
 
 def test_docker_that_no_setting_names_may_be_missing(tmp_path: Path) -> None:

@@ -180,6 +180,8 @@ def show_unrepairable(response: api.ProblemsAnswer) -> None:
 
 def _without_ticks(response: api.ProblemsAnswer, names: _Names) -> Iterator[str]:
     """Yield a paragraph for each problem that has no tick."""
+    if exposed := response.get("exposed_keys"):  # 0.30.0 does not send it
+        yield from ("", exposed)
     for deadlock in response["deadlocks"]:
         yield from ("", f"{first_of(deadlock['jobs'], NAMES_MAX)}: {deadlock['why']}")
         yield from (_line("note", advice) for advice in deadlock["advice"])

@@ -235,6 +235,7 @@ function verdict(data, problems, all, more, paused) {
         problems && [problemLines(problems), failingLines(problems)],
         shown.map(trouble),
       ),
+    problems?.exposed_keys ? el("p", { class: "more", key: "keys" }, withCode(problems.exposed_keys)) : null,
     problems?.deadlocks?.map(({ project, namespace, why, advice }) => {
       const text = `${project}/${namespace}: ${why}; ${advice.join("; ")}.`;
       return el("p", { class: "more", key: `deadlock ${project}/${namespace}` }, withCode(text));

@@ -443,13 +443,14 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `undelivered_alerts`: the newest of the `undelivered_alert_count` entries of the selected jobs, on any day.
     - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     - `deadlocks`: those that involve the selected jobs, on any day.
+    - `exposed_keys`: names the agents whose tasks can read their keys, unless jobs or days are selected.
     - `asking_runs`: how many runs of the selected jobs are waiting for approval, on any day. That is no problem.
     - `doubtful_ticks`: the newest of the `doubtful_tick_count` doubtful ticks of the selected jobs.
     - `outdated_models`: of the `outdated_model_count` that the selected jobs build or read, at most 50 for each job.
     - `uncovered`: the first of the `uncovered_count` entries about gaps that the selected jobs have or have read.
     - `counts`: a number for each kind. `missing`, `stale` and `doubtful` count ticks. `uncovered`, `outdated_models`,
       `failed_events`, `failing_jobs`, `failed_callbacks`, `undelivered_alerts`, `deadlocks` and `ending_schedules`
-      count the entries of these lists, before the limit.
+      count the entries of these lists, before the limit. `exposed_keys` counts agents.
     - `findings`: the kinds that are listed, the most urgent first. If it is empty, nothing is wrong.
     - `offers_repair_all`: several problems are listed, and a repair with `all` can mend some of them.
     """
@@ -472,6 +473,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     undelivered_alert_count: int = 0
     ending_schedules: list[EndingScheduleView] = []
     ending_schedule_count: int = 0
+    exposed_keys: str = ""
     asking_runs: int = 0
     doubtful_ticks: list[DoubtfulTickView] = []
     doubtful_tick_count: int = 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
+from agent.errors import Refusal
 from agent.runtable.rows.audit import By
 from agent.service.auth.rights import ALL, Rights
 
@@ -20,6 +21,7 @@ class Caller:
         address: the client's address, "" if unknown.
         why: the reason for an action on runs (cancel, retry, clear, mark), for the audit log.
         assume_stopped: with such an action the sender confirms that work on lost agents has ended.
+        code_ban: why the sender must not change code or secrets, whatever its grants; "" = it may.
     """
 
     principal: str = "local"
@@ -28,6 +30,12 @@ class Caller:
     address: str = ""
     why: str = ""
     assume_stopped: bool = False
+    code_ban: str = ""
+
+    def check_code_ban(self) -> None:
+        """Raise Refusal("keys_exposed") if the sender must not change code or secrets."""
+        if self.code_ban:
+            raise Refusal("keys_exposed", self.code_ban, 403)
 
     def stating(self, why: str, *, assume_stopped: bool = False) -> Caller:
         """Return the caller with what the request states."""

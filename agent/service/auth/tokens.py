@@ -19,6 +19,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.grant_rows import Grant, Token, parse_grant
 from agent.service.auth.caller import Caller
+from agent.service.auth.isolation import grants_in, refuse_second_team
 from agent.service.auth.rights import Rights
 from agent.service.auth.unknown_scopes import unknown_scopes
 from agent.service.context import Accepted, Context, not_found
@@ -103,7 +104,7 @@ class Tokens:
     async def create(
         self, name: str, grants: Sequence[str], caller: Caller, *, expires_in_s: float | None = None
     ) -> NewToken:
-        """Create a token. Raises Refusal: "invalid", "exists", "too_many_tokens", "feature_level"."""
+        """Create a token. Raises Refusal: "invalid", "exists", "too_many_tokens", "policy_needed"."""
         if not NAME.fullmatch(name) or name in RESERVED:
             text = f"invalid token name {name!r}: use up to 63 letters, digits and '._-', and avoid reserved names"
             raise Refusal("invalid", text, 422)
@@ -111,6 +112,9 @@ class Tokens:
         now_ms = self._context.now_ms()
         until_ms = None if expires_in_s is None else now_ms + round(1000 * expires_in_s)
         rights = _rights_of(grants)
+        table = self._context.replica.table
+        if table.rows.access.namespaces is None:
+            refuse_second_team(table, grants_in(table, now_ms), [rights.grants])
         plain = rights.grants == (Grant(rights.role),) and rights.role is not Role.OPERATOR  # as in every release
         row = Token(
             rights.role, digest_of(token), token[-LAST:], now_ms, caller.name, until_ms, () if plain else rights.grants

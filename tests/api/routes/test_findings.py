@@ -24,6 +24,7 @@ NOTHING = {
     "outdated_models": 0,
     "failing_jobs": 0,
     "failed_events": 0,
+    "exposed_keys": 0,
     "deadlocks": 0,
     "failed_callbacks": 0,
     "undelivered_alerts": 0,
