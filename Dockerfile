@@ -19,16 +19,16 @@ RUN python3 -m venv /opt/prime \
  && /opt/prime/bin/pip uninstall --yes setuptools pip
 
 FROM base
-# /etc/prime is for keys and prime.toml: a new volume there belongs to prime as well.
-RUN useradd --system --uid 10001 --home-dir /var/lib/prime --create-home prime && install -d -o prime -m 700 /etc/prime
+# Tasks run as prime. So does every command, until an agent takes over these two folders: agent/cli/install/container.py.
+RUN groupadd --gid 10001 prime && useradd --system --uid 10001 --gid prime --home-dir /var/lib/prime/home prime \
+ && install -d -o prime -g prime -m 700 /etc/prime /var/lib/prime
 # A container can neither mount nor change its root, so the links for airflow.mounts continue in the data directory.
 RUN for home in /opt/airflow /usr/local/airflow /home/airflow/gcs; do \
       mkdir -p "$(dirname $home)" && ln -s /var/lib/prime/links$home $home; done
 COPY --from=build /opt/prime /opt/prime
-ENV PATH=/opt/prime/bin:$PATH PRIME_DATA_DIR=/var/lib/prime
-USER 10001
+ENV PATH=/opt/prime/bin:$PATH HOME=/var/lib/prime PRIME_DATA_DIR=/var/lib/prime PRIME_REQUIRE_RUN_AS=true
 VOLUME /var/lib/prime
 EXPOSE 9100 9101
 HEALTHCHECK --interval=30s --timeout=20s --start-period=60s CMD ["prime", "agent", "ready"]
-ENTRYPOINT ["prime"]
+ENTRYPOINT ["python3", "-P", "-m", "agent.cli.install.container"]
 CMD ["agent", "start"]

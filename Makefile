@@ -98,9 +98,9 @@ warehouses: setup ## test the `sql` task with the Snowflake, BigQuery, ClickHous
 	.venv/bin/pytest tests/warehouses/drivers.py
 dbt-preview: setup ## test the `dbt` task on dbt 2's preview, in a network namespace with only loopback; needs root and micromamba
 	.venv/bin/python -m tests.plugins.dbt2 $(ARGS)
-helm: setup ## install the Helm chart on real Kubernetes, upgrade it, and restore it after losing all volumes; needs root
+helm: setup ## install the Helm chart on real Kubernetes, upgrade and convert it, and restore it after losing all volumes; needs root
 	.venv/bin/pytest -v tests/e2e/documents/test_helm.py
-installer: setup ## run `prime install` on dedicated machines: refusals, interruptions and a three-host cluster; needs root
+installer: setup ## run `prime install` on dedicated machines: refusals, interruptions, a conversion, a restore and a cluster; needs root
 	.venv/bin/pytest -v tests/e2e/documents/test_installer.py
 reboot: setup ## reboot a virtual machine while the systemd unit runs 20 tasks, then starve it of memory; needs root
 	.venv/bin/pytest -v -p no:randomly tests/e2e/reboot.py

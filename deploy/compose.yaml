@@ -5,10 +5,12 @@
 #   docker-compose -f deploy/compose.yaml exec agent-1 prime cluster status
 #
 # They listen on 127.0.0.1:9100, :9110 and :9120 and require a token: docs/docker.md.
-# Tasks can read the agents' keys. For several teams, use teams/compose.yaml.
 
 x-agent: &agent
   image: ${PRIME_IMAGE:-prime}
+  cap_drop: [ALL]
+  cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID]  # to run tasks as other users, who get none of them
+  security_opt: ["no-new-privileges:true"]
   init: true  # reaps processes that tasks leave behind
   restart: unless-stopped
   stop_grace_period: 30s
@@ -25,13 +27,15 @@ x-settings: &settings
   PRIME_BOOTSTRAP_TOKEN: /etc/prime/bootstrap.token
   PRIME_TOKEN_FILE: /etc/prime/bootstrap.token  # for commands in the containers
   PRIME_EXECUTORS: process
+  PRIME_RUN_AS: prime
 
 services:
-  keys:  # creates the cluster key and the first token once, then exits
+  keys:  # creates the cluster key and the first token once, keeps them from tasks, and exits
     image: ${PRIME_IMAGE:-prime}
     entrypoint: ["sh", "-ec"]
     command:
       - |
+        chown -R 0:0 /etc/prime
         test -e /etc/prime/cluster.key || prime cluster key new --out /etc/prime/cluster.key
         test -e /etc/prime/bootstrap.token || prime token bootstrap --out /etc/prime/bootstrap.token
     volumes: ["keys:/etc/prime"]

@@ -1816,6 +1816,7 @@ class ProblemsAnswer(TypedDict, closed=True):
     undelivered_alert_count: int
     ending_schedules: list[EndingScheduleView]
     ending_schedule_count: int
+    exposed_keys: str
     asking_runs: int
     doubtful_ticks: list[DoubtfulTickView]
     doubtful_tick_count: int

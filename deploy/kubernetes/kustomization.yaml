@@ -1,6 +1,6 @@
 # Three agents in the namespace `prime`. Create cluster.key and bootstrap.token first: docs/kubernetes.md.
 # For further agents that follow the demand, add `components: [ephemeral]`: docs/cluster.md#scaling-on-demand.
-# Tasks of the executor `process` can read the keys. For several teams, apply ../teams/kubernetes.
+# If the namespace forbids root, add `non-root` as the last component. For several teams, apply ../teams/kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: prime

@@ -25,12 +25,8 @@ spec:
       enableServiceLinks: false  # the variables PRIME_... of a Service would be read as settings
       shareProcessNamespace: true  # reaps processes that tasks leave behind
       terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
+      automountServiceAccountToken: false  # the volume `api` replaces it, because tasks could read it
+      securityContext:  # no runAsUser: the image's is root, and tasks can then use a cloud identity's token
         seccompProfile:
           type: RuntimeDefault
       affinity:
@@ -76,6 +72,8 @@ spec:
               value: /etc/prime/bootstrap.token
             - name: PRIME_TOKEN_FILE  # for commands in the pod
               value: /etc/prime/bootstrap.token
+            - name: PRIME_RUN_AS
+              value: prime
             - name: PRIME_DATA_DIR  # a folder in the volume, because Kubernetes sets the mode of the volume itself
               value: /var/lib/prime/agent
           ports:
@@ -109,6 +107,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+              add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID]  # to run tasks as user 10001, who gets none
           volumeMounts:
             - name: data
               mountPath: /var/lib/prime
@@ -117,6 +116,9 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            - name: api
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
       volumes:
         - name: settings
           projected:
@@ -128,6 +130,13 @@ spec:
                   name: prime-settings
         - name: tmp
           emptyDir: {}
+        - name: api
+          projected:
+            defaultMode: 0400
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
   volumeClaimTemplates:
     - metadata:
         name: data

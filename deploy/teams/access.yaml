@@ -1,4 +1,4 @@
-# An access file for two teams whose tasks are local processes, under systemd or Compose: docs/teams.md#deploy-the-agents.
+# An access file for two teams whose tasks are local processes, under systemd or Compose: docs/teams.md.
 #
 #   prime access apply access.yaml
 #

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import configparser
+from dataclasses import replace
 from pathlib import Path
 
 import click
 import pytest
 
 from agent.cli.commands.install import advice, install
-from agent.cli.install import plan
+from agent.cli.install import conversion, plan
 from agent.cli.install.host import why_unsafe
 from agent.cli.install.plan import AdminToken, Command, File, Host, Options
 from agent.config.sources import gather
@@ -37,12 +38,13 @@ def service(unit: str) -> dict[str, str]:
 )
 def test_an_agent_accepts_the_settings_and_keeps_its_api_on_loopback(options, bind, nice, tmp_path) -> None:
     labels = plan.new_labels(options, "web1", "3fa2")
-    (tmp_path / "prime.toml").write_text(plan.settings_text(options, labels))
+    (tmp_path / "prime.toml").write_text(plan.settings_text(options, replace(HOST, labels=labels)))
     settings = gather({}, {}, tmp_path / "prime.toml")
     config = settings.config
     assert settings.errors == []
     assert (config.http, config.bind, config.join, config.task_nice) == ("127.0.0.1:9100", bind, options.join, nice)
     assert (config.memory_guard, config.bootstrap_token) == (True, "/etc/prime/bootstrap.token")
+    assert (config.run_as, config.new_cluster, config.executors) == (options.task_user, False, ("process",))
     assert dict(config.labels) == {"host": "web1-3fa2"} | ({"user": "deploy"} if options.user else {})
 
 
@@ -57,7 +59,7 @@ def test_any_hostname_gives_a_valid_label(hostname, label) -> None:
 def test_the_unit_is_the_shipped_one_unless_it_is_for_a_user() -> None:
     assert plan.unit_text(SHIPPED, Options(), plan.USUAL_PROGRAM) == SHIPPED
     own = service(plan.unit_text(SHIPPED, Options("deploy"), Path("/usr/bin/prime")))
-    assert (own["User"], own["ExecStart"]) == ("deploy", "/usr/bin/prime agent start")
+    assert (own.get("User"), own["ExecStart"]) == (None, "/usr/bin/prime agent start")
     assert (own["KillMode"], own["Delegate"]) == ("process", "memory")
     assert [key for key in own if key.startswith(("Protect", "Capability", "NoNew", "Lock", "SystemCall"))] == []
     assert [key for key in own if key.startswith("Restrict")] == []
@@ -72,14 +74,54 @@ def test_no_step_shows_a_secret() -> None:
 
 def test_only_the_first_host_creates_an_admin_token() -> None:
     *_earlier, token = steps(Options())
-    assert {command.user for command in token.commands} == {"alice"}
+    assert {command.user for command in token.commands()} == {"alice"}
     assert not any(isinstance(step, AdminToken) for step in steps(JOINING))
 
 
 def test_a_running_service_is_only_waited_for() -> None:
-    running = Host(HOST.program, HOST.labels, "alice", has_user=True, has_service=True)
+    running = Host(HOST.program, HOST.labels, "alice", has_unit=True, has_service=True)
     commands = [step.words[1:] for step in steps(JOINING, running) if isinstance(step, Command)]
     assert commands == [("agent", "ready", "--wait")]
+
+
+def commands_of(planned: list[plan.Step]) -> list[str]:
+    return [" ".join(step.words) for step in planned if isinstance(step, Command)]
+
+
+def test_only_the_first_installation_of_the_first_host_starts_a_cluster() -> None:
+    cases = ((Options(), HOST), (Options(), replace(HOST, has_cluster=True)), (JOINING, HOST))
+    assert ["cluster init" in str(commands_of(steps(*case))) for case in cases] == [True, False, False]
+
+
+def test_the_service_user_gets_an_existing_group_and_a_home_outside_the_data_directory() -> None:
+    assert "--user-group --home-dir /var/lib/prime-tasks" in commands_of(steps(Options()))[0]
+    assert "--gid prime" in commands_of(steps(Options(), replace(HOST, has_group=True)))[0]
+    assert commands_of(steps(Options(), replace(HOST, home=plan.DATA)))[0].startswith("usermod --home")
+
+
+def test_the_unit_waits_for_the_mounts_and_users_that_cron_waits_for() -> None:
+    (after,) = (line for line in SHIPPED.splitlines() if line.startswith("After="))
+    assert {"remote-fs.target", "nss-user-lookup.target", "autofs.service"} <= set(after.split())
+
+
+def test_a_conversion_keeps_the_operators_edits_and_can_be_repeated(tmp_path) -> None:
+    unit = (
+        "[Unit]\n[Service]\nUser=prime\nExecStart=/opt/p agent start\nMemoryMax=8G\nCapabilityBoundingSet=\n[Install]\n"
+    )
+    converted = conversion.unit_text(unit, SHIPPED, plan.USUAL_PROGRAM)
+    changed = {key: service(SHIPPED)[key] for key in ("Environment", "ExecStart", "CapabilityBoundingSet")}
+    assert service(converted) == changed | {"MemoryMax": "8G"}
+    assert conversion.unit_text(converted, SHIPPED, plan.USUAL_PROGRAM) == converted
+
+    file = tmp_path / "prime.toml"
+    file.write_text('data-dir = "/data"\nrun-as = ""\nexecutors = ["kubernetes", "process"]\n')
+    for _again in range(2):
+        old = conversion.OldService("prime", plan.DATA, unit, file.read_text(), gather({}, {}, file).config)
+        file.write_text(conversion.settings_text(old))
+        settings = gather({}, {}, file)
+        config = settings.config
+        assert (settings.errors, config.run_as, config.executors) == ([], "prime", ("kubernetes", "process"))
+        assert (config.data_dir, config.bootstrap_token) == (Path("/data"), str(plan.BOOTSTRAP_TOKEN))
 
 
 def test_comments_and_line_endings_are_no_difference() -> None:
@@ -124,6 +166,9 @@ def test_addresses_get_the_port_for_agents(words, bind, join) -> None:
         ("--address 10.0.0.2 --join http://10.0.0.1", "--join"),
         ("--address 10.0.0.2 --join=", "--join"),
         ("--user=", "--user"),
+        ("--restore a.snapshot", "--secret-key"),
+        ("--secret-key secret.key", "--restore"),
+        ("--restore a.snapshot --secret-key secret.key --address 10.0.0.2 --join 10.0.0.1", "--join"),
         ("--user a,b=c", "--user"),
     ],
 )

@@ -16,9 +16,9 @@ pytestmark = pytest.mark.timeout(3 * PATIENCE_S)
 SETUP: Final = """
 ln -sf /opt/prime/bin/prime /usr/local/bin/prime
 useradd --create-home deploy
-prime install --user deploy
+HOME=~root prime install --user deploy
 """
-SAVED_TOKEN: Final = r"""$(sed -n 's/.*"token": "\(.*\)".*/\1/p' /home/deploy/.config/prime/contexts.json)"""
+SAVED_TOKEN: Final = r"""$(sed -n 's/.*"token": "\(.*\)".*/\1/p' ~root/.config/prime/contexts.json)"""
 AGENT_READY: Final = """
 until curl --silent --fail 127.0.0.1:9100/readyz; do
   [ "$(systemctl show --value --property NRestarts prime)" = 0 ] || { journalctl --unit prime --lines 50; exit 1; }
@@ -77,7 +77,7 @@ def set_up(guest: Guest) -> None:
         job = {"version": 3, "name": name, "owner": "me", "task": {"name": "shell", "config": {"SCRIPT": script}}}
         guest.write(f"/srv/shop/jobs/{name}/job.yaml", json.dumps(job))
     wait_for_agent(guest)
-    guest.run("cd /srv/shop; runuser -u deploy -- prime job apply")
+    guest.run("cd /srv/shop; HOME=~root prime job apply")
 
 
 def wait_for_agent(guest: Guest) -> None:

@@ -106,7 +106,7 @@ def three(shared: Guarded) -> Guarded:
 def test_a_token_that_was_made_at_one_agent_is_good_at_every_other_at_once_p6(three: Guarded) -> None:
     one, two, other = three.members[:3]
     for number in range(5):
-        token = three.of([one]).post(TOKENS, {"name": f"at-once-{number}", "role": "user"})["token"]
+        token = three.of([one]).post(TOKENS, {"name": f"at-once-{number}", "role": "admin"})["token"]
         assert three.of([two], token).get("/api/v1/runs")["meta"]
         three.of([other], token).put(path("projects", f"p{number}"), {})
         three.of([two]).delete(f"{TOKENS}/at-once-{number}")

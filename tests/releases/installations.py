@@ -33,10 +33,15 @@ def require_commit(commit: str) -> None:
         pytest.skip(problem)
 
 
-def unpack_earlier(folder: Path, commit: str = EARLIER) -> Path:
-    """Put the packages of an earlier release into a folder, and return it. Skips the test if the clone lacks it."""
+def unpack_earlier(folder: Path, commit: str = EARLIER, also: tuple[str, ...] = ()) -> Path:
+    """Put the packages of an earlier release into a folder, and return it. Skips the test if the clone lacks it.
+
+    also: further paths of that release.
+    """
     require_commit(commit)
-    archive = subprocess.run(["git", "-C", ROOT, "archive", commit, *PACKAGES], stdout=subprocess.PIPE, check=True)
+    archive = subprocess.run(
+        ["git", "-C", ROOT, "archive", commit, *PACKAGES, *also], stdout=subprocess.PIPE, check=True
+    )
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     return folder
 

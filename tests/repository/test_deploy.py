@@ -16,11 +16,9 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from agent.api.access_policy import needs_tokens
 from agent.api.metric_definitions import MEASURES
 from agent.config.settings import AgentConfig, parse_address
 from agent.config.sources import gather
-from agent.preflight.host import exposed_keys
 from agent.project.access_file import parse_access
 from agent.project.ci_claims import risks_of
 from executors.privileges import CAPABILITIES
@@ -72,7 +70,7 @@ def test_every_manifest_is_what_kubernetes_takes(path: Path) -> None:
             kubernetes_validate.validate(one, kubernetes_validate.latest_version(), strict=True)
 
 
-def test_a_pods_new_address_does_not_matter_r12_and_a_strict_namespace_admits_it() -> None:
+def test_a_pods_new_address_does_not_matter_r12() -> None:
     """Agents know each other by names of the headless service, which are there before they take work."""
     (pods,) = documents(DEPLOY / "kubernetes" / "statefulset.yaml")
     names = next(one for one in documents(DEPLOY / "kubernetes" / "services.yaml") if one["spec"].get("clusterIP"))
@@ -88,7 +86,6 @@ def test_a_pods_new_address_does_not_matter_r12_and_a_strict_namespace_admits_it
     assert config.advertise in config.join
     assert config.join == tuple(f"prime-{number}.{names['metadata']['name']}:9101" for number in range(3))
     assert config.bootstrap_expect == pods["spec"]["replicas"] == len(config.join)
-    assert restricted(pods["spec"]["template"]) == ""
 
 
 def test_ephemeral_agents_join_the_stateful_set_and_have_time_to_leave() -> None:
@@ -98,7 +95,6 @@ def test_ephemeral_agents_join_the_stateful_set_and_have_time_to_leave() -> None
     assert config.ephemeral
     assert (config.join, config.cluster_key) == (pod_settings(lasting).join, pod_settings(lasting).cluster_key)
     assert template["spec"]["terminationGracePeriodSeconds"] >= max(config.drain_time_s, 7 * 86_400) + 90
-    assert restricted(template) == ""
     # Else the disruption budget would count them, and allow the eviction of too few or too many voters.
     assert not lasting["spec"]["selector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
 
@@ -114,9 +110,8 @@ def test_the_autoscaler_counts_the_slots_of_an_agent_and_gets_its_metric_from_th
     assert set(re.findall(r"prime_\w+", rule["seriesQuery"] + rule["metricsQuery"])) <= MEASURES.keys()
 
 
-@pytest.mark.parametrize("folder", [DEPLOY, TEAMS], ids=lambda folder: folder.name)
-def test_the_agents_of_the_compose_file_are_one_cluster(folder: Path) -> None:
-    services = yaml.safe_load((folder / "compose.yaml").read_text())["services"]
+def test_the_agents_of_the_compose_file_are_one_cluster() -> None:
+    services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
     agents = [settings(one["environment"]) for name, one in services.items() if name != "keys"]
     assert sorted(one.advertise for one in agents) == sorted(agents[0].join)
     assert {one.join for one in agents} == {agents[0].join}
@@ -143,29 +138,48 @@ def test_systemd_starts_an_agent_again_however_often_it_has_failed() -> None:
 def test_systemd_takes_the_unit(tmp_path: Path) -> None:
     text = (DEPLOY / "prime.service").read_text().replace("DelegateSubgroup=agent\n", "")  # unknown before 254
     unit = tmp_path / "prime.service"
-    unit.write_text(text.replace("/usr/local/bin/prime", "/bin/true").replace("User=prime", "User=root"))
+    unit.write_text(text.replace("/usr/local/bin/prime", "/bin/true"))
     done = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 
+def test_every_agent_gets_only_the_capabilities_that_it_needs_to_run_tasks_as_another_user() -> None:
+    granted = re.findall(r"^(\w*Capabilit\w*)=(.*)", (DEPLOY / "prime.service").read_text(), re.MULTILINE)
+    assert granted == [("CapabilityBoundingSet", " ".join(CAPABILITIES))]
+    needed = {"drop": ["ALL"], "add": [name.removeprefix("CAP_") for name in CAPABILITIES]}
+    (compose,) = documents(DEPLOY / "compose.yaml")
+    assert {"drop": compose["x-agent"]["cap_drop"], "add": compose["x-agent"]["cap_add"]} == needed
+    assert compose["x-settings"]["PRIME_RUN_AS"] == "prime"
+    for pods in (*documents(DEPLOY / "kubernetes" / "statefulset.yaml"), *documents(EPHEMERAL / "deployment.yaml")):
+        (agent,) = pods["spec"]["template"]["spec"]["containers"]
+        assert (agent["securityContext"]["capabilities"], pod_settings(pods).run_as) == (needed, "prime")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root's tasks could run as root")
+def test_the_unit_and_the_image_refuse_to_run_tasks_as_root() -> None:
+    for file in (DEPLOY / "prime.service", ROOT / "Dockerfile"):
+        assert " PRIME_REQUIRE_RUN_AS=true" in file.read_text()
+    guarded = {"PRIME_DATA_DIR": "/data", "PRIME_REQUIRE_RUN_AS": "true"}
+    (error,) = gather({}, guarded, None).errors
+    assert "run-as" in error.reason
+    assert settings(guarded | {"PRIME_RUN_AS": "prime"}).require_run_as
+    assert settings(guarded | {"PRIME_EXECUTORS": "docker"}).require_run_as
+
+
+@pytest.mark.skipif(shutil.which("kubectl") is None, reason="there is no kubectl here")
+def test_agents_without_root_meet_the_level_restricted_and_run_no_local_tasks(tmp_path: Path) -> None:
+    folder = shutil.copytree(DEPLOY / "kubernetes", tmp_path / "kubernetes")
+    for name in ("cluster.key", "bootstrap.token"):
+        (folder / name).touch()
+    with (folder / "kustomization.yaml").open("a") as file:
+        file.write("components: [ephemeral, non-root]\n")
+    built = yaml.safe_load_all(subprocess.run(["kubectl", "kustomize", folder], capture_output=True, check=True).stdout)
+    workloads = [one for one in built if one["kind"] in ("StatefulSet", "Deployment")]
+    assert [restricted(one["spec"]["template"]) for one in workloads] == ["", ""]
+    assert {(pod_settings(one).executors, pod_settings(one).run_as) for one in workloads} == {(("kubernetes",), "")}
+
+
 # -- for several teams -----------------------------------------------------------------------------------------------
-
-
-def test_only_the_agents_for_teams_keep_their_keys_from_tasks() -> None:
-    (pods,) = documents(DEPLOY / "kubernetes" / "statefulset.yaml")
-    plain, own = (documents(folder / "compose.yaml")[0]["x-settings"] for folder in (DEPLOY, TEAMS))
-    named = {"PRIME_ADVERTISE": "agent-1:9101"}
-    for config in (pod_settings(pods), settings(plain | named)):
-        assert exposed_keys(config)
-    for config in (pod_settings(pods, PODS), settings(own | named), settings({}, TEAMS / "systemd" / "prime.toml")):
-        assert (needs_tokens(config), exposed_keys(config)) == (True, "")
-
-
-def test_agents_for_teams_get_the_capabilities_that_they_need_and_no_others() -> None:
-    granted = re.findall(r"^(\w*Capabilit\w*)=(.*)", (TEAMS / "systemd" / "teams.conf").read_text(), re.MULTILINE)
-    assert dict(granted) == dict.fromkeys(("AmbientCapabilities", "CapabilityBoundingSet"), " ".join(CAPABILITIES))
-    agent = documents(TEAMS / "compose.yaml")[0]["x-agent"]
-    assert (agent["cap_drop"], [f"CAP_{one}" for one in agent["cap_add"]]) == (["ALL"], list(CAPABILITIES))
 
 
 @pytest.mark.parametrize("folder", [TEAMS, PODS], ids=lambda folder: folder.name)

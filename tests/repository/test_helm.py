@@ -169,9 +169,20 @@ def test_agents_read_the_pod_templates_of_the_values_which_can_meet_the_level_re
 
 
 def test_an_upgrade_that_reuses_the_values_of_an_earlier_chart_gets_the_port() -> None:
-    objects = rendered(dict.fromkeys(("taskPort", "restrictedPods", "podTemplate", "podTemplates", "volumes")))
+    objects = rendered(
+        dict.fromkeys(("taskPort", "runAsRoot", "restrictedPods", "podTemplate", "podTemplates", "volumes"))
+    )
     assert objects == rendered({})
     assert objects == rendered(dict.fromkeys(("backup", "recovery", "prometheusRule")))
+
+
+def test_agents_without_root_meet_the_level_restricted_and_run_no_local_tasks(tmp_path: Path) -> None:
+    objects = rendered({"runAsRoot": False, "ephemeral": {"enabled": True}})
+    for key in (("StatefulSet", "prime"), ("Deployment", "prime-ephemeral")):
+        assert restricted(objects[key]["spec"]["template"]) == ""
+    assert tomllib.loads(objects["ConfigMap", "prime-settings"]["data"]["prime.toml"])["executors"] == ["kubernetes"]
+    assert "WARNING" not in notes({"runAsRoot": False}, tmp_path)
+    assert "runAsRoot" in notes({"runAsRoot": False, "settings": 'executors = ["process"]'}, tmp_path)
 
 
 def test_settings_that_name_slots_and_a_template_keep_them() -> None:
@@ -185,6 +196,7 @@ def test_settings_that_name_slots_and_a_template_keep_them() -> None:
         ({"image": {}}, "image.repository"),
         ({"agents": {"replicas": 1}}, "agents.replicas"),
         ({"taskPort": 9100}, "taskPort"),
+        ({"runAsRoot": "maybe"}, "runAsRoot"),
         ({"restrictedPods": "maybe"}, "restrictedPods"),
         ({"podTemplate": {"spec": {}}, "settings": OWN_SETTINGS}, "podTemplate"),
         ({"ingress": {"enabled": True, "controllerNamespace": "in"}}, "ingress.host"),
@@ -264,10 +276,10 @@ def test_only_an_explicit_false_removes_the_autoscaler_and_nothing_else() -> Non
     ("values", "expected"),
     [
         ({}, {}),
-        ({"taskMemory": None, "memoryGuard": None}, {}),
-        ({"taskMemory": "80%", "memoryGuard": True}, {"task-memory": "80%", "memory-guard": True}),
+        ({"taskMemory": None, "memoryGuard": False}, {}),
+        ({"taskMemory": "80%"}, {"task-memory": "80%"}),
         (
-            {"taskMemory": "80%", "memoryGuard": True, "settings": 'task-memory = "1Gi"\n"memory-guard" = false'},
+            {"taskMemory": "80%", "settings": 'task-memory = "1Gi"\n"memory-guard" = false'},
             {"task-memory": "1Gi", "memory-guard": False},
         ),
     ],

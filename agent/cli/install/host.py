@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import errno
+import grp
 import os
 import pwd
 import re
 import secrets
+import shlex
 import socket
 import stat
 import subprocess
@@ -15,7 +17,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from agent.cli.install import plan
+from agent.cli.install import conversion, plan
+from agent.cli.install.conversion import OldService
 from agent.cli.install.errors import InstallError, OtherInstallation
 from agent.cli.install.plan import File, Folder, Host, Options, Step
 from agent.config import sources, types
@@ -44,21 +47,40 @@ def examine(options: Options) -> Host:
     if not Path("/run/systemd/system").is_dir():
         hint = "start `prime agent start` with your own service manager, or see docs/docker.md"
         raise InstallError("this host does not run systemd", hint)
-    account = _account(options.agent_user)
+    account = _account(options.task_user)
     if options.user and account is None:
-        raise InstallError(f"--user {options.user}: there is no such user", "pass an existing user, or omit --user")
+        raise InstallError(f"there is no user {options.user} to run the tasks", "create it, or pass another as --user")
     if account is not None and account.pw_uid == 0:
-        message = f"the agent cannot run as {account.pw_name}, because every job would have root privileges"
+        message = f"tasks cannot run as {account.pw_name}, because every job would have root privileges"
         raise InstallError(message, "pass another user with --user")
     program = _program()
-    _refuse_other_installation()
+    for folder in OTHER_UNIT_FOLDERS:
+        if (unit := Path(folder, plan.UNIT.name)).exists():
+            raise OtherInstallation(f"this host already has the service {unit}", KEEP_OR_REMOVE)
     return Host(
         program=program,
         labels=_existing_labels() or plan.new_labels(options, socket.gethostname(), secrets.token_hex(2)),
         admin=_admin(options),
-        has_user=account is not None,
+        home=None if account is None else Path(account.pw_dir),
+        has_group=_group(options.task_user) is not None,
+        uses_docker=is_in_docker_group(options.task_user),
+        has_cluster=has_started() and bool(identity.load_identity(plan.DATA).cluster),
+        has_unit=plan.UNIT.exists(),
         has_service=_service_is("enabled") and _service_is("active"),
     )
+
+
+def _group(name: str) -> grp.struct_group | None:
+    try:
+        return grp.getgrnam(name)
+    except KeyError:
+        return None
+
+
+def is_in_docker_group(user: str) -> bool:
+    """Return whether a user may use the host's Docker engine."""
+    group = _group(plan.DOCKER_GROUP)
+    return group is not None and user in group.gr_mem
 
 
 def _account(name: str) -> pwd.struct_passwd | None:
@@ -69,12 +91,11 @@ def _account(name: str) -> pwd.struct_passwd | None:
 
 
 def _admin(options: Options) -> str:
-    """Return who receives the admin token. A service account such as www-data has no home folder to keep it in."""
-    for name in (options.user, os.environ.get("SUDO_USER", "")):
-        account = _account(name)
-        if account is not None and _owner_id(Path(account.pw_dir)) == account.pw_uid:
-            return name
-    return plan.ROOT
+    """Return who receives the admin token: the caller of `sudo`, unless tasks run as that user or it has no home."""
+    caller, worker = _account(os.environ.get("SUDO_USER", "")), _account(options.task_user)
+    if caller is None or (worker is not None and caller.pw_uid == worker.pw_uid):
+        return plan.ROOT
+    return caller.pw_name if _owner_id(Path(caller.pw_dir)) == caller.pw_uid else plan.ROOT
 
 
 def _owner_id(path: Path) -> int | None:
@@ -143,14 +164,50 @@ def _places(path: Path) -> Iterator[Path]:
 # -- what is already there -------------------------------------------------------------------------------------------
 
 
-def _refuse_other_installation() -> None:
-    for folder in OTHER_UNIT_FOLDERS:
-        if (unit := Path(folder, plan.UNIT.name)).exists():
-            raise OtherInstallation(f"this host already has the service {unit}", KEEP_OR_REMOVE)
+def old_service() -> OldService | None:
+    """Return the installed service if its agent does not run as root, or its conversion is unfinished.
+
+    Raises OtherInstallation, and OSError.
+    """
+    if not plan.UNIT.exists():
+        return None
+    unit = plan.UNIT.read_text()
+    users = re.findall(r"(?m)^\s*User=(\S+)", unit)
+    if not users and conversion.UNFINISHED.exists():
+        users = [conversion.UNFINISHED.read_text()]
+    account = _account(users[-1]) if users else None
+    if account is None or account.pw_uid == 0:
+        return None
+    drop_ins = {file: file.read_text() for file in plan.UNIT.with_suffix(".service.d").glob("*.conf")}
+    for file, text in drop_ins.items():
+        if re.search(r"(?m)^\s*(User|Group|ExecStart)=", text):
+            hint = f"move that line to {plan.UNIT}, and run the same command again"
+            raise OtherInstallation(f"{file} sets the service's user or command, so nothing was changed", hint)
+    assignments = " ".join(re.findall(r"(?m)^\s*Environment=(.*)", "\n".join([unit, *drop_ins.values()])))
+    environment = {name: value for name, _sign, value in (word.partition("=") for word in shlex.split(assignments))}
+    settings = sources.gather({}, environment, plan.SETTINGS)
+    if settings.errors:
+        hint = "correct the settings, and run the same command again"
+        raise OtherInstallation("cannot use the existing settings", hint, "\n".join(map(str, settings.errors)))
+    user = account.pw_name
+    in_group = is_in_docker_group(user)
+    reaches_docker = in_group or bool(re.search(r"(?mi)^[^#]*docker", "\n".join([unit, *drop_ins.values()])))
+    text = plan.SETTINGS.read_text(encoding="utf-8-sig")
+    return OldService(user, Path(account.pw_dir), unit, text, settings.config, in_group, reaches_docker)
+
+
+def refuse_other_data(options: Options, host: Host, *, restores: bool) -> None:
+    """Raise OtherInstallation if an installation lacks a part that a new one must not replace."""
     if has_started():
         for file in (plan.SETTINGS, plan.CLUSTER_KEY):
             if not file.exists():
                 raise OtherInstallation(f"{plan.DATA} contains an agent's data, but {file} is missing", KEEP_OR_REMOVE)
+    if host.has_unit and not (host.has_cluster or options.join or restores):
+        hint = (
+            f"if its disk is not mounted, mount it. If the data is lost, add the other hosts to `join` in "
+            f"{plan.SETTINGS}, or pass --restore. To start over, see docs/install.md#uninstall"
+        )
+        raise OtherInstallation(f"prime is installed, but {plan.DATA} contains no cluster", hint)
 
 
 def has_started() -> bool:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from agent.config.settings import DEFAULT_HTTP
+from agent.config.settings import DEFAULT_HTTP, AgentConfig
 from agent.config.sources import DEFAULT_FILE
 
 SETTINGS: Final = DEFAULT_FILE
@@ -20,10 +20,13 @@ BOOTSTRAP_TOKEN: Final = SETTINGS.with_name("bootstrap.token")
 UNSAVED_TOKEN: Final = SETTINGS.with_name("unsaved.token")
 UNIT: Final = Path("/etc/systemd/system/prime.service")
 DATA: Final = Path("/var/lib/prime")
+TASK_HOME: Final = Path("/var/lib/prime-tasks")
 CACHE: Final = Path("/var/cache/prime")
 USUAL_PROGRAM: Final = Path("/usr/local/bin/prime")
 SERVICE_USER: Final = "prime"
 ROOT: Final = "root"
+DOCKER_GROUP: Final = "docker"
+SEE_THE_LOG: Final = "find the cause with `journalctl -u prime`"
 API: Final = f"http://{DEFAULT_HTTP}"
 
 
@@ -32,7 +35,7 @@ class Options:
     """What the user asked for.
 
     Args:
-        user: the existing account that runs the agent and its tasks. "": a new, restricted one does.
+        user: the existing account that runs the tasks. "": a new, restricted one does.
         bind: HOST:PORT for connections from other agents. "": the agent listens only on loopback.
         join: HOST:PORT of agents in an existing cluster. Empty on the first host.
     """
@@ -42,8 +45,8 @@ class Options:
     join: tuple[str, ...] = ()
 
     @property
-    def agent_user(self) -> str:
-        """The account that runs the agent."""
+    def task_user(self) -> str:
+        """The account that runs the tasks."""
         return self.user or SERVICE_USER
 
 
@@ -55,37 +58,51 @@ class Host:
         program: the `prime` that the service starts.
         labels: the agent's labels, including `host`.
         admin: the account that receives the first admin token.
-        has_user: the agent's account exists.
+        home: of the tasks' account. None: there is no such account.
+        has_group: a group has the name of the tasks' account.
+        uses_docker: the tasks' account may use Docker, so containers give it no more rights.
+        has_cluster: the data directory belongs to a cluster.
+        has_unit: the unit is installed.
         has_service: the service is enabled and running.
     """
 
     program: Path
     labels: dict[str, str]
     admin: str
-    has_user: bool = False
+    home: Path | None = None
+    has_group: bool = False
+    uses_docker: bool = False
+    has_cluster: bool = False
+    has_unit: bool = False
     has_service: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """A folder to create."""
+    """A folder to create. group_of: the account whose group it gets, if that is not its owner."""
 
     path: Path
     owner: str
     mode: int
+    group_of: str = ""
 
     def __str__(self) -> str:
-        return f"create {self.path}/ (owner {self.owner}, mode {self.mode:04o})"
+        group = f", group of {self.group_of}" if self.group_of else ""
+        return f"create {self.path}/ (owner {self.owner}{group}, mode {self.mode:04o})"
 
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file to write. The text of a secret file is never shown or compared."""
+    """A file to write. The text of a secret file is never shown or compared.
+
+    shown: what a dry run prints in place of a text that may contain the operator's passwords.
+    """
 
     path: Path
     owner: str
     text: str = field(repr=False)
     is_secret: bool = False
+    shown: str = ""
 
     @property
     def mode(self) -> int:
@@ -109,41 +126,134 @@ class Command:
 
 
 @dataclass(frozen=True, slots=True)
-class AdminToken:
-    """The cluster's first admin token, and the commands that read it from stdin and save it."""
+class Remove:
+    """A file to delete."""
 
-    name: str
-    commands: tuple[Command, ...]
+    path: Path
 
     def __str__(self) -> str:
+        return f"delete {self.path}"
+
+
+@dataclass(frozen=True, slots=True)
+class AdminToken:
+    """An admin token, and the account that keeps it in a context.
+
+    Args:
+        context: names the context, and the token.
+        taken_from: the tasks' account, if an earlier installer may have given it the token. That one is revoked.
+    """
+
+    context: str
+    program: Path
+    admin: str
+    taken_from: str = ""
+
+    @property
+    def name(self) -> str:
+        """The token's name, unless that is taken."""
+        return f"admin-{self.context}"
+
+    def commands(self, url: str = API, ca: str = "") -> tuple[Command, ...]:
+        """Return the commands that read the token from stdin and save it."""
+        add = ("add", self.context, url, "--token-file", "-", "--replace", *(("--ca", ca) if ca else ()))
+        return tuple(
+            Command((str(self.program), "context", *words), self.admin) for words in (add, ("use", self.context))
+        )
+
+    def __str__(self) -> str:
+        if self.taken_from:
+            return f"create an admin token for {self.admin}, if the cluster has none or {self.taken_from} has it"
         return f"create the admin token {self.name}, unless the cluster already has an admin"
 
 
-Step = Folder | File | Command | AdminToken
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """A snapshot to restore into the data directory. place: its file, its URL, or the store whose newest it is."""
+
+    place: str
+    secret_key: Path
+    assume_stopped: bool = False
+
+    def __str__(self) -> str:
+        return f"restore the snapshot into {DATA}/"
 
 
-def steps(options: Options, host: Host, *, unit: str, cluster_key: str, bootstrap_token: str) -> Iterator[Step]:
-    """Yield the steps of an installation in order. The keyword arguments are the texts of the shipped and new files."""
-    user = options.agent_user
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """The stop of the service, once no local task is running."""
+
+    data_dir: Path
+
+    def __str__(self) -> str:
+        return "wait until no local task is running, then stop the agent"
+
+
+@dataclass(frozen=True, slots=True)
+class TakeOver:
+    """The transfer of an agent's files from its former user to root.
+
+    Args:
+        home: that user's home from now on.
+        moved_from: the agent's folder that was the home. None: the home stays.
+    """
+
+    config: AgentConfig = field(repr=False)
+    user: str
+    home: Path
+    moved_from: Path | None
+
+    def __str__(self) -> str:
+        moved = f", and move the tasks' own files to {self.home}/" if self.moved_from else ""
+        return f"give {SETTINGS.parent}/ and {self.config.data_dir}/ to root{moved}"
+
+
+Step = Folder | File | Command | Remove | AdminToken | Restore | Stop | TakeOver
+
+
+def steps(
+    options: Options, host: Host, *, unit: str, cluster_key: str, bootstrap_token: str, restore: Restore | None = None
+) -> Iterator[Step]:
+    """Yield the steps of an installation in order. The texts are those of the shipped and new files."""
     program = str(host.program)
-    if not host.has_user:
-        yield Command(("useradd", "--system", "--home-dir", str(DATA), "--shell", "/usr/sbin/nologin", user))
-    yield Folder(SETTINGS.parent, user, 0o750)
-    yield Folder(DATA, user, 0o700)
-    yield Folder(CACHE, user, 0o755)
-    yield File(SETTINGS, ROOT, settings_text(options, host.labels))
-    yield File(CLUSTER_KEY, user, cluster_key, is_secret=True)
-    yield File(BOOTSTRAP_TOKEN, user, f"{bootstrap_token}\n", is_secret=True)
+    if not options.user:
+        yield from _service_user(host)
+    yield settings_folder(options.user)
+    yield Folder(DATA, ROOT, 0o711)
+    yield Folder(CACHE, ROOT, 0o755)
+    yield File(SETTINGS, ROOT, settings_text(options, host))
+    yield File(CLUSTER_KEY, ROOT, cluster_key, is_secret=True)
+    yield File(BOOTSTRAP_TOKEN, ROOT, f"{bootstrap_token}\n", is_secret=True)
+    if restore is not None and not host.has_cluster:
+        if host.has_unit:
+            yield Command(("systemctl", "stop", "prime"))
+        yield restore
+    elif not options.join and not host.has_cluster:
+        yield Command((program, "cluster", "init", "--data-dir", str(DATA)))
     yield File(UNIT, ROOT, unit_text(unit, options, host.program))
-    if not host.has_service:
-        yield Command((program, "config", "check"), user)
+    if not (host.has_service and (host.has_cluster or options.join)):
+        yield Command((program, "config", "check"))
         yield Command(("systemctl", "daemon-reload"))
         yield Command(("systemctl", "enable", "--now", "prime"))
-    yield Command((program, "agent", "ready", "--wait"), user, hint="find the cause with `journalctl -u prime`")
+    yield Command((program, "agent", "ready", "--wait"), hint=SEE_THE_LOG)
     if not options.join:
-        context = host.labels["host"]
-        add = Command((program, "context", "add", context, API, "--token-file", "-", "--replace"), host.admin)
-        yield AdminToken(f"admin-{context}", (add, Command((program, "context", "use", context), host.admin)))
+        yield AdminToken(host.labels["host"], host.program, host.admin)
+
+
+def settings_folder(user: str) -> Folder:
+    """Return the folder with the settings and keys. user: from --user, whose `prime cron import` reads the labels."""
+    return Folder(SETTINGS.parent, ROOT, 0o750 if user else 0o700, group_of=user)
+
+
+def _service_user(host: Host) -> Iterator[Step]:
+    """Yield the steps for the account that runs the tasks by default."""
+    if host.home is None:
+        group = ("--gid", SERVICE_USER) if host.has_group else ("--user-group",)
+        shell = ("--shell", "/usr/sbin/nologin")
+        yield Command(("useradd", "--system", *group, "--home-dir", str(TASK_HOME), *shell, SERVICE_USER))
+    elif host.home == DATA:  # left by an earlier release
+        yield Command(("usermod", "--home", str(TASK_HOME), SERVICE_USER))
+    yield Folder(TASK_HOME, SERVICE_USER, 0o700)
 
 
 def new_labels(options: Options, hostname: str, suffix: str) -> dict[str, str]:
@@ -155,14 +265,21 @@ def new_labels(options: Options, hostname: str, suffix: str) -> dict[str, str]:
     return labels
 
 
-def settings_text(options: Options, labels: dict[str, str]) -> str:
+def user_settings(task_user: str, *, uses_docker: bool) -> dict[str, object]:
+    """Return the settings of an agent that runs as root.
+
+    Root can always use Docker. A container could create device files for local tasks, so that stays a choice.
+    """
+    return {"run-as": task_user, "new-cluster": False, **({} if uses_docker else {"executors": ["process"]})}
+
+
+def settings_text(options: Options, host: Host) -> str:
     """Return the agent's settings file."""
-    settings: dict[str, object] = {
+    settings = user_settings(options.task_user, uses_docker=host.uses_docker) | {
         "data-dir": str(DATA),
         "cluster-key": str(CLUSTER_KEY),
         "bootstrap-token": str(BOOTSTRAP_TOKEN),
-        "memory-guard": True,
-        "labels": [f"{name}={value}" for name, value in labels.items()],
+        "labels": [f"{name}={value}" for name, value in host.labels.items()],
     }
     if options.user:
         settings["task-nice"] = 0  # the priority that cron gives
@@ -170,10 +287,13 @@ def settings_text(options: Options, labels: dict[str, str]) -> str:
         settings["bind"] = options.bind
     if options.join:
         settings["join"] = options.join
-    lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}\n" for key, value in settings.items()]
-    return "".join(
-        ["# `prime config sample` lists all settings. After a change, run `systemctl restart prime`.\n", *lines]
-    )
+    comment = "# `prime config sample` lists all settings. After a change, run `systemctl restart prime`.\n"
+    return comment + toml_of(settings)
+
+
+def toml_of(settings: dict[str, object]) -> str:
+    """Return settings as the lines of a file."""
+    return "".join(f"{key} = {json.dumps(value, ensure_ascii=False)}\n" for key, value in settings.items())
 
 
 def unit_text(shipped: str, options: Options, program: Path) -> str:
@@ -181,7 +301,6 @@ def unit_text(shipped: str, options: Options, program: Path) -> str:
     text = shipped.replace(f"\nExecStart={USUAL_PROGRAM} ", f"\nExecStart={program} ")
     if not options.user:
         return text
-    text = text.replace(f"\nUser={SERVICE_USER}\n", f"\nUser={options.user}\n")
     return "\n\n".join(block for block in text.split("\n\n") if "\nProtectHome=" not in block)
 
 

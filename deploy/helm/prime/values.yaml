@@ -8,6 +8,11 @@ image:
 # An existing Secret with `cluster.key` and `bootstrap.token`. Helm stores values in plain text, so they are none.
 keysSecret: prime-keys
 
+# true: the agents run as root with six capabilities, and their local tasks as user 10001, who cannot read the keys.
+# false: the agents run as user 10001, and all tasks are pods. `auto`: an installed release keeps its user and executors,
+# and a new one is root unless its namespace enforces the level `restricted`. `helm template` can see neither.
+runAsRoot: auto
+
 # Existing namespaces for the pods of the executor `kubernetes`. The agents get permissions only there.
 taskNamespaces: [jobs]
 taskPort: 9102  # of the service RELEASE-tasks, at which pods reach any agent. Running pods do not follow a change
@@ -21,13 +26,11 @@ podTemplates: {}  # further ones by name, for jobs with `metadata.kubernetes.pod
 # prime.toml of all agents (docs/reference/settings.md). A change restarts them one by one.
 # With `tls-cert`, the probes and the ServiceMonitor use HTTPS.
 settings: |
-  executors = ["kubernetes", "process"]
   log-max = "10Gi"
   values-max = "2Gi"  # with the history's 6Gi, this leaves 2Gi of `agents.storage`
 
-# Memory for local tasks, on all agents: docs/kubernetes.md#memory. The same keys in `settings` take precedence.
+# Memory for local tasks, on all agents: docs/kubernetes.md#memory. `task-memory` in `settings` takes precedence.
 taskMemory: ""  # how much they may reserve in total, such as 6Gi or "70%" of the container's limit. Default: no limit
-memoryGuard: false  # kill the largest task before the container runs out of memory. Recommended for production
 
 env: []  # further variables of all agents, as in a pod; for settings that come from a Secret
 volumes: []  # further volumes of all agents, as in a pod; for local tasks, and for files that settings name

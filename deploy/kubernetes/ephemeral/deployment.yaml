@@ -23,12 +23,8 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
       enableServiceLinks: false  # the variables PRIME_... of a Service would be read as settings
       shareProcessNamespace: true  # reaps processes that tasks leave behind
       terminationGracePeriodSeconds: 604920  # a week and two minutes; the agent exits soon after PRIME_DRAIN_TIME
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
+      automountServiceAccountToken: false  # the volume `api` replaces it, because tasks could read it
+      securityContext:  # no runAsUser: the image's is root, and tasks can then use a cloud identity's token
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -63,6 +59,8 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
               value: /etc/prime/bootstrap.token
             - name: PRIME_TOKEN_FILE  # for commands in the pod
               value: /etc/prime/bootstrap.token
+            - name: PRIME_RUN_AS
+              value: prime
             - name: PRIME_DATA_DIR  # a folder in the volume, because Kubernetes sets the mode of the volume itself
               value: /var/lib/prime/agent
           ports:
@@ -102,6 +100,7 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+              add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID]  # to run tasks as user 10001, who gets none
           volumeMounts:
             - name: data
               mountPath: /var/lib/prime
@@ -110,6 +109,9 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            - name: api
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
       volumes:
         - name: data
           emptyDir: {}
@@ -123,3 +125,10 @@ spec:  # without `replicas`, which each `kubectl apply` would reset
                   name: prime-settings
         - name: tmp
           emptyDir: {}
+        - name: api
+          projected:
+            defaultMode: 0400
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}

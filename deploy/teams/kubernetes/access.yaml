@@ -1,4 +1,4 @@
-# An access file for the two teams of this folder: docs/teams.md#deploy-the-agents. ../access.yaml has an example of sign-on.
+# An access file for the two teams of this folder: docs/teams.md#kubernetes. ../access.yaml has an example of sign-on.
 #
 #   prime access apply access.yaml
 #

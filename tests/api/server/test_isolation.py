@@ -12,7 +12,7 @@ from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 from tests.api.tokens import TOKENS, bearer, make, wanted
 
 PROJECT, ACCESS = "/api/v1/projects/p", "/api/v1/access/file"
-POLICY = {"text": 'namespaces: {"*": {executors: [mock]}}'}
+POLICY = {"yaml": 'namespaces: {"*": {executors: [mock]}}'}
 EXPOSED, POLICY_NEEDED = (403, "keys_exposed"), (409, "policy_needed")
 
 
@@ -34,7 +34,7 @@ async def test_p8_only_admins_change_code_or_secrets_while_tasks_can_read_the_ke
         await as_admin(agent)
         await agent.apply()
         changes = [
-            ("POST", f"{PROJECT}/namespaces/n/jobs", {"specs": [{"yaml": job_yaml("other")}]}),
+            ("POST", f"{PROJECT}/namespaces/n/jobs", {"specs": [{"path": "job.yaml", "yaml": job_yaml("other")}]}),
             ("PUT", f"{PROJECT}/secrets/KEY", {"value": "a long secret"}),
             ("POST", f"{PROJECT}/jobs/hello/runs", {"config": {"MOCK_DURATION_MS": "1"}}),
         ]
@@ -68,7 +68,7 @@ async def test_p8_a_second_team_needs_a_policy_if_tasks_are_local(tmp_path: Path
         ads = {"name": "ads", "grants": ["user@ads"]}
         assert await agent.refused("POST", TOKENS, ads) == POLICY_NEEDED
         issuers = 'issuers: {ci: {url: "https://ci.example.com", audience: prime}}\n'
-        sign_on = {"text": issuers + "bindings: [{issuer: ci, claims: {sub: ads}, grants: [user@ads]}]"}
+        sign_on = {"yaml": issuers + "bindings: [{issuer: ci, claims: {sub: ads}, grants: [user@ads]}]"}
         assert await agent.refused("PUT", ACCESS, sign_on) == POLICY_NEEDED
 
         await agent.ok("PUT", ACCESS, POLICY)

@@ -19,7 +19,7 @@ def die_at_new_event(log: Path, event: str, arguments: tuple[Any, ...]) -> None:
     if event == "subprocess.Popen":
         subject = arguments[1]
     elif event in {"os.chown", "os.rename"} and str(arguments[0]).startswith(("/etc", "/var")):
-        subject = arguments[0]
+        subject = Path(*Path(arguments[0]).parts[:5])  # once for each entry of the data directory
     else:
         return
     line = f"{event} {subject}\n"

@@ -76,18 +76,27 @@ def _make_image(machine: Machine) -> str:
     return name
 
 
-def fill_image(image: tarfile.TarFile, *extras: str) -> None:
+def fill_image(image: tarfile.TarFile, *extras: str, source: Path = ROOT) -> None:
     """This clone's prime with the Python that runs it, and no more of either than an agent needs.
 
-    extras: further packages.
+    extras: further packages. source: the folder with prime's packages.
     """
     python = f"python{sys.version_info.major}.{sys.version_info.minor}"
     program = f"#!/usr/bin/{python}\nfrom agent.cli.main import main\n\nmain()\n".encode()
     file = tarfile.TarInfo("opt/prime/bin/prime")
     file.size, file.mode = len(program), 0o755
     image.addfile(file, io.BytesIO(program))
+    accounts = {
+        "etc/passwd": "root:x:0:0::/root:/bin/sh\nprime:x:10001:10001::/var/lib/prime/home:/bin/sh\n",
+        "etc/group": "root:x:0:\nprime:x:10001:\n",
+    }
+    for name, text in accounts.items():
+        file = tarfile.TarInfo(name)
+        file.size = len(text)
+        image.addfile(file, io.BytesIO(text.encode()))
     debian = {"usr/lib/python3/dist-packages": f"/usr/lib/{python}/site-packages"}  # where its Python searches
-    for name, target in {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib", **debian}.items():
+    links = {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib", "usr/bin/python3": python, **debian}
+    for name, target in links.items():
         link = tarfile.TarInfo(name)
         link.type, link.linkname = tarfile.SYMTYPE, target
         image.addfile(link)
@@ -99,7 +108,7 @@ def fill_image(image: tarfile.TarFile, *extras: str) -> None:
         if file.parts[0] != ".."
     }
     modules = [file for one in packages.values() for file in one.rglob("*.so")]
-    tools = [Path("/bin", name) for name in ("sh", "sleep", "cat", "date", "mkdir", "mv")]  # for tasks and a recovery
+    tools = [Path("/bin", name) for name in ("sh", "bash", "sleep", "cat", "date", "mkdir", "mv")]  # also for a recovery
     programs = [interpreter, *tools, *library.glob("lib-dynload/*.so"), *modules]
     own = {"agent", "consensus", "executors", "transport", "prime"}
     files = {
@@ -107,7 +116,7 @@ def fill_image(image: tarfile.TarFile, *extras: str) -> None:
         f"usr/lib/{python}": library,
         **{f"usr/lib/{python}/site-packages/{one}": path for one, path in packages.items()},
         **{f"usr/bin/{one.name}": one for one in tools},
-        **{f"usr/lib/{python}/site-packages/{one}": ROOT / one for one in own},
+        **{f"usr/lib/{python}/site-packages/{one}": source / one for one in own},
         **{f"usr/lib/{one.name}": one for one in _libraries(programs)},
     }
     for name, path in files.items():

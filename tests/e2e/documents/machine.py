@@ -121,11 +121,9 @@ class Machine:
     def prepare_service(self) -> None:
         """Set up the service of docs/install.md by hand, without starting it."""
         self.install()
-        self.run("useradd", "--system", "--home-dir", "/var/lib/prime", "--shell", "/usr/sbin/nologin", "prime")
-        self.run("install", "-d", "-o", "prime", "-g", "prime", "-m", "750", "/etc/prime")
-        self.run("sh", "-c", "{ cat deploy/prime.toml; echo 'memory-guard = true'; } > /etc/prime/prime.toml")
-        self.run("install", "-m", "644", "deploy/prime.service", "/etc/systemd/system/prime.service")
-        self.run("systemctl", "daemon-reload")
+        page = (ROOT / "docs" / "install.md").read_text().partition("## As a service: systemd")[2]
+        commands = page.partition("```console\n")[2].partition("```")[0]
+        self.run("bash", "-ec", "\n".join(line[2:] for line in commands.splitlines() if line.startswith("$ ")))
 
     def add(self, package: str) -> None:
         """Put the programs of one of Debian's packages on it."""

@@ -1,7 +1,7 @@
 """`make helm`: installs the chart as docs/kubernetes.md says on a real Kubernetes, and upgrades it. It needs root.
 
 Functions and a DAG run as pods meanwhile, in a namespace with the level `restricted`. Another cluster loses all its
-volumes, and is restored from its backups and recovered as the page says.
+volumes, and is restored from its backups and recovered as the page says. A third is converted from 0.30.0.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from tests.framework.s3 import S3
 from tests.framework.waiting import until
 from tests.plugins.attempts import write
 from tests.plugins.real_packages import CACHE
+from tests.releases.installations import unpack_earlier
 
 ROOT = Path(__file__).parents[3]
 PAGE = document("docs/kubernetes.md")
@@ -105,7 +106,12 @@ with DAG("consumer", schedule=[ORDERS], start_date=datetime(2020, 1, 1)):
 
     read()
 """
-LOCAL = {"name": "shell", "executor": "process", "config": {"SCRIPT": "echo before the upgrade"}}
+KEYS = (
+    "/etc/prime/cluster.key",
+    "/etc/prime/bootstrap.token",
+    "/var/lib/prime/agent/secret.key",
+    "/var/run/secrets/kubernetes.io/serviceaccount/token",
+)
 SCRATCH = {"name": "task", "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}]}
 VALUES = {
     "image": {"repository": IMAGE, "tag": "next"},
@@ -118,16 +124,23 @@ VALUES = {
 pytestmark = [pytest.mark.walk, pytest.mark.timeout(1800)]
 
 
-def write_image(archive: Path, tags: list[str]) -> None:
-    """Write an image of this clone's prime as `docker save` would, without needing Docker."""
+def write_image(archive: Path, tags: list[str], source: Path = ROOT) -> None:
+    """Write an image of a release's prime as `docker save` would, without needing Docker. source: its files."""
+    last = (source / "Dockerfile").read_text().rpartition("\nFROM ")[2]
+    lines = dict(re.findall(r"(?m)^(ENV|USER|ENTRYPOINT|CMD) (.*)", last))
     layer = archive.with_name("layer.tar")
     with tarfile.open(layer, "w", dereference=True) as files:
-        fill_image(files, "s3fs")
+        fill_image(files, "s3fs", source=source)
     digest = hashlib.sha256(layer.read_bytes()).hexdigest()
     config = {
         "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine],
         "os": "linux",
-        "config": {"Env": ["PATH=/opt/prime/bin:/usr/bin"], "Entrypoint": ["prime"], "Cmd": ["agent", "start"]},
+        "config": {
+            "Env": lines["ENV"].replace("$PATH", "/usr/bin").split(),
+            "User": lines.get("USER", ""),
+            "Entrypoint": json.loads(lines["ENTRYPOINT"]),
+            "Cmd": json.loads(lines["CMD"]),
+        },
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
     }
     manifest = [{"Config": "config.json", "RepoTags": [f"{IMAGE}:{tag}" for tag in tags], "Layers": [layer.name]}]
@@ -240,24 +253,71 @@ def admin(cluster: Path, tmp_path: Path) -> Iterator[Admin]:
         print(found.terminal.run("kubectl get pods -A -o wide; kubectl -n prime logs prime-0 --tail 50")[1])  # noqa: T201
 
 
-def install(admin: Admin) -> None:
-    """Follow the page with namespaces that enforce `restricted`, and connect through a port of the node."""
+def install(admin: Admin, restricted: str, page: str = PAGE) -> None:
+    """Follow the page, and connect through a port of the node. restricted: the namespaces with that level."""
     last = "$ kubectl create namespace prime\n"
-    label = "$ kubectl label namespace jobs prime pod-security.kubernetes.io/enforce=restricted\n"
-    follow(section(PAGE, "Install with Helm").replace(last, last + label), admin.terminal)
+    label = f"$ kubectl label namespace {restricted} pod-security.kubernetes.io/enforce=restricted\n"
+    follow(section(page, "Install with Helm").replace(last, last + label), admin.terminal)
     admin.typed(f"kubectl -n prime create service nodeport outside --tcp 9100 --node-port {NODE_PORT}")
     admin.typed("kubectl -n prime set selector service outside app.kubernetes.io/name=prime")
     admin.typed(f"export PRIME_HOST={admin.url} PRIME_TOKEN_FILE=$PWD/bootstrap.token")
     until(lambda: admin.terminal.run("prime cluster status")[0] == 0, "the port of the node is open")
 
 
+def run_script(admin: Admin, script: str, options: str = "--wait") -> str:
+    """Start a local task, and return its run."""
+    task = {"name": "shell", "executor": "process", "config": {"SCRIPT": script}}
+    (admin.folder / "job").write_text(json.dumps({"version": 3, "name": "probe", "owner": "tests", "task": task}))
+    return admin.prime(f"job run -f job {options}")["run"]["id"]
+
+
+def readable_keys(admin: Admin) -> list[str]:
+    """Return the agent's keys and tokens that a local task can read. It must run as user 10001, and have a home."""
+    admin.typed(f"kubectl -n prime exec prime-0 -- cat {' '.join(KEYS)} > /dev/null")
+    tries = "".join(f"if cat {key} > /dev/null 2>&1; then echo read {key}; fi\n" for key in KEYS)
+    log = admin.log(run_script(admin, f"{tries}: > ~/writable\ncat /proc/self/status"))
+    assert re.search(r"Uid:\s+10001\b.*CapEff:\s+0{16}", log, re.DOTALL), log
+    return re.findall(r"read (/\S+)", log)
+
+
+def test_an_earlier_release_keeps_its_user_until_it_is_converted(admin: Admin, cluster: Path) -> None:
+    earlier = admin.folder / "earlier"
+    earlier.mkdir()
+    unpack_earlier(earlier, also=("Dockerfile", "deploy/helm"))
+    version = yaml.safe_load((earlier / "deploy/helm/prime/Chart.yaml").read_text())["appVersion"]
+    write_image(admin.folder / "earlier.tar", [version], earlier)
+    load_image(cluster, admin.folder / "earlier.tar")
+    install(admin, "jobs", PAGE.replace("helm install prime deploy/", "helm install prime earlier/deploy/"))
+    for number in range(3):
+        admin.typed(f"kubectl -n prime exec prime-{number} -- sh -c 'echo from-before > /var/lib/prime/note'")
+
+    (admin.folder / "my-values.yaml").write_text(json.dumps({"image": {"repository": IMAGE}}))
+    follow(section(document("docs/upgrading.md"), "On Kubernetes"), admin.terminal)
+    assert readable_keys(admin) == list(KEYS)
+    assert admin.prime("problems")["counts"]["exposed_keys"] == 3
+    admin.typed("prime cluster leases --ttl 20")
+    running = run_script(admin, f"echo began; while test -r {KEYS[0]}; do sleep 1; done; cat ~/note", "")
+    until(lambda: "began" in admin.log(running), "the task runs", PATIENCE_S, every_s=2)
+
+    follow(section(PAGE, "Users"), admin.terminal)
+    admin.typed(f"timeout {PATIENCE_S} prime run wait {running}")
+    assert "from-before" in admin.log(running)
+    assert readable_keys(admin) == []
+    until(lambda: admin.prime("problems")["counts"]["exposed_keys"] == 0, "all agents are converted", every_s=2)
+    assert (
+        "runAsNonRoot"
+        not in admin.typed(
+            "helm upgrade prime deploy/helm/prime -n prime --values my-values.yaml --dry-run=server"
+        ).partition("kind: StatefulSet")[2]
+    )
+
+
 def test_pods_of_functions_and_dags_go_on_through_an_upgrade_and_an_adoption(admin: Admin, cluster: Path) -> None:
     for file in write_project(admin.folder):
         load_image(cluster, file)
-    install(admin)
+    install(admin, "jobs prime")
     admin.typed("(cd project && prime job apply)")
-    (admin.folder / "job").write_text(json.dumps({"version": 3, "name": "hello", "owner": "tests", "task": LOCAL}))
-    local = admin.prime("job run -f job --wait")["run"]["id"]
+    assert {tuple(agent["executors"]) for agent in admin.prime("cluster status")["agents"]} == {("kubernetes",)}
     first, second, last = sorted(admin.prime("cluster status")["agents"], key=lambda one: one["address"])
     for one in (first, second):  # the last agent is the one that a StatefulSet can take away
         admin.typed(f"prime cluster drain {one['id']}")
@@ -273,7 +333,6 @@ def test_pods_of_functions_and_dags_go_on_through_an_upgrade_and_an_adoption(adm
     images = admin.typed("kubectl -n prime get pods -o 'jsonpath={.items[*].spec.containers[0].image}'")
     assert images.split() == [f"{IMAGE}:next"] * 4
     assert sorted(agent["slots"] for agent in admin.prime("cluster status")["agents"]) == [3, 3, 3, 4]
-    assert "before the upgrade" in admin.log(local)
     for run in (kept, dag):
         admin.let_go(run)
     for run in (kept, dag):
@@ -351,7 +410,8 @@ def wait_for_generation(admin: Admin, generation: int) -> None:
 
 
 def test_a_cluster_that_loses_all_volumes_is_restored_then_recovered_and_gets_tls(admin: Admin, store: S3) -> None:
-    install(admin)
+    install(admin, "jobs")
+    assert readable_keys(admin) == []
     admin.typed("prime token new alice --role admin --out alice.token && export PRIME_TOKEN_FILE=$PWD/alice.token")
     follow_notes(admin)
     files = {"optimus.yaml": "version: 1\nproject: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n"}

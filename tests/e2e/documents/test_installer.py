@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 
 import pytest
 
 from tests.e2e.documents import interrupted_install
-from tests.e2e.documents.machine import Machine, Start, let_in, network
+from tests.e2e.documents.key_probe import NOTHING, probe, submit
+from tests.e2e.documents.machine import HOME, Machine, Start, let_in, network
 from tests.e2e.documents.reader import Shell, document, follow, section
 from tests.framework.waiting import until
+from tests.releases.installations import PACKAGES, unpack_earlier
 
 pytestmark = [pytest.mark.timeout(900)]
 
 INSTALL: Final = document("docs/install.md")
-PLACES: Final = "/etc/prime /var/lib/prime /var/cache/prime /etc/systemd/system/prime.service"
+SAVED: Final = f"{HOME}/.config/prime/contexts.json"
+PLACES: Final = "/etc/prime /var/lib/prime /var/lib/prime-tasks /var/cache/prime /etc/systemd/system/prime.service"
 STATUS: Final = "curl --silent --output /dev/null --write-out %{http_code} 127.0.0.1:9100/api/v1/jobs"
 Open = Callable[..., Shell]
 
@@ -79,15 +84,16 @@ def test_an_interrupted_installation_resumes_and_a_finished_one_is_never_changed
     assert run(shell, STATUS) == "401"
     listening = machine.run("ss", "--no-header", "--listening", "--tcp", "--numeric").splitlines()
     assert {line.split()[3].rpartition(":")[0] for line in listening} == {"127.0.0.1"}
-    run_script(shell, "echo $(id -un) $(umask) $(nice) > /home/deploy/probe", "deploy")
+    run_script(shell, "echo $(id -un) $(umask) $(nice) > /home/deploy/probe")
+    assert probe(shell, "", SAVED) == [run(shell, "id -u deploy").strip(), *NOTHING]
     assert machine.run("cat", "/home/deploy/probe").split() == ["deploy", "0022", machine.run("nice").strip()]
 
     before = fingerprint(machine)
     outputs.append(run(shell, "prime install --user deploy"))
     outputs.append(run(shell, "prime install", 4))
-    assert "- User=deploy\n" in outputs[-1]
+    assert '- run-as = "deploy"\n' in outputs[-1]
     assert fingerprint(machine) == before
-    assert run(shell, "runuser -u deploy -- prime token list -o name").count("\n") == 1
+    assert run(shell, "prime token list -o name").count("\n") == 1
 
     hidden = secrets(machine)
     assert len(hidden) == 3
@@ -128,9 +134,10 @@ def test_an_unsuitable_host_is_left_as_it_was_and_a_failed_step_is_repeated(
     listen = "systemd-run --unit other --socket-property ListenStream=127.0.0.1:9100 true"
     assert "127.0.0.1:9100" in refused_while(listen, "systemctl stop other.socket")
 
-    assert "config check" in run(shell, "chmod 700 /opt/prime/lib && prime install", 1).splitlines()[-1]
+    run(shell, "groupadd --system prime && mount --mkdir -t tmpfs -o size=4k none /var/lib/prime")
+    assert "cluster init" in run(shell, "prime install", 1).splitlines()[-1]
     run(shell, "systemctl is-enabled prime", 1)
-    run(shell, "chmod 755 /opt/prime/lib && prime install")
+    run(shell, "mount -o remount,size=20g /var/lib/prime && prime install")
     run(shell, "touch /etc/prime/unsaved.token && prime install", 1)  # as after a power cut while it was created
 
 
@@ -149,8 +156,93 @@ def test_a_server_is_installed_opened_to_the_network_and_uninstalled(start_machi
     follow(section(INSTALL, "Run jobs as an existing user"), shell)
     follow(section(INSTALL, "Uninstall"), shell)
 
-    run(shell, "SUDO_USER=deploy prime install --user www-data")  # who has no home folder for the token
+    run(shell, "SUDO_USER=deploy prime install --user www-data")
     assert "shell | www-data\n" in run_script(shell, "id -un", "deploy")
+    follow(section(INSTALL, "Uninstall"), shell)
+
+    run(shell, "rm -r /home/deploy/.config; SUDO_USER=deploy prime install --user deploy && prime token list")
+    run(shell, "test ! -e /home/deploy/.config")
+
+
+def install_earlier(machine: Machine, shell: Shell, folder: Path, options: str) -> None:
+    """Install the service with the previous release, and upgrade its program to this one."""
+    machine.install_wheel()
+    run(shell, f"cd /opt/prime/lib/*/site-packages && mkdir /opt/new && mv {' '.join(PACKAGES)} /opt/new")
+    site = run(shell, "pwd && cd /run").strip()
+    shutil.copytree(unpack_earlier(folder), machine.files / site[1:], dirs_exist_ok=True)
+    run(shell, f"chmod -R go=rX {site} && prime install {options}")
+    run(shell, f"(cd {site} && rm -r {' '.join(PACKAGES)} && mv /opt/new/* .)")
+    run(shell, "systemctl restart prime && prime agent ready --wait")
+
+
+@pytest.mark.walk
+@pytest.mark.parametrize("user", ["prime", "deploy"])
+def test_an_earlier_installation_is_converted_once_its_task_has_finished(
+    start_machine: Start, open_terminal: Open, tmp_path: Path, user: str
+) -> None:
+    machine = start_machine()
+    machine.run("useradd", "--create-home", "deploy")
+    shell = open_terminal(machine)
+    (tmp_path / "earlier").mkdir()
+    install_earlier(machine, shell, tmp_path / "earlier", "--user deploy" if user == "deploy" else "")
+    saved = "/home/deploy/.config/prime/contexts.json" if user == "deploy" else SAVED
+    earlier_token = re.findall(r"prime_[\w-]{40,}", machine.run("cat", saved))[0]
+    run(shell, f"export PRIME_TOKEN={earlier_token}; CI=$(prime token new ci --role user 2> /dev/null)")
+    as_user = f"(export PRIME_TOKEN=$CI; {submit({'name': 'shell', 'config': {'SCRIPT': 'true'}})})"
+    assert "/etc/prime/cluster.key" in probe(shell)
+    assert "keys_exposed" in run(shell, as_user, 4)
+    run(shell, "prime problems --check", 1)
+
+    script = "mkdir ~/.dbt; echo kept > ~/.dbt/note; touch /tmp/began; until test -e /run/go; do sleep 0.2; done"
+    run(shell, f"SLOW=$({submit({'name': 'shell', 'config': {'SCRIPT': script + '; touch $JOB_DIR/out/done'}})})")
+    until((machine.files / "tmp/began").exists, "the task runs")
+    run(shell, "unset PRIME_TOKEN; prime install --dry-run && prime install --user nobody", 4)
+    command = f"/opt/prime/bin/python -P {interrupted_install.__file__} /run/events"
+    interrupted = f"{command}; while [ $? = {interrupted_install.DIED} ]; do {command}; done"
+    run(shell, f"({'prime install' if user == 'prime' else interrupted}) > /run/converted 2>&1 & installer=$!")
+    until(lambda: "waiting for the tasks of probe" in machine.run("cat", "/run/converted"), "the installer waits")
+    run(shell, "touch /run/go; wait $installer; cat /run/converted; grep -q 'now runs as root' /run/converted")
+
+    assert "attempt 2" not in run(shell, "prime run wait $SLOW && prime run show $SLOW")
+    assert probe(shell, "", SAVED) == [run(shell, f"id -u {user}").strip(), *NOTHING]
+    assert "shell | kept\n" in run_script(shell, "cat ~/.dbt/note")
+    run(shell, f"{as_user} && prime problems --check")
+    run(shell, f"PRIME_TOKEN={earlier_token} prime token list", 4 if user == "deploy" else 0)
+    before = fingerprint(machine)
+    run(shell, "prime install --user deploy" if user == "deploy" else "prime install")
+    assert fingerprint(machine) == before
+
+
+@pytest.mark.walk
+def test_a_lost_server_is_rebuilt_with_its_labels_secrets_and_a_token(
+    start_machine: Start, open_terminal: Open
+) -> None:
+    machine = start_machine()
+    machine.install_wheel()
+    machine.run("useradd", "--create-home", "deploy")
+    shell = open_terminal(machine)
+    label = re.findall(r"host=([\w-]+)", run(shell, "prime install --user deploy"))[-1]
+    pinned = {
+        "run": "echo $(id -un) ${#KEPT}",
+        "secrets": ["KEPT"],
+        "metadata": {"scheduler": {"constraints": {"host": label}}},
+    }
+    project = json.dumps({"project": "shop", "jobs": {"pinned": pinned}})
+    run(shell, f"mkdir /run/shop && cd /run/shop && echo '{project}' > prime.yaml")
+    run(shell, "printf before-the-loss | prime secret set KEPT && prime job apply")
+    follow(section(document("docs/backup.md"), "Save"), shell)
+    run(shell, "chown deploy secret.key")  # as after a copy with that user's login
+    run(shell, "prime install --restore prime.snapshot --secret-key secret.key", 4)
+    follow(section(INSTALL, "Uninstall"), shell)
+    run(shell, "rm -r ~/.config/prime")
+
+    refused(shell, "prime install --restore prime.yaml --secret-key secret.key", 2)
+    run(shell, "prime install --restore prime.snapshot --secret-key missing.key", 1)
+    follow(section(INSTALL, "Rebuild a lost server"), shell)
+    assert "| deploy 15\n" in run(shell, "prime job run pinned --follow")
+    before = fingerprint(machine)
+    run(shell, "prime install --restore prime.snapshot --secret-key secret.key")
+    assert fingerprint(machine) == before
 
 
 @pytest.mark.walk
@@ -183,7 +275,11 @@ def test_three_hosts_join_and_survive_the_loss_of_the_first(start_machine: Start
     for machine in machines:
         assert [secret for secret in secrets(machine) if secret in machine.run("journalctl")] == []
 
-    run(first, "systemctl stop prime && rm -r /var/lib/prime && systemctl start prime && prime agent ready --wait")
+    run(first, "systemctl stop prime && rm -r /var/lib/prime && systemctl start prime")
+    until(lambda: "new-cluster" in machines[0].run("journalctl", "--unit=prime"), "it refuses to start a cluster")
+    run(first, "prime install --address 10.0.0.1", 4)
+    run(first, """echo 'join = ["10.0.0.2:9101", "10.0.0.3:9101"]' >> /etc/prime/prime.toml""")
+    run(first, "prime agent ready --wait")
     until(lambda: voters(first) == 3, "the first host has rejoined without its data")
     run(first, "ip address flush dev lan && systemctl stop prime")  # the machine stays, as it has the others' bridge
 

@@ -11,15 +11,17 @@ import pytest
 from uv import find_uv_bin
 
 from tests.e2e.agents import JOB
+from tests.e2e.documents.key_probe import NOTHING, output, probe, typed
 from tests.e2e.documents.machine import ROOT, Machine
 from tests.e2e.documents.reader import IN_CLONE, Shell, document, follow, section
+from tests.releases.installations import EARLIER
 
 pytestmark = [pytest.mark.walk, pytest.mark.timeout(900)]  # packages are fetched, and images made
 
 INSTALL: Final = document("docs/install.md")
 UPGRADING: Final = document("docs/upgrading.md")
 PROGRAM: Final = "usr/local/bin/prime"
-GO: Final = "/var/lib/prime/go"
+GO: Final = "/run/go"
 
 Start = Callable[..., Machine]
 Open = Callable[..., Shell]
@@ -84,6 +86,23 @@ def test_as_an_image_and_three_agents_of_it(start_machine: Start, open_terminal:
     machine.install()
     machine.run("scripts/base-image")
     shell = open_terminal(machine)
-    for one in ("Build the image", "Three agents with Compose"):
-        follow(section(document("docs/docker.md"), one), shell)
-    follow(section(UPGRADING, "With Compose"), shell)
+    follow(section(document("docs/docker.md"), "Build the image"), shell)
+    typed(shell, 'prime() { docker exec --interactive prime prime "$@"; }')
+    assert probe(shell, "docker exec prime") == ["10001", *NOTHING]
+    typed(shell, "unset -f prime")
+
+    # As in the previous release, one user runs the agents and their tasks, and owns the volumes.
+    earlier = (
+        f"git show {EARLIER}:deploy/compose.yaml | sed 's/^\\( *\\)image: .*/&\\n\\1user: prime/'"
+    )
+    typed(shell, f"{earlier} > deploy/earlier.yaml && docker-compose -f deploy/earlier.yaml up -d")
+    for number in (1, 2, 3):
+        on_agent = f"docker-compose -f deploy/earlier.yaml exec -T agent-{number}"
+        typed(shell, f"{on_agent} sh -c 'echo kept > ~/note && prime agent ready --wait'")
+    page = section(document("docs/docker.md"), "Three agents with Compose")
+    follow(page.replace("docker-compose up -d", "docker-compose up -d --no-recreate --no-deps agent-1"), shell)
+    assert "/etc/prime/cluster.key" in probe(shell, "docker-compose exec -T agent-1")
+    for number in (1, 2, 3):
+        follow(section(UPGRADING, "With Compose").replace("agent-1", f"agent-{number}"), shell)
+    assert probe(shell, "docker-compose exec -T agent-1") == ["10001", *NOTHING]
+    assert output(shell, {"name": "shell", "config": {"SCRIPT": "cat ~/note"}}) == ["kept"]

@@ -40,7 +40,7 @@ def test_a_cluster_is_founded_changed_and_looked_after(start_machine: Start, ope
     for number in (1, 2, 3):
         follow(step, *three)
         until(partial(have_taken, number, machines[:3]), "all agents have the changed key")
-    assert three[0].run("runuser -u prime -- prime cluster key list /etc/prime/cluster.key")[1].count("\n") == 2
+    assert three[0].run("prime cluster key list /etc/prime/cluster.key")[1].count("\n") == 2
 
 
 def have_taken(changes: int, machines: Sequence[Machine]) -> bool:
@@ -104,7 +104,7 @@ def test_users_are_known_by_tokens_prometheus_too_and_agents_by_certificates(
     follow(rest, *shells)
     job = "{version: 3, name: who, owner: me, task: {name: shell, config: {SCRIPT: id -un}}}"
     code, printed = shells[0].run(f"echo '{job}' > who.yaml; prime job run -f who.yaml --follow")
-    assert (code, "shell | prime-work\n" in printed) == (0, True), printed
+    assert (code, "shell | prime\n" in printed) == (0, True), printed
 
 
 def scraped(machine: Machine) -> dict[str, str]:

@@ -30,13 +30,13 @@ GITHUB, GITLAB = FILES["github"], FILES["gitlab"]
 
 @pytest.fixture(scope="module")
 def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
-    """Two clusters of one agent, which need their admin's token."""
-    folder, options = tmp_path_factory.mktemp("clusters"), ("--executors", "process", "--python-cache", str(CACHE))
+    """Clusters of one agent, which need their admin's token. `ci` runs no local tasks, so any team may deploy."""
+    folder, options = tmp_path_factory.mktemp("clusters"), ("--python-cache", str(CACHE))
     first, file = new_token(), folder / "bootstrap.token"
     write_whole(file, first)
     agents = {
-        name: AgentProcess(folder / name, *options, "--bootstrap-token", str(file))
-        for name in ("staging", "production")
+        name: AgentProcess(folder / name, *options, "--executors", executor, "--bootstrap-token", str(file))
+        for name, executor in {"staging": "process", "production": "process", "ci": "mock"}.items()
     }
     try:
         for agent in agents.values():
@@ -98,7 +98,8 @@ def test_a_job_goes_from_the_laptop_to_production(clusters: Clusters, user: dict
     written = {str(file.relative_to(data)) for file in data.rglob("*.csv")}
     laptop = {"laptop/2026-01-04.csv", "laptop/debugged.csv"}
     assert written == {*laptop, "staging/2026-01-04.csv", "production/2026-03-02.csv"}
-    for name, agent in clusters.items():
+    for name in ("staging", "production"):
+        agent = clusters[name]
         assert agent.client().get(["projects", "shop"])["environment"] == name
         assert len(agent.client().get(["runs"], project="shop")["runs"]) == 1, "`job exec` records nothing"
 
@@ -108,10 +109,10 @@ def test_ci_plans_as_a_viewer_and_deploys(
     ci: str, file: str, clusters: Clusters, user: dict[str, str], tmp_path: Path
 ) -> None:
     assert prime("init", ci, "--ci", ci, folder=tmp_path).code == 0
-    root, client = tmp_path / ci, clusters["production"].client()
+    root, client = tmp_path / ci, clusters["ci"].client()
     (root / "plugins").mkdir()
     (root / "plugins/say.yaml").write_text(PLUGIN)
-    variables = {"PRIME_HOST": clusters["production"].url}
+    variables = {"PRIME_HOST": clusters["ci"].url}
     for name, role in (("PLAN", "viewer"), ("DEPLOY", "user")):
         made = client.post(["tokens"], {"name": f"{ci}-{role}", "grants": [f"{role}@{ci}"]})
         variables[f"PRIME_{name}_TOKEN"] = made["token"]

@@ -1,9 +1,7 @@
-"""With each variant of docs/teams.md, a real task can neither read its agent's keys nor act as an admin."""
+"""With and without the policies of docs/teams.md, a real task can neither read its agent's keys nor act as an admin."""
 
 from __future__ import annotations
 
-import json
-import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -11,7 +9,8 @@ from typing import Final
 import pytest
 
 from tests.e2e.documents import kubernetes
-from tests.e2e.documents.machine import Machine
+from tests.e2e.documents.key_probe import NOTHING, output, probe, submit, typed
+from tests.e2e.documents.machine import HOME, Machine
 from tests.e2e.documents.reader import Shell, document, follow, section
 from tests.framework.waiting import until
 
@@ -21,24 +20,6 @@ PAGE: Final = document("docs/teams.md")
 Start = Callable[[], Machine]
 Open = Callable[..., Shell]
 
-# Any file of the agent's that the task can read is printed. Its own files and the packages are not the agent's.
-LOCAL: Final = """\
-set +e
-id -u
-grep CapEff /proc/self/status
-for file in {files} /proc/$PPID/environ; do head -c 1 $file >/dev/null 2>&1 && echo "read $file"; done
-env | grep -E '^PRIME_(TOKEN|BOOTSTRAP|CLUSTER)'
-python3 -c "
-import http.client
-agent = http.client.HTTPConnection('127.0.0.1', 9100)
-agent.request('GET', '/api/v1/tokens')
-print(agent.getresponse().status)"
-"""
-# `agent.json` has only the agent's address, and the files with a dot are those of a new home directory.
-AGENTS_FILES: Final = (
-    "find /etc/prime /var/lib/prime -name attempts -prune -o -name 'python*' -prune "
-    "-o -type f ! -name agent.json ! -name '.bash*' ! -name .profile -print"
-)
 # The cluster of the tests enforces no network policy, so the pod reaches the API of the agents.
 # At the end of its input `nc` closes its side, and the agent then drops the request.
 POD: Final = """\
@@ -50,48 +31,26 @@ env | grep -E '^PRIME_(TOKEN|BOOTSTRAP|CLUSTER)'
 """
 
 
-def typed(shell: Shell, command: str) -> str:
-    code, printed = shell.run(command)
-    assert code == 0, printed
-    return "".join(line for line in printed.splitlines(keepends=True) if not line.startswith("note: "))
+def admit_teams(shell: Shell, file: str = "access.yaml") -> None:
+    """Apply the example of an access file, and continue with a team's token."""
+    follow(section(PAGE, "Admit the teams").replace("deploy/teams/access.yaml", f"deploy/teams/{file}"), shell)
+    typed(shell, "export PRIME_TOKEN=$(cat pay.token); unset PRIME_TOKEN_FILE")
 
 
-def submit(task: dict[str, object], **metadata: object) -> str:
-    """Return the command that runs a task in shop/pay."""
-    job = {"version": 3, "name": "probe", "owner": "pay", "metadata": metadata, "task": task}
-    return f"echo {shlex.quote(json.dumps(job))} | prime job run -f - -p shop --namespace pay"
-
-
-def output(shell: Shell, task: dict[str, object], **metadata: object) -> list[str]:
-    """Run a task to its success, and return the words that it has printed."""
-    typed(shell, f"RUN=$({submit(task, **metadata)}) && prime run wait $RUN")
-    return typed(shell, "prime run logs $RUN").split()
-
-
-def admit_teams(shell: Shell) -> None:
-    """Follow the last part of the page, and continue with the team's token."""
-    typed(shell, "cd $(mktemp -d)")
-    follow(section(PAGE, "Admit the teams"), shell)
-    typed(shell, "export PRIME_TOKEN_FILE=$PWD/pay.token")
-
-
-def check_local_tasks(shell: Shell, on_agent: str, first_user: str) -> None:
-    """Look at a task before and after the access file. on_agent: the beginning of a command on an agent's host."""
-    files = typed(shell, f"{on_agent} {AGENTS_FILES}").split()
-    assert {"/etc/prime/bootstrap.token", "/var/lib/prime/secret.key"} <= set(files)
-    task: dict[str, object] = {"name": "shell", "config": {"SCRIPT": LOCAL.format(files=" ".join(files))}}
-    nothing = ["CapEff:", "0" * 16, "401"]
-    assert output(shell, task) == [typed(shell, f"{on_agent} id -u {first_user}").strip(), *nothing]
-    admit_teams(shell)
-    assert output(shell, task) == ["61001", *nothing]
+def install(machine: Machine, open_terminal: Open) -> Shell:
+    """Return a terminal on a machine with the default installation."""
+    machine.install_wheel()
+    shell = open_terminal(machine)
+    typed(shell, "prime install")
+    return shell
 
 
 def test_under_systemd(start_machine: Start, open_terminal: Open) -> None:
-    machine = start_machine()
-    machine.install()
-    shell = open_terminal(machine)
-    follow(section(PAGE, "systemd"), shell)
-    check_local_tasks(shell, "", "prime-work")
+    shell = install(start_machine(), open_terminal)
+    saved = f"{HOME}/.config/prime/contexts.json"
+    assert probe(shell, "", saved) == [typed(shell, "id -u prime").strip(), *NOTHING]
+    admit_teams(shell)
+    assert probe(shell, "", saved) == ["61001", *NOTHING]
 
 
 @pytest.mark.walk
@@ -99,27 +58,13 @@ def test_a_teams_task_keeps_its_folder_while_systemd_restarts_the_agent(
     start_machine: Start, open_terminal: Open
 ) -> None:
     machine = start_machine()
-    machine.install()
-    shell = open_terminal(machine)
-    follow(section(PAGE, "systemd"), shell)
-    assert output(shell, {"name": "shell", "config": {"SCRIPT": "id -un"}}) == ["prime-work"]
+    shell = install(machine, open_terminal)
     admit_teams(shell)
     script = 'set -e; touch /tmp/began; until test -e /run/go; do touch "$JOB_DIR/out/x"; sleep 0.2; done'
     typed(shell, f"RUN=$({submit({'name': 'shell', 'config': {'SCRIPT': script}})})")
     until((machine.files / "tmp/began").exists, "the task runs")
     typed(shell, "systemctl restart prime && prime agent ready --wait && touch /run/go && prime run wait $RUN")
     assert "attempt 2" not in typed(shell, "prime run show $RUN")
-
-
-@pytest.mark.walk
-def test_without_run_as_the_same_task_reads_the_keys(start_machine: Start, open_terminal: Open) -> None:
-    machine = start_machine()
-    machine.install()
-    machine.run("sed", "-i", "/^run-as/d", "deploy/teams/systemd/prime.toml")
-    shell = open_terminal(machine)
-    follow(section(PAGE, "systemd"), shell)
-    keys = ["/etc/prime/bootstrap.token", "/var/lib/prime/secret.key"]
-    assert set(keys) <= set(output(shell, {"name": "shell", "config": {"SCRIPT": LOCAL.format(files=" ".join(keys))}}))
 
 
 @pytest.mark.walk
@@ -130,8 +75,12 @@ def test_under_compose(start_machine: Start, open_terminal: Open) -> None:
     machine.run("scripts/base-image")
     shell = open_terminal(machine)
     typed(shell, "docker build -t prime .")
-    follow(section(PAGE, "Compose"), shell)
-    check_local_tasks(shell, "docker-compose exec -T agent-1", "nobody")
+    follow(section(document("docs/docker.md"), "Three agents with Compose"), shell)
+    assert probe(shell, "docker-compose exec -T agent-1") == ["10001", *NOTHING]
+    typed(shell, "prime token new alice --role admin --out ~/alice.token")
+    typed(shell, "unset PRIME_TOKEN; export PRIME_TOKEN_FILE=~/alice.token")
+    admit_teams(shell)
+    assert probe(shell, "docker-compose exec -T agent-1") == ["61001", *NOTHING]
 
 
 @pytest.mark.walk
@@ -149,7 +98,7 @@ def test_on_kubernetes(cluster: Path, start_machine: Start, open_terminal: Open)
         }
         assert output(shell, pod, kubernetes={"service_account": "tasks"}) == ["61000", "prime-pay", "401"]
         assert "process" not in typed(shell, "prime cluster status -o wide")
-        admit_teams(shell)
+        admit_teams(shell, "kubernetes/access.yaml")
         assert output(shell, pod, kubernetes={"service_account": "tasks"}) == ["61000", "prime-pay", "401"]
         for command in (submit(local), *(submit(pod, kubernetes={"namespace": one}) for one in ("prime", "prime-ads"))):
             code, printed = shell.run(command)

@@ -66,6 +66,15 @@ groups:
           description: >-
             No schedule will rerun them. `prime problems` shows how to retry or dismiss them.
           runbook: docs/reference/metrics.md#alerts
+      - alert: PrimeKeysExposed
+        expr: max without (instance, pod) (prime_problems{kind="exposed_keys"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks can read their agent's keys ({{ $value }})"
+          description: >-
+            Only admins can deploy. `prime problems` names the agents and the fix.
+          runbook: docs/reference/metrics.md#alerts
       - alert: PrimeTasksDeadlocked
         expr: max without (instance, pod) (prime_problems{kind="deadlocks"}) > 0
         for: 15m

@@ -19,10 +19,11 @@ public-url = "https://{{ .Values.ingress.host }}"
 {{ if not (regexMatch "(?m)^\\s*slots\\s*=" .Values.settings) -}}
 slots = {{ int .Values.agents.slots }}
 {{ end -}}
-{{ range $key, $value := dict "task-memory" .Values.taskMemory "memory-guard" .Values.memoryGuard -}}
-{{ if and $value (not (regexMatch (printf `(?m)^\s*["']?%s["']?\s*=` $key) $.Values.settings)) -}}
-{{ $key }} = {{ toJson $value }}
+{{ if and .Values.taskMemory (not (regexMatch `(?m)^\s*["']?task-memory["']?\s*=` .Values.settings)) -}}
+task-memory = {{ toJson .Values.taskMemory }}
 {{ end -}}
+{{ with include "prime.executors" . -}}
+{{ . }}
 {{ end -}}
 {{ if include "prime.podTemplate" . -}}
 kubernetes-pod-template = "/etc/prime/task-pod.yaml"
@@ -75,12 +76,17 @@ checksum/settings: {{ include "prime.files" . | sha256sum | quote }}
 serviceAccountName: {{ .Release.Name }}
 enableServiceLinks: false
 shareProcessNamespace: true
+{{- /* The volume `api` replaces the usual token, which tasks could read. */}}
+automountServiceAccountToken: false
 securityContext:
+  {{- /* Root is the image's user. With runAsUser, only root could read the token of a cloud identity. */}}
+  {{- if not (include "prime.isRoot" .) }}
   runAsNonRoot: true
   runAsUser: 10001
   runAsGroup: 10001
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
+  {{- end }}
   seccompProfile:
     type: RuntimeDefault
 {{- with .Values.image.pullSecrets }}
@@ -157,6 +163,9 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
+    {{- if include "prime.isRoot" . }}
+    add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID]
+    {{- end }}
 volumeMounts:
   - name: data
     mountPath: /var/lib/prime
@@ -165,6 +174,9 @@ volumeMounts:
     readOnly: true
   - name: tmp
     mountPath: /tmp
+  - name: api
+    mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+    readOnly: true
   {{- range .Values.volumeMounts }}
   - {{ toJson . }}
   {{- end }}
@@ -194,6 +206,10 @@ volumeMounts:
   value: /etc/prime/bootstrap.token
 - name: PRIME_TOKEN_FILE
   value: /etc/prime/bootstrap.token
+{{- if include "prime.isRoot" . }}
+- name: PRIME_RUN_AS
+  value: prime
+{{- end }}
 - name: PRIME_DATA_DIR
   value: /var/lib/prime/agent
 {{- with .Values.env }}
@@ -212,6 +228,13 @@ volumeMounts:
           name: {{ .Release.Name }}-settings
 - name: tmp
   emptyDir: {}
+- name: api
+  projected:
+    defaultMode: 256
+    sources:
+      - serviceAccountToken: {path: token, expirationSeconds: 3600}
+      - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+      - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
 {{- range .Values.volumes }}
 - {{ toJson . }}
 {{- end }}

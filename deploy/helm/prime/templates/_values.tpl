@@ -4,7 +4,7 @@ installed, so the notes name other keys instead. Helm sets `global`, and a paren
 */}}
 {{- define "prime.keys" -}}
 plain: [keysSecret, taskNamespaces, taskPort, restrictedPods, podTemplate, podTemplates, settings, env, volumes,
-  volumeMounts, serviceAccountAnnotations, serviceAnnotations, podAnnotations, taskMemory, memoryGuard, global, enabled]
+  volumeMounts, serviceAccountAnnotations, serviceAnnotations, podAnnotations, taskMemory, runAsRoot, global, enabled]
 sections:
   image: [repository, tag, pullSecrets]
   agents: [replicas, slots, storage, storageClass, resources, nodeSelector, tolerations, affinity,

@@ -32,9 +32,11 @@ class Server:
         machine.run("gcc", "-shared", "-fPIC", "-o", _CLOCK, str(Path(__file__).with_name("fast_clock.c")))
 
     def install_prime(self) -> None:
-        """Install the wheel, and an agent that runs as deploy."""
+        """Install the wheel, and an agent whose tasks run as deploy, who gets a token."""
         self.machine.install_wheel()
         self.machine.run("prime", "install", "--user", "deploy")
+        token = self.machine.run("prime", "token", "new", "deploy", "--role", "user")
+        self.run("prime context add local 127.0.0.1 --token-file - && prime context use local", token)
 
     def as_deploy(self) -> list[str]:
         """Return the start of a command that runs in deploy's home, as deploy."""
