@@ -15,7 +15,7 @@ id -u
 grep CapEff /proc/self/status
 for file in {files} /proc/$PPID/environ; do head -c 1 $file >/dev/null 2>&1 && echo "read $file"; done
 env | grep -E '^PRIME_(TOKEN|BOOTSTRAP|CLUSTER)'
-touch ~/writable
+touch ~/writable && rm ~/writable
 python3 -c "
 import http.client
 agent = http.client.HTTPConnection('127.0.0.1', 9100)

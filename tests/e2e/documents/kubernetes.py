@@ -108,7 +108,9 @@ def fill_image(image: tarfile.TarFile, *extras: str, source: Path = ROOT) -> Non
         if file.parts[0] != ".."
     }
     modules = [file for one in packages.values() for file in one.rglob("*.so")]
-    tools = [Path("/bin", name) for name in ("sh", "bash", "sleep", "cat", "date", "mkdir", "mv")]  # also for a recovery
+    tools = [
+        Path("/bin", name) for name in ("sh", "bash", "sleep", "cat", "date", "mkdir", "mv")
+    ]  # also for a recovery
     programs = [interpreter, *tools, *library.glob("lib-dynload/*.so"), *modules]
     own = {"agent", "consensus", "executors", "transport", "prime"}
     files = {

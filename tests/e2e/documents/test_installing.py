@@ -92,9 +92,7 @@ def test_as_an_image_and_three_agents_of_it(start_machine: Start, open_terminal:
     typed(shell, "unset -f prime")
 
     # As in the previous release, one user runs the agents and their tasks, and owns the volumes.
-    earlier = (
-        f"git show {EARLIER}:deploy/compose.yaml | sed 's/^\\( *\\)image: .*/&\\n\\1user: prime/'"
-    )
+    earlier = f"git show {EARLIER}:deploy/compose.yaml | sed 's/^\\( *\\)image: .*/&\\n\\1user: prime/'"
     typed(shell, f"{earlier} > deploy/earlier.yaml && docker-compose -f deploy/earlier.yaml up -d")
     for number in (1, 2, 3):
         on_agent = f"docker-compose -f deploy/earlier.yaml exec -T agent-{number}"
