@@ -19,7 +19,7 @@ RUN python3 -m venv /opt/prime \
  && /opt/prime/bin/pip uninstall --yes setuptools pip
 
 FROM base
-# Tasks run as prime. So does every command, until an agent takes over these two folders: agent/cli/install/container.py.
+# Tasks run as prime. So does every command, until an agent takes over these two folders: agent.cli.container.py.
 RUN groupadd --gid 10001 prime && useradd --system --uid 10001 --gid prime --home-dir /var/lib/prime/home prime \
  && install -d -o prime -g prime -m 700 /etc/prime /var/lib/prime
 # A container can neither mount nor change its root, so the links for airflow.mounts continue in the data directory.
@@ -30,5 +30,5 @@ ENV PATH=/opt/prime/bin:$PATH HOME=/var/lib/prime PRIME_DATA_DIR=/var/lib/prime 
 VOLUME /var/lib/prime
 EXPOSE 9100 9101
 HEALTHCHECK --interval=30s --timeout=20s --start-period=60s CMD ["prime", "agent", "ready"]
-ENTRYPOINT ["python3", "-P", "-m", "agent.cli.install.container"]
+ENTRYPOINT ["python3", "-P", "-m", "agent.cli.container"]
 CMD ["agent", "start"]
