@@ -41,6 +41,7 @@ OVERRIDES = f"SHELL=/bin/bash\nPATH=/nowhere\nHOME={HOME}/.\n"
 # The variables that docs/from-cron.md lists.
 EXTRA = re.compile(
     r"JOB_(DIR|LABELS|DESTINATION)|DSTART|DEND|EXECUTION_TIME|(SCHEDULE|INSTANCE_|OPTIMUS_|PRIME_)\w+|PYTHONUNBUFFERED"
+    r"|USER"
 )
 LIST_FILES = "find app -printf '%p %u %g %m %i\\n'"
 
