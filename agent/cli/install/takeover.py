@@ -105,7 +105,8 @@ def _tasks_entries(config: AgentConfig, uid: int, folder: Path, task_home: Path)
     patterns = [*in_use, *(f"{name}-{suffix}" for name in in_use for suffix in ("wal", "shm", "journal"))]
     patterns += AGENTS_NAMES if folder == config.data_dir else ("before-*", "lost+found")
     for entry in folder.iterdir():
-        if entry.lstat().st_uid != uid or entry.is_mount() or os.path.lexists(task_home / entry.name):
+        is_mount = entry.is_dir() and entry.is_mount()  # on an overlay, every file looks like a mount
+        if entry.lstat().st_uid != uid or is_mount or os.path.lexists(task_home / entry.name):
             continue
         if not any(fnmatchcase(entry.name, pattern) for pattern in patterns):
             yield entry
@@ -119,6 +120,8 @@ def _move(entry: Path, target: Path) -> None:
     try:
         entry.rename(target)
     except OSError as error:
+        if error.errno == errno.EBUSY:  # a mounted file
+            return
         if error.errno != errno.EXDEV:
             raise
         partial = target.with_name(".moving")
