@@ -46,6 +46,7 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
     **{f"{owner}requirements": "packages do not change what a run writes here" for owner in ("task.", "hooks[].")},
     "behavior.batch_size": "tests/days/search generates batches",
     "partitions": "tests/days/search generates job families",
+    "behavior.one_per": "it conflicts with a window; tests/chaos generates its runs",
     "schedule.interval[].": "tests/days has the stories of entries with params, which no job can depend on",
     "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
     "behavior.wait_for_window": "no window here ends after its tick",
